@@ -23,6 +23,13 @@ pub const INFLIGHT_MAX: usize = 64;
 /// leader without a majority does not fill its memory and its disk.
 pub const UNCOMMITTED_BYTES: usize = 16 << 20;
 
+/// With up to this many uncommitted entries a leader appends a proposal at once, so a few writers never
+/// wait for each other.
+pub const UNCOLLECTED_MAX: u64 = 16;
+
+/// Bytes of proposals from which on a leader does not collect more: copying them costs more than the batch.
+pub const COLLECTED_BYTES: usize = 256 << 10;
+
 /// Bytes of committed entries that are applied in one step, so that replaying a long log does not
 /// copy all of it at once.
 pub const APPLY_BYTES: usize = 4 << 20;

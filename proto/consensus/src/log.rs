@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::BytesMut;
 use model::{LogIndex, NodeId};
 use raft::eraftpb;
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -257,7 +258,9 @@ impl Storage for Log {
         }
         let max = max_size.into().unwrap_or(u64::MAX);
         let mut bytes = 0_u64;
-        let mut entries = Vec::new();
+        let count = usize::try_from(high.saturating_sub(low)).unwrap_or(usize::MAX);
+        // A follower may lack far more than one message takes.
+        let mut entries = Vec::with_capacity(count.min(1024));
         for index in low..high {
             let Some(entry) = self.get(index) else { break };
             // As raft counts them: the data and some bytes for numbers.
@@ -318,19 +321,26 @@ fn to_raft(entry: &Entry) -> eraftpb::Entry {
     }
 }
 
-/// `None` for a kind that our logs do not have.
-pub(crate) fn from_raft(entry: eraftpb::Entry) -> Option<Entry> {
-    let kind = match eraftpb::EntryType::from_i32(entry.entry_type)? {
-        eraftpb::EntryType::EntryNormal => EntryKind::Command,
-        eraftpb::EntryType::EntryConfChangeV2 => EntryKind::Membership,
-        eraftpb::EntryType::EntryConfChange => return None,
-    };
-    Some(Entry {
-        index: LogIndex(entry.index),
-        term: entry.term,
-        kind,
-        data: entry.data.into(),
-    })
+/// Copies entries into one block of memory, which the log keeps and frees as a whole. Kinds that our
+/// logs do not have are left out.
+pub(crate) fn from_raft(entries: &[eraftpb::Entry]) -> Vec<Entry> {
+    let mut block = BytesMut::with_capacity(entries.iter().map(|entry| entry.data.len()).sum());
+    let mut copies = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let kind = match eraftpb::EntryType::from_i32(entry.entry_type) {
+            Some(eraftpb::EntryType::EntryNormal) => EntryKind::Command,
+            Some(eraftpb::EntryType::EntryConfChangeV2) => EntryKind::Membership,
+            Some(eraftpb::EntryType::EntryConfChange) | None => continue,
+        };
+        block.extend_from_slice(&entry.data);
+        copies.push(Entry {
+            index: LogIndex(entry.index),
+            term: entry.term,
+            kind,
+            data: block.split().freeze(),
+        });
+    }
+    copies
 }
 
 pub(crate) fn conf_state(membership: &Membership) -> eraftpb::ConfState {

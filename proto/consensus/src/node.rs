@@ -1,5 +1,6 @@
 //! One node of the log.
 
+mod proposals;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,14 +13,12 @@ use raft::{Config, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
 use crate::check::{self, Receiver, Verdict};
 use crate::error::{Error, Misbehaviour, RestoreError};
-use crate::limits::{
-    APPEND_BYTES, APPLY_BYTES, ENTRY_BYTES_MAX, INFLIGHT_MAX, MESSAGE_ENTRIES_MAX,
-    UNCOMMITTED_BYTES,
-};
+use crate::limits::{APPEND_BYTES, APPLY_BYTES, ENTRY_BYTES_MAX, INFLIGHT_MAX, UNCOMMITTED_BYTES};
 use crate::log::Log;
 use crate::membership::{Change, Membership, Refusal, encode_changes};
 use crate::output::{Entry, Output, Peer, Progress, Role, SnapshotMeta, Status, Ticket};
 use crate::setup::{Restored, Setup};
+use proposals::Proposals;
 use steps::Writing;
 
 /// One node of the log. The crate's manual says how it is driven.
@@ -35,6 +34,7 @@ pub struct Node {
     ticks: u64,
     /// The tick of the last contact with each member.
     heard: BTreeMap<NodeId, u64>,
+    proposals: Proposals,
     outputs: VecDeque<Output>,
     tickets: u64,
     /// Writes that were requested and are not acknowledged, oldest first.
@@ -97,6 +97,7 @@ impl Node {
             attempts: 0,
             ticks: 0,
             heard: BTreeMap::new(),
+            proposals: Proposals::default(),
             outputs: VecDeque::new(),
             tickets: 0,
             writing: VecDeque::new(),
@@ -204,9 +205,11 @@ impl Node {
             return Ok(false);
         }
         match verdict {
+            Verdict::Step if message.msg_type == i32::from(MessageType::MsgPropose) => {
+                self.proposals.extend(message.entries);
+            }
             Verdict::Step => {
-                // A refusal by raft is no violation: of a member that has left, or a proposal that
-                // comes too early.
+                // A refusal by raft is no violation: the member may have left.
                 let _ = self.raft.step(message);
             }
             Verdict::Drop => {}
@@ -224,7 +227,8 @@ impl Node {
         self.handle_proposals([data])
     }
 
-    /// Proposes entries that follow each other.
+    /// Proposes entries that follow each other. A busy leader collects them with others, at most
+    /// until its earlier entries are committed.
     ///
     /// # Errors
     /// Like [`handle_proposal`](Self::handle_proposal). [`Error::Size`] means none was proposed;
@@ -241,24 +245,15 @@ impl Node {
         if self.restoring.is_some() || self.raft.raft.leader_id == raft::INVALID_ID {
             return Err(Error::NoLeader);
         }
-        let mut rest = batch.into_iter().peekable();
-        let mut result = Ok(());
-        while rest.peek().is_some() && result.is_ok() {
-            let mut message = self.to_self(MessageType::MsgPropose);
-            let mut bytes = 0;
-            while let Some(data) = rest.next_if(|data| {
-                bytes == 0
-                    || bytes + data.len() <= APPEND_BYTES
-                        && message.entries.len() < MESSAGE_ENTRIES_MAX
-            }) {
-                bytes += data.len();
-                message.entries.push(eraftpb::Entry {
-                    data: data.into(),
-                    ..eraftpb::Entry::default()
-                });
-            }
-            result = self.raft.raft.step(message).map_err(|_| Error::Busy);
-        }
+        self.proposals
+            .extend(batch.into_iter().map(|data| eraftpb::Entry {
+                data: data.into(),
+                ..eraftpb::Entry::default()
+            }));
+        let result = match self.are_proposals_due() {
+            true => self.pass_proposals(),
+            false => Ok(()),
+        };
         self.settle();
         result
     }
@@ -370,6 +365,8 @@ impl Node {
             changes: steps.collect(),
             context: encode_changes(changes).into(),
         };
+        // They keep their place before it.
+        let _ = self.pass_proposals();
         let proposed = self.raft.propose_conf_change(Vec::new(), change);
         self.settle();
         proposed.map_err(|_| Error::Busy)
@@ -385,6 +382,8 @@ impl Node {
         if !self.membership().voters.contains(&to) {
             return Err(Error::Membership(Refusal::NotMember(to)));
         }
+        // raft drops proposals during a transfer.
+        let _ = self.pass_proposals();
         self.raft.transfer_leader(to.0.get());
         self.settle();
         Ok(())

@@ -177,6 +177,55 @@ fn a_leader_without_a_majority_does_not_fill_its_memory() {
 }
 
 #[test]
+fn a_busy_leader_appends_in_growing_batches_and_keeps_the_order() {
+    let (mut world, leader) = elected(12, 3);
+    world.until("settled", World::settled);
+    let mut batches = Vec::new();
+    for turn in 0..200 {
+        let before = world.status(leader).last;
+        world.propose(leader, number(turn)).unwrap();
+        batches.push(world.status(leader).last.0 - before.0);
+    }
+    batches.retain(|entries| *entries > 0);
+    assert_eq!(batches, [&[1; 17][..], &[17, 34, 68]].concat());
+    // The rest follows a commit, without another proposal.
+    world.until("applied", |world| world.state(leader).len() == 200);
+    let all: Vec<_> = (0..200).map(number).collect();
+    assert!(world.state(leader).iter().map(|(_, data)| data).eq(&all));
+}
+
+#[test]
+fn a_busy_leader_collects_the_proposals_of_followers_too() {
+    let (mut world, leader) = elected(13, 3);
+    world.until("settled", World::settled);
+    let follower = other_than(leader);
+    let before = world.status(leader).last.0;
+    // With slow disks, all proposals arrive before the first commit.
+    world.weather.sync_max = 400;
+    for turn in 0..30 {
+        world.propose(follower, number(turn)).unwrap();
+    }
+    world.run(10);
+    let status = world.status(leader);
+    assert_eq!((status.commit.0, status.last.0), (before, before + 17));
+    world.until("applied", |world| world.state(follower).len() == 30);
+}
+
+#[test]
+fn collected_proposals_survive_a_transfer_of_leadership() {
+    let (mut world, leader) = elected(14, 3);
+    world.until("settled", World::settled);
+    let heir = other_than(leader);
+    for turn in 0..30 {
+        world.propose(leader, number(turn)).unwrap();
+    }
+    world.transfer(leader, heir).unwrap();
+    world.until("applied by the heir", |world| {
+        world.leader() == Some(heir) && world.state(heir).len() == 30
+    });
+}
+
+#[test]
 fn leadership_is_transferred() {
     let (mut world, leader) = elected(5, 3);
     let heir = other_than(leader);

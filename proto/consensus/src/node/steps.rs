@@ -12,7 +12,7 @@ use crate::election;
 use crate::limits::NUMBER_MAX;
 use crate::log::from_raft;
 use crate::membership::decode_changes;
-use crate::output::{Entry, EntryKind, HardState, Output, SnapshotMeta, Ticket, Write};
+use crate::output::{EntryKind, HardState, Output, SnapshotMeta, Ticket, Write};
 
 /// One step of raft that must be acknowledged.
 pub(super) struct Writing {
@@ -31,6 +31,10 @@ impl Node {
     /// After every step: takes from raft all that is ready.
     pub(super) fn settle(&mut self) {
         loop {
+            if self.restoring.is_none() && self.are_proposals_due() {
+                // Proposals may be lost.
+                let _ = self.pass_proposals();
+            }
             let raft = &self.raft.raft;
             let term = raft.term;
             let timeout = election::timeout(
@@ -60,11 +64,7 @@ impl Node {
         let committed = ready.take_committed_entries();
         let reads = ready.take_read_states();
         let must_sync = ready.must_sync();
-        let entries: Vec<Entry> = ready
-            .take_entries()
-            .into_iter()
-            .filter_map(from_raft)
-            .collect();
+        let entries = from_raft(ready.entries());
         let snapshot = (!ready.snapshot().is_empty())
             .then(|| snapshot_meta(ready.snapshot()))
             .flatten();
@@ -107,12 +107,13 @@ impl Node {
             let ticket = Ticket(self.tickets);
             self.enqueue(ticket, number, false, after, commit);
         }
-        self.decided
-            .extend(committed.into_iter().filter_map(|entry| {
-                // The log's own copy, which shares its bytes.
-                let own = self.raft.store().get(entry.index);
-                own.cloned().or_else(|| from_raft(entry))
-            }));
+        for entry in committed {
+            // The log's own copy, which shares its bytes.
+            match self.raft.store().get(entry.index) {
+                Some(own) => self.decided.push_back(own.clone()),
+                None => self.decided.extend(from_raft(&[entry])),
+            }
+        }
         for read in reads {
             if let Some((_, life, ctx)) = check::read_context(&read.request_ctx)
                 && life == self.seed
