@@ -129,7 +129,8 @@ pub(super) fn write(
     at: u64,
     out: &mut Vec<u8>,
 ) {
-    let mut frame = vec![0; FRAME_HEAD];
+    let mut frame = Vec::with_capacity(FRAME_HEAD + records.iter().map(Record::len).sum::<usize>());
+    frame.resize(FRAME_HEAD, 0);
     for record in records {
         let (kind, index, term, payload): (_, _, _, &[u8]) = match record {
             Record::Begin { index, term } => (BEGIN, *index, *term, &[]),
@@ -160,6 +161,17 @@ pub(super) fn write(
     head[12..16].copy_from_slice(&head_crc.to_le_bytes());
     head[16..].copy_from_slice(&crc32c_append(head_crc, body).to_le_bytes());
     lay(&frame, at, out);
+}
+
+impl Record {
+    /// Its bytes in a frame: kind, index, term, length and payload.
+    fn len(&self) -> usize {
+        let payload = match self {
+            Self::Entry { payload, .. } | Self::HardState(payload) => payload.len(),
+            Self::Begin { .. } | Self::Restart { .. } | Self::Truncate { .. } => 0,
+        };
+        1 + 8 + 8 + 4 + payload
+    }
 }
 
 /// Adds `frame` with its marks.

@@ -15,6 +15,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use node::metrics::Histogram;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -68,6 +69,8 @@ pub struct Worker<T> {
     progress: Arc<AtomicU64>,
     /// Set when the worker ends: a snapshot that is being written is abandoned.
     stopping: Arc<AtomicBool>,
+    /// A lazy write without entries. The thread would only keep it, so it is not woken for it.
+    lazy: Option<(T, Bytes)>,
 }
 
 enum Task<T> {
@@ -118,11 +121,27 @@ impl<T: Send + 'static> Worker<T> {
             thread: Some(thread),
             progress,
             stopping,
+            lazy: None,
         })
     }
 
     /// Queues a job. After a failure, which was reported, jobs are dropped.
-    pub fn submit(&self, job: Job<T>) {
+    pub fn submit(&mut self, job: Job<T>) {
+        let job = match job {
+            Job::Write { ticket, mut write } if write.snapshot.is_none() => {
+                let earlier = self.lazy.take().map(|(_, hard_state)| hard_state);
+                write.hard_state = write.hard_state.or(earlier);
+                if write.lazy && write.entries.is_empty() {
+                    self.lazy = write.hard_state.map(|hard_state| (ticket, hard_state));
+                    return;
+                }
+                Job::Write { ticket, write }
+            }
+            job @ (Job::Write { .. } | Job::Save(_)) => {
+                self.pass_lazy();
+                job
+            }
+        };
         let _ = self.tasks.send(Task::Job(job));
     }
 
@@ -147,8 +166,22 @@ impl<T: Send + 'static> Worker<T> {
     }
 }
 
+impl<T> Worker<T> {
+    fn pass_lazy(&mut self) {
+        if let Some((ticket, hard_state)) = self.lazy.take() {
+            let write = Write {
+                hard_state: Some(hard_state),
+                lazy: true,
+                ..Write::default()
+            };
+            let _ = self.tasks.send(Task::Job(Job::Write { ticket, write }));
+        }
+    }
+}
+
 impl<T> Drop for Worker<T> {
     fn drop(&mut self) {
+        self.pass_lazy();
         self.stopping.store(true, Ordering::Relaxed);
         let _ = self.tasks.send(Task::End);
     }
@@ -320,7 +353,6 @@ mod tests {
     use std::sync::Mutex;
 
     use crate::log::{Contents, Disk, Entry, Faults, Found, Owner, Ram};
-    use bytes::Bytes;
     use tokio::sync::mpsc::unbounded_channel;
 
     fn write(index: u64) -> Write {
@@ -372,6 +404,36 @@ mod tests {
         assert!(told.try_recv().is_err());
     }
 
+    #[test]
+    fn a_lazy_hard_state_is_written_with_the_next_entry_or_at_the_end() {
+        let disk = Ram::new();
+        let (done, mut told) = unbounded_channel();
+        let lazy = |ticket, text: &'static str| Job::Write {
+            ticket,
+            write: Write {
+                hard_state: Some(text.into()),
+                lazy: true,
+                ..Write::default()
+            },
+        };
+        let mut worker = Worker::start(open(&disk), done, timing()).unwrap();
+        worker.submit(lazy(1, "first"));
+        worker.submit(lazy(2, "second"));
+        let (ticket, write) = (3, write(1));
+        worker.submit(Job::Write { ticket, write });
+        let written = told.blocking_recv();
+        assert!(matches!(written, Some(Done::Written { ticket: 3, .. })));
+        let is_written = |text: &str| {
+            let segment = disk.read(&crate::log::segment_name(1)).unwrap();
+            segment.windows(text.len()).any(|it| it == text.as_bytes())
+        };
+        assert!(is_written("second") && !is_written("first"));
+        worker.submit(lazy(4, "last"));
+        assert!(!is_written("last"));
+        drop(worker.finish());
+        assert!(is_written("last"));
+    }
+
     /// A snapshot whose content is complete when the other end of the channel is dropped.
     #[derive(Debug)]
     struct Held(Mutex<Receiver<()>>);
@@ -389,7 +451,7 @@ mod tests {
         let mut log = open(&disk);
         log.append(&[write(1)]).unwrap();
         let (done, mut told) = unbounded_channel();
-        let worker = Worker::start(log, done, timing()).unwrap();
+        let mut worker = Worker::start(log, done, timing()).unwrap();
         let state = |index, data: Arc<dyn Contents>| Snapshot {
             index,
             term: 1,
@@ -434,7 +496,7 @@ mod tests {
             ..Faults::default()
         });
         let (done, mut told) = unbounded_channel();
-        let worker = Worker::start(log, done, timing()).unwrap();
+        let mut worker = Worker::start(log, done, timing()).unwrap();
         for index in 1..=2 {
             let ticket = index;
             let write = write(index);

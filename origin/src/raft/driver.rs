@@ -294,8 +294,9 @@ impl Driver {
         messages: Vec<Bytes>,
         fault: &mpsc::Sender<Status>,
     ) {
+        let now = now();
         for message in messages {
-            let Err(error) = self.member.handle_peer(from, &message, now()) else {
+            let Err(error) = self.member.handle_peer(from, &message, now) else {
                 continue;
             };
             if matches!(error, member::Error::OurFolder(_)) {
@@ -315,10 +316,10 @@ impl Driver {
         if !self.edges.contains_key(&attach) {
             return;
         }
-        let lead = *self.lead.borrow();
+        let (lead, now) = (*self.lead.borrow(), now());
         for message in messages {
             self.traces.heard(attach, &message, lead);
-            if let Err(error) = self.member.handle_edge(attach, message, now()) {
+            if let Err(error) = self.member.handle_edge(attach, message, now) {
                 tracing::warn!(attach = attach.0, %error, "refused a message of an edge");
                 self.detach(attach, Status::invalid_argument(error.to_string()));
                 return;
@@ -327,6 +328,7 @@ impl Driver {
     }
 
     fn handle_outputs(&mut self) {
+        let now = now();
         while let Some(output) = self.member.poll_output() {
             match output {
                 Output::ToPeer { to, message } => {
@@ -347,7 +349,7 @@ impl Driver {
                 } => {
                     let lead = *self.lead.borrow();
                     self.traces.persist(ticket, &write, lead);
-                    self.commits.given(&write.entries, lead.here, now());
+                    self.commits.given(&write.entries, lead.here, now);
                     let write = record::write(&write, state);
                     self.worker.submit(Job::Write { ticket, write });
                 }
@@ -369,10 +371,10 @@ impl Driver {
                 }
                 Output::Applied(applied) => {
                     self.traces.applied(&applied);
-                    self.commits.applied(&applied, now());
+                    self.commits.applied(&applied, now);
                     for effect in &applied.effects {
                         if let Effect::Claim(claim::Effect::Stream { key, state }) = effect {
-                            self.hub.ledger_changed(key, state, now());
+                            self.hub.ledger_changed(key, state, now);
                         }
                         if let Effect::Access(effect) = effect {
                             self.raft.set_access(self.member.ledger().access());
@@ -384,7 +386,7 @@ impl Driver {
                 Output::Restored { index } => {
                     tracing::info!(%index, "replaced the state by a snapshot of the leader");
                     self.hub
-                        .ledger_restored(index, self.member.ledger().streams(), now());
+                        .ledger_restored(index, self.member.ledger().streams(), now);
                     self.raft.set_access(self.member.ledger().access());
                 }
                 Output::Membership(membership) => self.handle_membership(membership),

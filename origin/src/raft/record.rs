@@ -24,7 +24,7 @@ const MEMBERSHIP: u8 = 2;
 pub(super) fn write(write: &consensus::Write, state: Option<Arc<member::Snapshot>>) -> log::Write {
     log::Write {
         snapshot: state.map(snapshot),
-        entries: write.entries.iter().map(entry).collect(),
+        entries: entries(&write.entries),
         hard_state: write.hard_state.as_ref().map(hard_state),
         lazy: !write.must_sync,
     }
@@ -45,18 +45,22 @@ impl Contents for member::Snapshot {
     }
 }
 
-fn entry(entry: &Entry) -> log::Entry {
-    let mut payload = BytesMut::with_capacity(1 + entry.data.len());
-    payload.put_u8(match entry.kind {
-        EntryKind::Command => COMMAND,
-        EntryKind::Membership => MEMBERSHIP,
-    });
-    payload.put_slice(&entry.data);
-    log::Entry {
-        index: entry.index.0,
-        term: entry.term,
-        payload: payload.freeze(),
-    }
+/// Their payloads share one allocation.
+fn entries(entries: &[Entry]) -> Vec<log::Entry> {
+    let mut block = BytesMut::with_capacity(entries.iter().map(|entry| 1 + entry.data.len()).sum());
+    let record = |entry: &Entry| {
+        block.put_u8(match entry.kind {
+            EntryKind::Command => COMMAND,
+            EntryKind::Membership => MEMBERSHIP,
+        });
+        block.put_slice(&entry.data);
+        log::Entry {
+            index: entry.index.0,
+            term: entry.term,
+            payload: block.split().freeze(),
+        }
+    };
+    entries.iter().map(record).collect()
 }
 
 fn hard_state(hard_state: &HardState) -> Bytes {
