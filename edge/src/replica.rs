@@ -264,8 +264,9 @@ impl Task {
                     if count == 0 {
                         until = Some(Instant::now() + END_TIMEOUT);
                     }
+                    let now = now();
                     for request in batch.drain(..) {
-                        self.handle(request);
+                        self.handle(request, now);
                     }
                 }
                 event = self.attach.next_event(&mut self.ready) => self.handle_attachment(event),
@@ -275,8 +276,7 @@ impl Task {
         }
     }
 
-    fn handle(&mut self, request: Request) {
-        let now = now();
+    fn handle(&mut self, request: Request, now: std::time::Instant) {
         let replica = &mut self.replica;
         match request {
             Request::Object {
@@ -334,8 +334,9 @@ impl Task {
                 self.replica.handle_attached_link(now());
             }
             AttachEvent::Received(messages) => {
+                let now = now();
                 for message in messages {
-                    if let Err(error) = self.handle_message(message) {
+                    if let Err(error) = self.handle_message(message, now) {
                         warn!(error, "detaching from an origin that violates the protocol");
                         self.detach();
                         return;
@@ -346,10 +347,10 @@ impl Task {
         }
     }
 
-    fn handle_message(&mut self, message: Bytes) -> Result<(), String> {
+    fn handle_message(&mut self, message: Bytes, now: std::time::Instant) -> Result<(), String> {
         let message = ToEdge::decode(message).map_err(|error| error.to_string())?;
         let span = delivery_span(&message);
-        let handled = self.replica.handle_message(message, now());
+        let handled = self.replica.handle_message(message, now);
         if span.is_some() {
             self.span = span;
             self.carry_out();

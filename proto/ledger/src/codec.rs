@@ -96,10 +96,15 @@ pub(crate) trait Coded: Sized {
 
 /// A whole message: its format, and the value.
 pub(crate) fn encode<T: Coded>(value: &T) -> Bytes {
+    encode_with(|to| value.put(to))
+}
+
+/// A whole message: its format, and what `put` writes.
+pub(crate) fn encode_with(put: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     // Most writes to an object fit.
     let mut to = Vec::with_capacity(512);
     to.push(FORMAT);
-    value.put(&mut to);
+    put(&mut to);
     Bytes::from(to)
 }
 

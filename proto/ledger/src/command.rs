@@ -94,6 +94,11 @@ impl Command {
         decode(Reader::copying(bytes), COMMAND_BYTES_MAX)
     }
 
+    /// As [`Self::decode`], for a command that is not kept: byte strings are slices of `bytes`.
+    pub(crate) fn decode_shared(bytes: &Bytes) -> Result<Self, Error> {
+        decode(Reader::sharing(bytes), COMMAND_BYTES_MAX)
+    }
+
     /// The trace context of an encoded command, without decoding the rest; empty if it has none
     /// or is malformed.
     #[must_use]

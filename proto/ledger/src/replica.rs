@@ -313,7 +313,7 @@ impl Replica {
         }
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) must be called.
+    /// When [`handle_timeout`](Self::handle_timeout) must be called. It may find nothing to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.next()

@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Rows of one chunk: a chunk is copied in microseconds, and the list of the chunks of 200,000
 /// rows in less than a millisecond.
@@ -18,11 +19,13 @@ const CHUNK_MAX: usize = 128;
 type Chunk<K, V> = Vec<(K, Arc<V>)>;
 
 /// See the [module](self).
-#[derive(Clone)]
 pub(crate) struct Table<K, V> {
     /// In order. No chunk is empty.
     chunks: Vec<Arc<Chunk<K, V>>>,
     len: usize,
+    /// The place of the row that was found last: chunk times [`CHUNK_MAX`] plus row. An entry looks up
+    /// the same row several times. It is only a guess, and atomic because threads share copies.
+    last: AtomicUsize,
 }
 
 impl<K: Ord + Clone, V: Clone> Table<K, V> {
@@ -32,14 +35,21 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
 
     /// The chunk for a key, and the row that has it or where it belongs.
     fn find(&self, key: &K) -> (usize, Result<usize, usize>) {
+        let last = self.last.load(Ordering::Relaxed);
+        let (chunk, row) = (last / CHUNK_MAX, last % CHUNK_MAX);
+        let guess = self.chunks.get(chunk).and_then(|rows| rows.get(row));
+        if guess.is_some_and(|row| row.0 == *key) {
+            return (chunk, Ok(row));
+        }
         let Some(later) = self.chunks.get(1..) else {
             return (0, Err(0));
         };
         let chunk = later.partition_point(|rows| rows[0].0 <= *key);
-        (
-            chunk,
-            self.chunks[chunk].binary_search_by(|row| row.0.cmp(key)),
-        )
+        let row = self.chunks[chunk].binary_search_by(|row| row.0.cmp(key));
+        if let Ok(row) = row {
+            self.last.store(chunk * CHUNK_MAX + row, Ordering::Relaxed);
+        }
+        (chunk, row)
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
@@ -110,6 +120,17 @@ impl<K, V> Default for Table<K, V> {
         Self {
             chunks: Vec::new(),
             len: 0,
+            last: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl<K, V> Clone for Table<K, V> {
+    fn clone(&self) -> Self {
+        Self {
+            chunks: self.chunks.clone(),
+            len: self.len,
+            ..Self::default()
         }
     }
 }

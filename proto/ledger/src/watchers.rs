@@ -322,7 +322,7 @@ impl Watchers {
             return Err(Refusal::NotAttached);
         };
         // Only valid commands may enter the log, and an edge may propose only for itself.
-        match Command::decode(&command) {
+        match Command::decode_shared(&command) {
             Ok(Command::Propose(proposal)) if proposal.edge == *edge => {
                 self.outputs.push_back(Output::Propose(command));
                 Ok(())
@@ -386,9 +386,10 @@ impl Watchers {
         if self.attached.is_empty() {
             return;
         }
-        let mut concerned: BTreeMap<AttachId, Vec<usize>> = BTreeMap::new();
+        // Attachments, and the places of the effects that concern them.
+        let mut concerned: Vec<(AttachId, usize)> = Vec::new();
         for (place, effect) in applied.effects.iter().enumerate() {
-            let mut concern = |id: AttachId| concerned.entry(id).or_default().push(place);
+            let mut concern = |id: AttachId| concerned.push((id, place));
             match effect.audience() {
                 Audience::Edge(to) => {
                     self.attached.get(to).copied().map(&mut concern);
@@ -407,22 +408,15 @@ impl Watchers {
                 Audience::Origins => {}
             }
         }
-        let mut alike: BTreeMap<Vec<usize>, Vec<AttachId>> = BTreeMap::new();
-        for (id, places) in concerned {
-            alike.entry(places).or_default().push(id);
-        }
-        for (places, ids) in alike {
-            let effects = places
-                .iter()
-                .filter_map(|place| applied.effects.get(*place).cloned())
-                .collect();
-            let messages = parts::applied(Applied {
-                index: applied.index,
-                trace: applied.trace.clone(),
-                effects,
-            });
-            for id in ids {
+        concerned.sort_unstable();
+        let mut shares: Vec<_> = concerned.chunk_by(|one, next| one.0 == next.0).collect();
+        shares.sort_by(|one, other| places(one).cmp(places(other)));
+        for alike in shares.chunk_by(|one, next| places(one).eq(places(next))) {
+            let effects = places(alike[0]).map(|place| &applied.effects[place]);
+            let messages = parts::applied(applied.index, &applied.trace, effects);
+            for share in alike {
                 for message in messages.iter().cloned() {
+                    let id = share[0].0;
                     self.outputs.push_back(Output::ToEdge { id, message });
                 }
             }
@@ -441,4 +435,9 @@ impl Watchers {
         let message = message.encode();
         self.outputs.push_back(Output::ToEdge { id, message });
     }
+}
+
+/// The places of the effects that one attachment is sent.
+fn places(share: &[(AttachId, usize)]) -> impl ExactSizeIterator<Item = usize> + Clone {
+    share.iter().map(|(_, place)| *place)
 }

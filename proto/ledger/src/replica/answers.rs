@@ -144,7 +144,7 @@ impl Replica {
         let pending = session.answered(seq);
         match session.due() {
             Some(due) => self.timers.set(Timer::Due(id), due),
-            None => self.timers.cancel(&Timer::Due(id)),
+            None => self.timers.stop(&Timer::Due(id)),
         }
         self.progressed(id, now);
         Some((who, pending?.content))

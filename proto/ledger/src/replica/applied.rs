@@ -33,29 +33,30 @@ impl Replica {
         }
 
         // An answer is sent together with the change that it is about.
-        let mut changing: BTreeSet<Asker> = BTreeSet::new();
+        let mut changing: Vec<Asker> = Vec::new();
         for effect in &applied.effects {
             if let Effect::Object(object::Effect::Changed { by: Some(by), .. }) = effect {
-                changing.insert(*by);
+                changing.push(*by);
             }
         }
+        changing.sort_unstable();
         let mut answers: BTreeMap<Asker, Answer> = BTreeMap::new();
-        let mut effects = Vec::with_capacity(applied.effects.len());
-        for effect in applied.effects {
+        let mut effects = applied.effects;
+        effects.retain(|effect| {
             if let Effect::Answer {
                 to,
                 session,
                 seq,
                 answer,
-            } = &effect
+            } = effect
                 && *to == life
-                && changing.contains(&(*session, *seq))
+                && changing.binary_search(&(*session, *seq)).is_ok()
             {
                 answers.insert((*session, *seq), answer.clone());
-            } else {
-                effects.push(effect);
+                return false;
             }
-        }
+            true
+        });
         for effect in effects {
             match effect {
                 Effect::Answer {

@@ -39,6 +39,12 @@ pub(super) fn written(
     held: &Held,
     is_writing: impl Fn(&SlotName) -> bool,
 ) -> Vec<ObjectEvent> {
+    // Nearly every batch sets one slot, which still has that value.
+    if let ([SlotOp::Set { slot, value }], []) = (ops, refused)
+        && held.get(slot) == Some(value)
+    {
+        return vec![ObjectEvent::Success { slot: slot.clone() }];
+    }
     let mut events = Vec::with_capacity(ops.len());
     // The state that the subscriber has after these events, of the slots that they name.
     let mut belief: BTreeMap<&SlotName, Option<&SlotValue>> = BTreeMap::new();

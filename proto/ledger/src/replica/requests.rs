@@ -315,10 +315,7 @@ impl Replica {
             trace
         };
         session.push(content, Some(due), trace);
-        let timer = Timer::Due(id);
-        if !self.timers.is_set(&timer) {
-            self.timers.set(timer, due);
-        }
+        self.timers.start(Timer::Due(id), due);
     }
 
     /// A session for a client that has none.

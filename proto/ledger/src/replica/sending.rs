@@ -112,14 +112,16 @@ impl Replica {
                 }
             }
         }
-        if session.is_under_way() && !self.timers.is_set(&Timer::Retry(id)) {
-            let at = now + session.pause;
-            self.timers.set(Timer::Retry(id), at);
+        if session.is_under_way() {
+            self.timers.start(Timer::Retry(id), now + session.pause);
         }
+        let is_left = session.subscriber.is_none() && id != self.own;
         for (who, content, handed) in refused {
             self.refuse_unsubscribed(who, content, handed);
         }
-        self.finish_if_drained(id, now);
+        if is_left {
+            self.finish_if_drained(id, now);
+        }
     }
 
     /// Proposes all unanswered requests again.
@@ -138,11 +140,9 @@ impl Replica {
     /// The number was applied.
     pub(super) fn progressed(&mut self, id: SessionId, now: Instant) {
         let timer = Timer::Retry(id);
-        self.timers.cancel(&timer);
-        if let Some(session) = self.sessions.get(&id)
-            && session.is_under_way()
-        {
-            self.timers.set(timer, now + session.pause);
+        match self.sessions.get(&id) {
+            Some(session) if session.is_under_way() => self.timers.set(timer, now + session.pause),
+            Some(_) | None => self.timers.stop(&timer),
         }
     }
 

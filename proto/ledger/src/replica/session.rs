@@ -207,11 +207,9 @@ impl Session {
     /// Whether the client waits for an earlier answer about the same object. Clients get answers in
     /// the order of their requests; the ledger's come in another order if a repeated request is
     /// lost.
-    pub(super) fn is_behind(&self, pending: &Pending) -> bool {
-        let concerned = |pending: &Pending| match &pending.content {
-            Content::Write { key, .. } | Content::Send { key, .. } if !pending.silent => {
-                Some(key.clone())
-            }
+    pub(super) fn is_behind<'a>(&'a self, pending: &'a Pending) -> bool {
+        let concerned = |pending: &'a Pending| match &pending.content {
+            Content::Write { key, .. } | Content::Send { key, .. } if !pending.silent => Some(key),
             Content::Write { .. }
             | Content::Send { .. }
             | Content::Lock { .. }
@@ -223,7 +221,7 @@ impl Session {
             self.requests
                 .iter()
                 .take_while(|earlier| earlier.seq < pending.seq)
-                .any(|earlier| concerned(earlier).as_ref() == Some(&key))
+                .any(|earlier| concerned(earlier) == Some(key))
         })
     }
 

@@ -112,7 +112,8 @@ impl Watchers {
             Some(missed) => {
                 self.send(id, &ToEdge::Resumed { index: seen });
                 for applied in missed {
-                    for message in parts::applied(applied) {
+                    let effects = applied.effects.iter();
+                    for message in parts::applied(applied.index, &applied.trace, effects) {
                         self.outputs.push_back(Output::ToEdge { id, message });
                     }
                 }

@@ -1,11 +1,11 @@
 //! Splits messages that are too long.
 
 use bytes::Bytes;
-use model::{EdgeLife, Epoch, ObjectKey, StreamKey, Version};
+use model::{EdgeLife, Epoch, LogIndex, ObjectKey, StreamKey, Version};
 
 use super::{FOLLOWED_MAX, Refusal};
 use crate::codec::{parts, size};
-use crate::effect::Applied;
+use crate::effect::{Applied, Effect};
 use crate::ledger::Ledger;
 use crate::limits::{ATTACHED_BYTES_MAX, HELD_MAX, PART_BYTES};
 use crate::wire::ToEdge;
@@ -88,22 +88,17 @@ fn total<T: crate::codec::Coded>(parts: &[Vec<T>]) -> usize {
     parts.iter().flatten().map(size).sum()
 }
 
-/// The effects of an entry, in one message or several.
-pub(super) fn applied(applied: Applied) -> Vec<Bytes> {
-    let message = ToEdge::Applied(applied);
-    let bytes = message.encode();
+/// Effects of an entry, in one message or several.
+pub(super) fn applied<'a>(
+    index: LogIndex,
+    trace: &Bytes,
+    effects: impl ExactSizeIterator<Item = &'a Effect> + Clone,
+) -> Vec<Bytes> {
+    let bytes = ToEdge::encode_applied(index, trace, effects.clone());
     if bytes.len() <= PART_BYTES {
         return vec![bytes];
     }
-    let ToEdge::Applied(applied) = message else {
-        return vec![bytes];
-    };
-    let Applied {
-        index,
-        trace,
-        effects,
-    } = applied;
-    let mut parts = parts(effects);
+    let mut parts = parts(effects.cloned());
     let last = parts.pop().unwrap_or_default();
     let of = |effects| Applied {
         index,
@@ -120,12 +115,10 @@ pub(super) fn applied(applied: Applied) -> Vec<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use model::{
-        AppInstance, AppName, InstanceName, LogIndex, ObjectName, SlotName, SlotValue, VhostName,
-    };
+    use model::{AppInstance, AppName, InstanceName, ObjectName, SlotName, SlotValue, VhostName};
 
     use super::*;
-    use crate::effect::{Effect, ObjectChange};
+    use crate::effect::ObjectChange;
     use crate::limits::{BATCH_OPS_MAX, MESSAGE_BYTES_MAX, OBJECT_BYTES_MAX, SLOTS_MAX};
     use crate::object;
 
@@ -167,7 +160,7 @@ mod tests {
             trace: Bytes::from_static(b"trace"),
             effects: (2..12).map(largest).collect(),
         };
-        let messages = applied(whole.clone());
+        let messages = applied(whole.index, &whole.trace, whole.effects.iter());
         assert_eq!(messages.len(), 10, "each fills a part");
         let mut effects = Vec::new();
         for (place, message) in messages.into_iter().enumerate() {
@@ -187,11 +180,14 @@ mod tests {
     fn small_effects_are_one_message() {
         let little = Applied {
             index: LogIndex(7),
-            trace: Bytes::new(),
-            effects: Vec::new(),
+            trace: Bytes::from_static(b"trace"),
+            effects: vec![Effect::Object(object::Effect::Unlocked {
+                key: key(),
+                token: 3,
+            })],
         };
-        let message = ToEdge::Applied(little.clone()).encode();
-        assert_eq!(applied(little), [message]);
+        let messages = applied(little.index, &little.trace, little.effects.iter());
+        assert_eq!(messages, [ToEdge::Applied(little).encode()]);
     }
 
     #[test]

@@ -1,10 +1,14 @@
 //! The encoding of the messages.
 
 use bytes::Bytes;
+use model::LogIndex;
 
 use super::{ToEdge, ToOrigin};
-use crate::codec::{Error, FORMAT, Reader, decode, encode, layout};
+use crate::codec::{
+    Coded as _, Error, FORMAT, Reader, decode, encode, encode_with, layout, put_bytes, put_several,
+};
 use crate::command::Command;
+use crate::effect::Effect;
 use crate::limits::{COMMAND_BYTES_MAX, MESSAGE_BYTES_MAX};
 
 impl ToOrigin {
@@ -40,6 +44,20 @@ fn proposed(message: &[u8]) -> Result<&[u8], Error> {
 }
 
 impl ToEdge {
+    /// An [`Applied`](Self::Applied) with these effects, which are not copied for it.
+    pub(crate) fn encode_applied<'a>(
+        index: LogIndex,
+        trace: &[u8],
+        effects: impl ExactSizeIterator<Item = &'a Effect>,
+    ) -> Bytes {
+        encode_with(|to| {
+            to.push(2);
+            index.put(to);
+            put_bytes(to, trace);
+            put_several(to, effects);
+        })
+    }
+
     /// The message as it travels.
     #[must_use]
     pub fn encode(&self) -> Bytes {
