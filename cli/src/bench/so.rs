@@ -200,10 +200,8 @@ fn cpu_of(pids: &[u32]) -> Duration {
 
 /// A text of this length that differs from turn to turn.
 fn text(len: usize, turn: u64) -> String {
-    let mut text = format!("{turn:016x}");
-    while text.len() < len {
-        text.push('x');
-    }
+    let mut text = "x".repeat(len.max(16));
+    text.replace_range(..16, &format!("{turn:016x}"));
     text.truncate(len.max(1));
     text
 }

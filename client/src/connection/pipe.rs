@@ -149,15 +149,15 @@ impl Pipe {
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-        let count = self.unsent.len().min(SLICES_MAX);
-        for (slice, bytes) in slices.iter_mut().zip(&self.unsent) {
-            *slice = IoSlice::new(bytes);
-        }
         let io = Pin::new(&mut *self.io);
-        let mut rest = ready!(match slices.get(..count).unwrap_or_default() {
-            [only] => io.poll_write(cx, only),
-            slices => io.poll_write_vectored(cx, slices),
+        let mut rest = ready!(if let ([only], []) = self.unsent.as_slices() {
+            io.poll_write(cx, only)
+        } else {
+            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+            for (slice, bytes) in slices.iter_mut().zip(&self.unsent) {
+                *slice = IoSlice::new(bytes);
+            }
+            io.poll_write_vectored(cx, &slices[..self.unsent.len().min(SLICES_MAX)])
         })?;
         if rest == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));

@@ -79,5 +79,6 @@ pub(crate) fn size(count: u32) -> usize {
 
 /// Decodes text. Both formats use UTF-8; invalid sequences become U+FFFD.
 pub(crate) fn text(bytes: &[u8]) -> Arc<str> {
-    String::from_utf8_lossy(bytes).into()
+    // The strict check is several times faster, and nearly all text passes it.
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), Into::into)
 }

@@ -214,7 +214,11 @@ impl Writer {
     }
 
     fn chunks(&mut self, head: Head, stream: StreamId, payload: &Bytes) {
-        self.len += image_len(head.time, payload.len(), self.chunk_size);
+        let len = image_len(head.time, payload.len(), self.chunk_size);
+        self.len += len;
+        if payload.len() < limits::REFERENCE_FROM {
+            self.tail.reserve(len);
+        }
         head.put(payload.len(), stream, &mut self.tail);
         let size = self.chunk_size as usize;
         let mut at = 0;

@@ -78,7 +78,8 @@ pub fn decode(value: &SlotValue) -> Result<Value, amf::Error> {
 /// # Errors
 /// The value cannot be encoded.
 pub fn encode(value: &Value) -> Result<SlotValue, amf::Error> {
-    let mut out = BytesMut::new();
+    // Most values fit. Growing from nothing takes an allocation for each part.
+    let mut out = BytesMut::with_capacity(256);
     amf0::write(value, &mut out)?;
     Ok(SlotValue(out.freeze()))
 }

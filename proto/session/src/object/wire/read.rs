@@ -1,5 +1,6 @@
 //! Decodes the body of a shared-object message.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,7 +23,7 @@ impl ObjectMessage {
         if body.len() > bounds.bytes {
             return Err(Error::TooLong { len: body.len() });
         }
-        let mut body = Reader::new(body.clone());
+        let mut body = Reader { body, rest: body };
         let mut names = Names::Plain;
         if encoding == ObjectEncoding::Amf3 {
             match body.u8()? {
@@ -45,7 +46,8 @@ impl ObjectMessage {
         while !body.is_empty() {
             let number = body.u8()?;
             let len = size(body.u32()?);
-            let data = Reader::new(body.take(len)?);
+            let rest = body.take(len)?;
+            let data = Reader { rest, ..body };
             events.read(number, data, &mut names)?;
         }
         Ok(Self {
@@ -71,7 +73,7 @@ impl Events {
         Ok(())
     }
 
-    fn read(&mut self, number: u8, mut data: Reader, names: &mut Names) -> Result<(), Error> {
+    fn read(&mut self, number: u8, mut data: Reader<'_>, names: &mut Names) -> Result<(), Error> {
         match number {
             1 => self.push(WireEvent::Use),
             2 => self.push(WireEvent::Release),
@@ -85,12 +87,12 @@ impl Events {
             5 => self.slots(data, names, |slot| WireEvent::Success { slot }),
             6 => self.push(WireEvent::Send(data.rest())),
             7 => {
-                let code = data.plain()?;
+                let code = data.plain()?.into();
                 // Some servers omit the level.
                 let level = if data.is_empty() {
                     "".into()
                 } else {
-                    data.plain()?
+                    data.plain()?.into()
                 };
                 self.push(WireEvent::Status { code, level })
             }
@@ -121,7 +123,7 @@ impl Events {
 
     fn slots(
         &mut self,
-        mut data: Reader,
+        mut data: Reader<'_>,
         names: &mut Names,
         event: impl Fn(SlotName) -> WireEvent,
     ) -> Result<(), Error> {
@@ -134,13 +136,13 @@ impl Events {
     fn pairs(
         &mut self,
         number: u8,
-        mut data: Reader,
+        mut data: Reader<'_>,
         names: &mut Names,
         event: impl Fn(SlotName, SlotValue) -> WireEvent,
     ) -> Result<(), Error> {
         while !data.is_empty() {
             let slot = names.slot(&mut data)?;
-            let Some((value, len)) = value::read(&data.0) else {
+            let Some((value, len)) = value::read(&data.rest()) else {
                 let event = number;
                 return self.push(WireEvent::Unreadable { event, slot });
             };
@@ -160,9 +162,9 @@ enum Names {
 }
 
 impl Names {
-    fn next(&mut self, data: &mut Reader) -> Result<Arc<str>, Error> {
+    fn next(&mut self, data: &mut Reader<'_>) -> Result<Arc<str>, Error> {
         let Self::Amf3(known) = self else {
-            return data.plain();
+            return data.plain().map(Arc::from);
         };
         // AMF3 §1.3.2: the low bit tells a string from a reference.
         let header = data.u29()?;
@@ -170,7 +172,7 @@ impl Names {
         if header & 1 == 0 {
             return known.get(number).cloned().ok_or(Error::NoSuchName);
         }
-        let name = data.text(number)?;
+        let name = Arc::<str>::from(data.text(number)?);
         // AMF3 §1.3.2: the empty string is never sent as a reference.
         if !name.is_empty() {
             known.push(name.clone());
@@ -178,37 +180,37 @@ impl Names {
         Ok(name)
     }
 
-    fn slot(&mut self, data: &mut Reader) -> Result<SlotName, Error> {
-        let name = self.next(data)?;
-        SlotName::new(&name).map_err(|_| Error::SlotTooLong { len: name.len() })
+    fn slot(&mut self, data: &mut Reader<'_>) -> Result<SlotName, Error> {
+        let slot =
+            |name: &str| SlotName::new(name).map_err(|_| Error::SlotTooLong { len: name.len() });
+        match self {
+            Self::Plain => slot(&data.plain()?),
+            Self::Amf3(_) => slot(&self.next(data)?),
+        }
     }
 }
 
 /// The unread part of a body.
-struct Reader(Bytes);
+struct Reader<'a> {
+    body: &'a Bytes,
+    rest: &'a [u8],
+}
 
-impl Reader {
-    const fn new(bytes: Bytes) -> Self {
-        Self(bytes)
-    }
-
+impl<'a> Reader<'a> {
     const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rest.is_empty()
     }
 
-    fn rest(self) -> Bytes {
-        self.0
+    fn rest(&self) -> Bytes {
+        self.body.slice_ref(self.rest)
     }
 
-    fn take(&mut self, len: usize) -> Result<Bytes, Error> {
-        if len > self.0.len() {
-            return Err(Error::Truncated);
-        }
-        Ok(self.0.split_to(len))
+    fn take(&mut self, len: usize) -> Result<&'a [u8], Error> {
+        self.rest.split_off(..len).ok_or(Error::Truncated)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        let array = *self.0.first_chunk::<N>().ok_or(Error::Truncated)?;
+        let array = *self.rest.first_chunk::<N>().ok_or(Error::Truncated)?;
         self.take(N)?;
         Ok(array)
     }
@@ -234,14 +236,14 @@ impl Reader {
         Ok(number << 8 | u32::from(self.u8()?))
     }
 
-    fn plain(&mut self) -> Result<Arc<str>, Error> {
+    fn plain(&mut self) -> Result<Cow<'a, str>, Error> {
         let len = self.array().map(u16::from_be_bytes)?;
         self.text(usize::from(len))
     }
 
     /// Invalid UTF-8 is replaced by U+FFFD, as everywhere in AMF.
-    fn text(&mut self, len: usize) -> Result<Arc<str>, Error> {
-        Ok(String::from_utf8_lossy(&self.take(len)?).as_ref().into())
+    fn text(&mut self, len: usize) -> Result<Cow<'a, str>, Error> {
+        Ok(String::from_utf8_lossy(self.take(len)?))
     }
 }
 
