@@ -102,7 +102,9 @@ struct Shard {
     is_closing: Cell<bool>,
     /// Notified when the edge closes its clients.
     closed: Notify,
-    /// Clients with unwritten updates of objects.
+    /// Clients with unwritten responses about objects. They wait for them, so they are written first.
+    answered: RefCell<Vec<Rc<Client>>>,
+    /// Other clients with unwritten updates of objects.
     updated: RefCell<Vec<Rc<Client>>>,
     /// Spans of these updates.
     deliveries: RefCell<Vec<Arc<DeliverySpan>>>,
@@ -144,6 +146,7 @@ impl Shard {
             left: Notify::new(),
             is_closing: Cell::new(false),
             closed: Notify::new(),
+            answered: RefCell::default(),
             updated: RefCell::default(),
             deliveries: RefCell::default(),
         };

@@ -1,5 +1,7 @@
 //! Events of shared objects for the clients of a shard.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use ledger::replica::Recipients;
@@ -49,7 +51,7 @@ impl Shard {
             Recipients::One(one) => {
                 if let Some(client) = self.client(one.0) {
                     client.handle_response(&update);
-                    self.flush_later(client);
+                    flush_later(client, &self.answered);
                     count = 1;
                 }
             }
@@ -67,7 +69,7 @@ impl Shard {
                 for one in own {
                     if let Some(client) = self.client(one.0) {
                         client.handle_update(&encoded);
-                        self.flush_later(client);
+                        flush_later(client, &self.updated);
                         count += 1;
                     }
                 }
@@ -80,17 +82,17 @@ impl Shard {
         }
     }
 
-    fn flush_later(&self, client: std::rc::Rc<Client>) {
-        if client.mark_updated() {
-            self.updated.borrow_mut().push(client);
-        }
-    }
-
     /// Writes to each client with updates, once.
     pub(super) fn flush_updated(&self) {
-        for client in self.updated.take() {
+        for client in self.answered.take().into_iter().chain(self.updated.take()) {
             client.flush_updates();
         }
         self.deliveries.borrow_mut().clear();
+    }
+}
+
+fn flush_later(client: Rc<Client>, list: &RefCell<Vec<Rc<Client>>>) {
+    if client.mark_updated() {
+        list.borrow_mut().push(client);
     }
 }
