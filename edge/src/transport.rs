@@ -5,6 +5,7 @@
 //! task waits for room when its socket is full.
 
 mod outbox;
+mod pages;
 mod rtmpe;
 mod shared;
 mod socket;
@@ -22,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use self::outbox::Outbox;
+pub(crate) use self::pages::{PageFile, Pages};
 use self::shared::Shared;
 use self::socket::Socket;
 use crate::limits::{OUTBOX_HIGH_WATER, READ_BUFFER, WRITE_SLICES};
@@ -312,13 +314,20 @@ impl Transport {
         let Self::Bytes(stream) = self else {
             return Ok(None);
         };
-        if stream.outbox.is_empty() {
-            return stream.socket.flush(cx).map(|()| None);
+        let ByteStream { socket, outbox, .. } = &mut **stream;
+        if outbox.is_empty() {
+            return socket.flush(cx).map(|()| None);
         }
-        let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
-        let count = stream.outbox.slices(&mut slices);
-        let written = stream.socket.write(cx, &slices[..count])?;
-        stream.outbox.advance(written);
+        let pages = outbox.pages();
+        let written = match pages.and_then(|(pages, len)| socket.send_pages(pages, len)) {
+            Some(sent) => sent,
+            None => {
+                let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
+                let count = outbox.slices(&mut slices);
+                socket.write(cx, &slices[..count])?
+            }
+        };
+        outbox.advance(written);
         Ok(Some(written))
     }
 
@@ -373,8 +382,101 @@ impl ByteStream {
         !self.outbox.fills_a_write() && self.outbox.len() < OUTBOX_HIGH_WATER
     }
 
-    /// Queues encoded messages of a stream that the client plays.
-    pub(crate) fn push_media(&mut self, bytes: Bytes) {
-        self.outbox.push_media(bytes);
+    /// Whether bytes can be sent from a file: the kernel gets them as they are.
+    pub(crate) const fn takes_pages(&self) -> bool {
+        matches!(self.socket, Socket::Tcp(_))
+    }
+
+    /// Queues encoded messages of a stream that the client plays. `pages` has the same bytes.
+    pub(crate) fn push_media(&mut self, bytes: Bytes, pages: Option<Pages>) {
+        self.outbox.push_media(bytes, pages);
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::io::Read as _;
+    use std::net::{TcpListener, TcpStream};
+
+    use socket2::SockRef;
+
+    use super::*;
+
+    /// A transport with a small send buffer, and the client's end.
+    async fn connected() -> (Transport, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (socket, _) = listener.accept().unwrap();
+        socket.set_nonblocking(true).unwrap();
+        socket.set_nodelay(true).unwrap();
+        SockRef::from(&socket).set_send_buffer_size(50_000).unwrap();
+        let spoken = Spoken {
+            http: false,
+            rtmpe: false,
+        };
+        let opened = Transport::open(Incoming::Tcp(socket), None, 1, Duration::MAX, spoken);
+        let Ok(Opened::Rtmp(transport)) = opened.await else {
+            panic!("the socket is not taken");
+        };
+        (transport, client)
+    }
+
+    async fn write_once(transport: &mut Transport) -> io::Result<Option<usize>> {
+        std::future::poll_fn(|cx| match transport.write(Some(cx)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+            done => Poll::Ready(done),
+        })
+        .await
+    }
+
+    fn queue(transport: &mut Transport, bytes: Vec<u8>, pages: Option<Pages>) {
+        let Transport::Bytes(stream) = transport else {
+            panic!("it is no byte stream");
+        };
+        stream.push_media(bytes.into(), pages);
+    }
+
+    /// The file gets other bytes than the queue, which shows where each byte came from.
+    #[tokio::test]
+    async fn bytes_come_from_the_file_while_it_is_open_and_then_from_the_queue() {
+        const LEN: usize = 2_000_000;
+        let counted = |from: u8| (from..from + 101).cycle().take(LEN).collect::<Vec<_>>();
+        let (filed, queued) = (counted(0), counted(128));
+        let (mut transport, mut client) = connected().await;
+        let mut file = PageFile::default();
+        file.append(b"an earlier burst").unwrap();
+        queue(&mut transport, b"before".into(), None);
+        queue(&mut transport, queued.clone(), file.append(&filed).ok());
+        queue(&mut transport, b"after".into(), None);
+        let received = std::thread::spawn(move || {
+            let mut all = Vec::new();
+            client.read_to_end(&mut all).unwrap();
+            all
+        });
+
+        assert_eq!(write_once(&mut transport).await.unwrap(), Some(6));
+        let mut sent = 0;
+        for _ in 0..2 {
+            sent += write_once(&mut transport).await.unwrap().unwrap();
+        }
+        assert!(sent < LEN, "the socket took everything");
+        drop(file);
+        while write_once(&mut transport).await.unwrap().is_some() {}
+        drop(transport);
+        let expected = [b"before", &filed[..sent], &queued[sent..], b"after"].concat();
+        assert!(received.join().unwrap() == expected);
+    }
+
+    #[tokio::test]
+    async fn a_client_that_has_left_is_an_error_for_bytes_of_a_file_too() {
+        let (mut transport, client) = connected().await;
+        drop(client);
+        let (mut file, bytes) = (PageFile::default(), vec![7; 4_000_000]);
+        let pages = file.append(&bytes).unwrap();
+        queue(&mut transport, bytes, Some(pages));
+        while let Ok(written) = write_once(&mut transport).await {
+            assert!(written.is_some(), "everything was sent");
+        }
     }
 }

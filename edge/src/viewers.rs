@@ -247,8 +247,7 @@ impl Viewers {
                 return true;
             }
             stream.flush_at.set(None);
-            stream.begin_flush();
-            stream.visit(Viewer::flush);
+            stream.flush();
             if let Some(delay) = stream.take_delay() {
                 self.metrics.delivery.observe(delay);
             }

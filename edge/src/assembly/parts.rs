@@ -117,8 +117,8 @@ impl Parts {
         let count = shard_count(&config);
         let tunnels = web.tunnels.clone();
         let (shards, inboxes): (Vec<_>, Vec<_>) = (0..count).map(shard::channel).unzip();
-        // The runtime of each shard opens five descriptors of its own.
-        let sockets = node::descriptors::for_clients(config.limits.connections, count * 5);
+        // The runtime of each shard opens five descriptors of its own, and its viewers a `PageFile`.
+        let sockets = node::descriptors::for_clients(config.limits.connections, count * 6);
         let permits = Permits::new(
             config.limits.connections,
             (

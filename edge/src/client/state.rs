@@ -150,6 +150,10 @@ impl State {
 
     /// Stops RTMFP flows while the client may not be read.
     pub(super) fn hold_flows(&mut self) {
+        // This runs for each viewer and write, and the answer takes a look at all parts of the client.
+        if !matches!(self.transport, Transport::Flows(_)) {
+            return;
+        }
         let is_held = !self.wants_input() && self.ending.is_none();
         if let Transport::Flows(flows) = &mut self.transport {
             flows.hold(is_held);

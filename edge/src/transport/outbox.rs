@@ -5,6 +5,7 @@ use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
 
+use super::pages::Pages;
 use crate::limits::WRITE_SLICES;
 
 /// A queue of shared byte strings, the first of which may be partly written.
@@ -18,6 +19,14 @@ pub(super) struct Outbox {
 struct Piece {
     bytes: Bytes,
     is_media: bool,
+    /// The same bytes in a file.
+    pages: Option<Pages>,
+}
+
+impl Piece {
+    fn open_pages(&self) -> Option<&Pages> {
+        self.pages.as_ref().filter(|pages| pages.is_open())
+    }
 }
 
 impl Outbox {
@@ -43,26 +52,40 @@ impl Outbox {
 
     /// Queues bytes.
     pub(super) fn push(&mut self, bytes: Bytes) {
-        self.queue(bytes, false);
+        self.queue(bytes, false, None);
     }
 
     /// Queues bytes of a stream that the client plays.
-    pub(super) fn push_media(&mut self, bytes: Bytes) {
+    pub(super) fn push_media(&mut self, bytes: Bytes, pages: Option<Pages>) {
         self.media += bytes.len();
-        self.queue(bytes, true);
+        self.queue(bytes, true, pages);
     }
 
-    fn queue(&mut self, bytes: Bytes, is_media: bool) {
+    fn queue(&mut self, bytes: Bytes, is_media: bool, pages: Option<Pages>) {
         if !bytes.is_empty() {
             self.len += bytes.len();
-            self.queue.push_back(Piece { bytes, is_media });
+            self.queue.push_back(Piece {
+                bytes,
+                is_media,
+                pages,
+            });
         }
     }
 
-    /// Fills `slices` from the front of the queue, for one vectored write. Returns how many.
+    /// The first bytes of the queue, and their number, if they can be sent from a file.
+    pub(super) fn pages(&self) -> Option<(&Pages, usize)> {
+        let front = self.queue.front()?;
+        Some((front.open_pages()?, front.bytes.len()))
+    }
+
+    /// Fills `slices` from the front of the queue, for one vectored write. Returns how many. They end
+    /// before later bytes that can be sent from a file.
     pub(super) fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; WRITE_SLICES]) -> usize {
         let mut count = 0;
         for (slot, piece) in slices.iter_mut().zip(&self.queue) {
+            if count > 0 && piece.open_pages().is_some() {
+                break;
+            }
             *slot = IoSlice::new(&piece.bytes);
             count += 1;
         }
@@ -79,6 +102,9 @@ impl Outbox {
             }
             if taken < front.bytes.len() {
                 front.bytes.advance(taken);
+                if let Some(pages) = &mut front.pages {
+                    pages.advance(taken);
+                }
                 return;
             }
             written -= taken;
@@ -125,7 +151,7 @@ mod tests {
     fn media_is_not_counted_as_responses() {
         let mut outbox = Outbox::default();
         outbox.push(Bytes::from_static(&[1; 10]));
-        outbox.push_media(Bytes::from_static(&[2; 20]));
+        outbox.push_media(Bytes::from_static(&[2; 20]), None);
         outbox.push(Bytes::from_static(&[3; 5]));
         for (written, left) in [(0, (35, 15)), (15, (20, 5)), (17, (3, 3)), (3, (0, 0))] {
             outbox.advance(written);

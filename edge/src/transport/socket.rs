@@ -1,6 +1,7 @@
 //! A TCP or TLS socket, written with or without a waker.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::Connection;
+use super::pages::Pages;
 use crate::metrics::Protocol;
 
 /// Longest read from TLS: one record.
@@ -135,6 +137,16 @@ impl Socket {
             Self::Tls(tls) => write(&mut **tls, cx, slices),
             Self::Pipe(_, pipe) => write(pipe, cx, slices),
         }
+    }
+
+    /// Sends what the socket takes now of `len` bytes in a file. `None` if it took nothing, for any
+    /// reason: [`Self::write`] then has the reason, or copies the bytes.
+    pub(super) fn send_pages(&self, pages: &Pages, len: usize) -> Option<usize> {
+        let Self::Tcp(tcp) = self else {
+            return None;
+        };
+        let sent = tcp.try_io(Interest::WRITABLE, || pages.send(tcp.as_fd(), len));
+        sent.ok().filter(|sent| *sent > 0)
     }
 
     /// Writes what TLS has encrypted. `WouldBlock` if some of it is left.

@@ -8,6 +8,8 @@ use media::{Backlog, Marks, Read, View};
 use model::{Frame, Kind, MediaTime, Position, Slot};
 use rtmp::{MessageKind, StreamId};
 
+use crate::transport::{PageFile, Pages};
+
 /// The time at which a player gets a frame. `onMetaData` always comes at 0: at any other time, players
 /// built on FFmpeg take it for subtitles.
 pub(super) fn shown_at(frame: &Frame, time: MediaTime) -> MediaTime {
@@ -80,7 +82,27 @@ pub(super) struct Burst {
     bytes: Bytes,
     /// Where traced frames end in it.
     ends: Vec<(Position, usize)>,
+    in_file: InFile,
 }
+
+/// Whether the bytes of a burst are in a file.
+enum InFile {
+    /// No viewer has asked.
+    Unasked,
+    /// One has. It may be the only one: it has just joined, or lags.
+    Asked,
+    /// `None` if the system has refused.
+    Done(Option<Pages>),
+}
+
+/// Shorter bursts are copied into a socket as fast as they are referred to.
+const SENDFILE_BYTES_MIN: usize = 8 * 1024;
+
+/// Writing a file costs as much as it saves with eight viewers.
+const SENDFILE_VIEWERS_MIN: usize = 16;
+
+/// Bytes to all viewers from which on a file also pays for being opened and closed.
+const SENDFILE_TOTAL_MIN: usize = 1024 * 1024;
 
 /// Bursts kept until the backlog changes. Usually one is enough; viewers that join together share others.
 pub(super) const BURSTS: usize = 8;
@@ -121,6 +143,7 @@ impl Burst {
             after,
             bytes: out.freeze(),
             ends,
+            in_file: InFile::Unasked,
         })
     }
 
@@ -132,6 +155,29 @@ impl Burst {
     /// The bytes, and the view after them.
     pub(super) fn read(&self) -> (Bytes, View) {
         (self.bytes.clone(), self.after.clone())
+    }
+
+    /// Its bytes in `file`, if that is cheaper for so many viewers than a copy for each.
+    pub(super) fn pages(&mut self, file: &mut PageFile, viewers: usize) -> Option<Pages> {
+        let len = self.bytes.len();
+        if len < SENDFILE_BYTES_MIN
+            || viewers < SENDFILE_VIEWERS_MIN
+            || len * viewers < SENDFILE_TOTAL_MIN
+        {
+            return None;
+        }
+        match &self.in_file {
+            InFile::Unasked => {
+                self.in_file = InFile::Asked;
+                None
+            }
+            InFile::Asked => {
+                let pages = file.append(&self.bytes).ok();
+                self.in_file = InFile::Done(pages.clone());
+                pages
+            }
+            InFile::Done(pages) => pages.clone(),
+        }
     }
 
     /// Whether these are its bytes.

@@ -14,7 +14,7 @@ use super::recorded::Recorded;
 use super::stream::{Store, WatchedStream};
 use crate::rtmfp::Flows;
 use crate::trace::Watch;
-use crate::transport::Transport;
+use crate::transport::{ByteStream, Pages, Transport};
 
 /// A play from the live point.
 pub(crate) struct Play {
@@ -64,6 +64,16 @@ struct Current<'a> {
     time: MediaTime,
     /// `None` for a configuration in force where the view joins.
     at: Option<Position>,
+}
+
+/// Media for a viewer that gets chunks.
+#[derive(Default)]
+struct Chunks {
+    /// Precedes the image, if the viewer has times of its own.
+    front: Bytes,
+    image: Bytes,
+    /// The image in a file.
+    pages: Option<Pages>,
 }
 
 /// A frame for a viewer that gets whole messages.
@@ -274,14 +284,14 @@ impl Play {
                 if !bytes.has_room_for_media() {
                     return Next::Nothing;
                 }
-                match self.next_image(bytes.chunk_size()) {
-                    Found::Media((front, image)) => {
+                match self.next_image(bytes) {
+                    Found::Media(chunks) => {
                         self.has_source = true;
                         if !watch.is_empty() {
-                            self.note_read(watch, bytes.queued(), Some(&image));
+                            self.note_read(watch, bytes.queued(), Some(&chunks.image));
                         }
-                        bytes.push_media(front);
-                        bytes.push_media(image);
+                        bytes.push_media(chunks.front, None);
+                        bytes.push_media(chunks.image, chunks.pages);
                         Next::Written
                     }
                     Found::Notice(notice) => self.notice(notice, watch, bytes.queued()),
@@ -390,8 +400,8 @@ impl Play {
         (begins > last && is_due).then_some(0)
     }
 
-    /// The next bytes in chunks of `chunk_size`, in two parts of which the first may be empty.
-    fn next_image(&mut self, chunk_size: u32) -> Found<(Bytes, Bytes)> {
+    /// The next bytes for a byte stream.
+    fn next_image(&mut self, to: &ByteStream) -> Found<Chunks> {
         if !self.may_read() {
             return Found::Nothing;
         }
@@ -400,33 +410,37 @@ impl Play {
             backlog,
             images,
             bursts,
+            file,
             traced,
         } = &mut *store;
         let shape = Shape {
             stream: self.id,
-            chunk_size,
+            chunk_size: to.chunk_size(),
         };
         let is_shared = self.stream.is_shared();
         let shift = self.shift;
         if self.length.is_none() && shift == 0 && self.recording.is_none() && !self.is_replaced {
-            let burst = match bursts.iter().find(|burst| burst.fits(shape, &self.view)) {
-                Some(burst) => Some(burst),
+            let burst = match bursts.iter().position(|it| it.fits(shape, &self.view)) {
+                Some(found) => bursts.get_mut(found),
                 None if bursts.len() < BURSTS => {
                     let built = Burst::build(&self.view, backlog, shape, traced);
-                    built.map(|burst| {
-                        bursts.push(burst);
-                        &bursts[bursts.len() - 1]
-                    })
+                    built.map(|burst| bursts.push_mut(burst))
                 }
                 None => None,
             };
             if let Some(burst) = burst {
-                let (bytes, after) = burst.read();
+                let (image, after) = burst.read();
                 self.view = after;
+                let file = file.as_mut().filter(|_| to.takes_pages());
+                let pages = file.and_then(|file| burst.pages(file, self.stream.viewers()));
                 if !is_shared && traced.is_empty() {
                     bursts.clear();
                 }
-                return Found::Media((Bytes::new(), bytes));
+                return Found::Media(Chunks {
+                    image,
+                    pages,
+                    ..Chunks::default()
+                });
             }
         }
         match read(&mut self.view, backlog, self.length, &mut self.began) {
@@ -438,12 +452,17 @@ impl Play {
                 let build = |time| image(current.frame, time, shape);
                 let shared = current.at.filter(|_| is_shared);
                 let shared = shared.map(|at| images.get(shape, at, || build(current.time)));
-                Found::Media(match shared {
+                let (front, image) = match shared {
                     Some(image) if shift == 0 => (Bytes::new(), image),
                     Some(image) => {
                         at_time(&image, time).unwrap_or_else(|| (Bytes::new(), build(time)))
                     }
                     None => (Bytes::new(), build(time)),
+                };
+                Found::Media(Chunks {
+                    front,
+                    image,
+                    pages: None,
                 })
             }
             Found::Notice(notice) => Found::Notice(notice),

@@ -306,7 +306,7 @@ impl Recorded {
                     }
                 };
                 while let Some(encoded) = writer.poll_transmit() {
-                    bytes.push_media(encoded);
+                    bytes.push_media(encoded, None);
                 }
                 end.map_or(Step::Written, |end| self.step(end))
             }

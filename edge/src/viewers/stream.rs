@@ -17,6 +17,7 @@ use super::{Viewer, WatchId};
 use crate::limits::TRACED_VIEWERS_MAX;
 use crate::streams::Subscription;
 use crate::trace::Arrival;
+use crate::transport::PageFile;
 
 /// A stream that viewers of this shard play.
 pub(crate) struct WatchedStream {
@@ -45,6 +46,8 @@ pub(super) struct Store {
     pub(super) backlog: Backlog,
     pub(super) images: Images,
     pub(super) bursts: Vec<Burst>,
+    /// Takes bursts for many viewers. It exists during a flush, so a shard has one at most.
+    pub(super) file: Option<PageFile>,
     /// Frames that viewers are watched for.
     pub(super) traced: Marks<()>,
 }
@@ -55,6 +58,7 @@ impl Store {
             backlog,
             images: Images::default(),
             bursts: Vec::new(),
+            file: None,
             traced: Marks::new(),
         }
     }
@@ -148,6 +152,14 @@ impl WatchedStream {
         store.bursts.clear();
     }
 
+    /// Writes to all viewers what their plays find.
+    pub(super) fn flush(&self) {
+        self.begin_flush();
+        self.store.borrow_mut().file = Some(PageFile::default());
+        self.visit(Viewer::flush);
+        self.store.borrow_mut().file = None;
+    }
+
     // ----- traces
 
     /// Watches some viewers for traced frames that have arrived.
@@ -177,7 +189,7 @@ impl WatchedStream {
     }
 
     /// Viewers are about to be written to: ends the wait of traced frames.
-    pub(super) fn begin_flush(&self) {
+    fn begin_flush(&self) {
         if self.arrivals.borrow().is_empty() {
             return;
         }
