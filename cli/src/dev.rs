@@ -58,6 +58,9 @@ pub(crate) struct Flags {
     /// Time for which an edge collects messages, in ms [default: sound waits for the next picture].
     #[arg(long, value_name = "MS")]
     coalesce_ms: Option<u32>,
+    /// The same for messages from an edge to an origin.
+    #[arg(long, value_name = "MS")]
+    publish_coalesce_ms: Option<u32>,
     /// Threads for connections, per edge; 0 is one per core.
     #[arg(long, default_value_t = 0, value_name = "N")]
     shards: usize,
@@ -212,9 +215,11 @@ impl Flags {
             }
             None => config.tls.self_signed = true,
         }
-        if let Some(ms) = self.coalesce_ms {
-            config.play.coalesce = Coalesce::Time(Duration::from_millis(ms.into()));
-        }
+        let time = |ms: u32| Coalesce::Time(Duration::from_millis(ms.into()));
+        config.play.coalesce = self.coalesce_ms.map_or(config.play.coalesce, time);
+        config.publish.coalesce = self
+            .publish_coalesce_ms
+            .map_or(config.publish.coalesce, time);
         Ok(config)
     }
 

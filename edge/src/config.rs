@@ -168,6 +168,8 @@ pub struct Play {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Publish {
+    /// What frames of a stream wait for, so that several leave for the origin in one message.
+    pub coalesce: Coalesce,
     /// How long a publish is kept while no origin carries it.
     #[serde(with = "node::config::duration")]
     pub keep: Duration,
@@ -298,6 +300,7 @@ impl Default for Play {
 impl Default for Publish {
     fn default() -> Self {
         Self {
+            coalesce: Coalesce::Picture,
             keep: Duration::from_secs(30),
             // Longer than the lease of a lost edge, which may hold the name.
             wait: Duration::from_secs(7),

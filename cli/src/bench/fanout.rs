@@ -31,7 +31,8 @@ pub(crate) struct Flags {
     /// Program of SRS.
     #[arg(long, value_name = "FILE")]
     srs_bin: Option<PathBuf>,
-    /// Values of `play.coalesce` to measure: picture, or milliseconds.
+    /// Values of `play.coalesce` to measure: picture, or milliseconds. With publish:MS, most of that time is
+    /// `publish.coalesce`.
     #[arg(
         long,
         value_name = "WAIT",

@@ -1,4 +1,4 @@
-//! The floor: the least possible cost of a fan-out over TCP.
+//! The floor: the least possible cost of a fan-out over TCP that copies the bytes for each player.
 //!
 //! A separate thread accepts the players with the real server session. Then a bare loop writes the
 //! chunks of a synthetic stream to all sockets: each message with one write, or all messages of the
@@ -95,7 +95,9 @@ fn fan_out(flags: &Flags, joins: &mpsc::Receiver<Socket>) {
             );
             waiting.push(image.freeze());
             write_at = match flags.wait {
-                Wait::Ms(ms) => write_at.or(Some(due_at + Duration::from_millis(ms))),
+                Wait::Ms(ms) | Wait::AtPublisher(ms) => {
+                    write_at.or(Some(due_at + Duration::from_millis(ms)))
+                }
                 Wait::Picture if due.kind == MessageKind::Video => Some(due_at),
                 Wait::Picture => None,
             };

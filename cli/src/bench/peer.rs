@@ -91,8 +91,9 @@ impl Kind {
 
 /// The program of SRS, which no distribution has.
 pub(super) fn srs_program(given: Option<&Path>) -> Result<PathBuf, Failure> {
-    let program = given.filter(|program| program.is_file());
-    program.map(Path::to_owned).ok_or_else(|| {
+    // It is started in another folder.
+    let program = given.and_then(|program| program.canonicalize().ok());
+    program.filter(|program| program.is_file()).ok_or_else(|| {
         let what = "--against srs needs the server's program: --srs-bin FILE";
         Failure::Usage(what.to_owned())
     })
@@ -121,9 +122,9 @@ impl Peer {
                 let mut command = Command::new(this_program()?);
                 command.args(["dev", "--origins", "1", "--edges", "1", "--rtmp-port", "0"]);
                 command.args(["--rtmps-port", "0", "--http-port", "0"]);
-                if let Wait::Ms(ms) = wait {
-                    command.args(["--coalesce-ms", &ms.to_string()]);
-                }
+                let (publish, play) = wait.settings();
+                command.args(publish.map(|ms| format!("--publish-coalesce-ms={ms}")));
+                command.args(play.map(|ms| format!("--coalesce-ms={ms}")));
                 command.args(["--shards", &shards.to_string()]);
                 for name in ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_TRACES_EXPORTER"] {
                     command.env_remove(name);

@@ -43,6 +43,9 @@ pub(crate) struct Flags {
     /// `play.coalesce` of Selvage [default: its own].
     #[arg(long, value_name = "TIME")]
     coalesce: Option<String>,
+    /// `publish.coalesce` of Selvage [default: its own].
+    #[arg(long, value_name = "TIME")]
+    publish_coalesce: Option<String>,
     /// Duration of each measurement, in seconds.
     #[arg(long, value_name = "S", default_value_t = 10, value_parser = clap::value_parser!(u64).range(2..=3600))]
     seconds: u64,
@@ -124,6 +127,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
 fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
     let mut servers = vec![Server::Cluster {
         coalesce: flags.coalesce.clone(),
+        publish_coalesce: flags.publish_coalesce.clone(),
     }];
     servers.extend((!flags.without_floor).then_some(Server::Floor));
     for other in &flags.against {
@@ -299,7 +303,10 @@ mod tests {
             parts: vec!["in", "out"],
             samples: cpu.map(sample).into(),
         };
-        let ours = Server::Cluster { coalesce: None };
+        let ours = Server::Cluster {
+            coalesce: None,
+            publish_coalesce: None,
+        };
         let rows = [
             row(ours, [0.9, 0.03, 0.02]),
             row(Server::Peer(Kind::Nginx), [0.02, 0.01, 0.03]),

@@ -10,6 +10,25 @@ pub(super) enum Wait {
     Picture,
     /// Milliseconds.
     Ms(u64),
+    /// Milliseconds, at the publisher's edge.
+    AtPublisher(u64),
+}
+
+/// Precedes the time of [`Wait::AtPublisher`].
+const AT_PUBLISHER: &str = "publish:";
+
+/// What is collected may reach the players' edge in several messages, which it joins again in this time.
+const REJOIN_MS: u64 = 3;
+
+impl Wait {
+    /// `publish.coalesce` and `play.coalesce` in milliseconds, unless they are the default.
+    pub(super) fn settings(self) -> (Option<u64>, Option<u64>) {
+        match self {
+            Self::Picture => (None, None),
+            Self::Ms(ms) => (None, Some(ms)),
+            Self::AtPublisher(ms) => (Some(ms.saturating_sub(REJOIN_MS)), Some(ms.min(REJOIN_MS))),
+        }
+    }
 }
 
 impl fmt::Display for Wait {
@@ -17,6 +36,7 @@ impl fmt::Display for Wait {
         match self {
             Self::Picture => f.pad("picture"),
             Self::Ms(ms) => f.pad(&format!("{ms}ms")),
+            Self::AtPublisher(ms) => f.pad(&format!("{AT_PUBLISHER}{ms}ms")),
         }
     }
 }
@@ -29,9 +49,11 @@ impl FromStr for Wait {
             return Ok(Self::Picture);
         }
         let ms = text.strip_suffix("ms").unwrap_or(text);
-        ms.parse()
-            .map(Self::Ms)
-            .map_err(|_| "expected picture, or a number of milliseconds".to_owned())
+        let wait = match ms.strip_prefix(AT_PUBLISHER) {
+            Some(ms) => ms.parse().map(Self::AtPublisher),
+            None => ms.parse().map(Self::Ms),
+        };
+        wait.map_err(|_| format!("expected picture, milliseconds, or {AT_PUBLISHER}MILLISECONDS"))
     }
 }
 
@@ -41,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_setting_is_read_as_it_is_written() {
-        for text in ["picture", "0ms", "350ms"] {
+        for text in ["picture", "0ms", "350ms", "publish:350ms"] {
             assert_eq!(text.parse::<Wait>().unwrap().to_string(), text);
         }
         assert_eq!("20".parse(), Ok(Wait::Ms(20)));

@@ -350,6 +350,7 @@ fn client_settings(
                 .wait
                 .max(config.publish.timeout + CHALLENGE_TIME),
             timeout: config.publish.timeout,
+            coalesce: config.publish.coalesce.time(),
         },
         publications_max: config.limits.streams.div_ceil(shard_count(config)),
         objects: Arc::new(config.objects.clone()),

@@ -1,4 +1,4 @@
-//! When media leaves for viewers.
+//! When media leaves for viewers, or for an origin.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,6 +13,16 @@ pub enum Coalesce {
     Picture,
     /// This time. 0 sends everything at once.
     Time(Duration),
+}
+
+impl Coalesce {
+    /// The time, if it is one.
+    pub(crate) const fn time(self) -> Option<Duration> {
+        match self {
+            Self::Picture => None,
+            Self::Time(time) => Some(time),
+        }
+    }
 }
 
 const PICTURE: &str = "picture";

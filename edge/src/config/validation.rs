@@ -7,7 +7,7 @@ use access::{Page, Verb};
 use model::EdgeId;
 use node::config::{Invalid, Validate, format_duration};
 
-use super::{Coalesce, Config, Introductions, groups};
+use super::{Config, Introductions, groups};
 
 /// The longest timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -66,12 +66,12 @@ impl Config {
     }
 
     fn validate_times(&self) -> Result<(), Invalid> {
-        if let Coalesce::Time(time) = self.play.coalesce {
-            require(
-                time <= Duration::from_secs(1),
-                ("play.coalesce", format_duration(time)),
-                "at most 1s",
-            )?;
+        for (key, coalesce) in [
+            ("play.coalesce", self.play.coalesce),
+            ("publish.coalesce", self.publish.coalesce),
+        ] {
+            let is_short = coalesce.time() <= Some(Duration::from_secs(1));
+            require(is_short, (key, coalesce), "at most 1s")?;
         }
         let join_age = self.play.join_age;
         require(

@@ -41,6 +41,10 @@ pub const PAST_BYTES: usize = 32 * 1024 * 1024;
 /// second this is more than enough; a picture that is late must not interrupt the sound.
 pub const SOUND_WAIT: Duration = Duration::from_millis(40);
 
+/// Bytes of frames from which on they do not wait for the coalescing time: the publisher must not reach
+/// [`UNSENT_MAX`] because of it.
+pub const COALESCED_BYTES: u64 = UNSENT_MAX / 4;
+
 /// Milliseconds of media behind the newest picture within which another is expected.
 pub const PICTURE_WAIT_MS: u64 = 200;
 

@@ -22,6 +22,7 @@ mod feed;
 mod liveness;
 mod pieces;
 mod uplink;
+mod waiting;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -44,6 +45,9 @@ pub struct Settings {
     pub keep: Duration,
     /// How long a publisher may be silent when another client wants its name.
     pub timeout: Duration,
+    /// How long frames are collected before they leave for the origin. With `None`, only sound waits: for the
+    /// next picture, and for up to [`SOUND_WAIT`](crate::limits::SOUND_WAIT).
+    pub coalesce: Option<Duration>,
 }
 
 /// What the shell must do, in order.
@@ -142,7 +146,7 @@ impl<U: Uplink> Publisher<U> {
                 frames: 0,
                 bytes: 0,
             },
-            feed: Feed::new(),
+            feed: Feed::new(settings.coalesce),
             cadence: Cadence::default(),
             liveness: Liveness::new(now),
             actions: VecDeque::new(),
@@ -236,8 +240,8 @@ impl<U: Uplink> Publisher<U> {
         }
     }
 
-    /// Sends the frames that were pushed, as the origin's credit allows. Sound waits for the next picture,
-    /// for up to [`SOUND_WAIT`](crate::limits::SOUND_WAIT): a message costs more than a frame.
+    /// Sends the frames that were pushed, as the origin's credit allows. They may wait for others, see
+    /// [`Settings::coalesce`].
     pub fn send(&mut self, now: Instant) {
         let arrived = self.cadence.unread_since().unwrap_or(now);
         let skipped = self.feed.send(arrived, now);

@@ -14,8 +14,11 @@ use crate::exit::Failure;
 /// A server to measure.
 #[derive(Clone, Debug)]
 pub(super) enum Server {
-    /// An origin and two edges, with this `play.coalesce` or the default.
-    Cluster { coalesce: Option<String> },
+    /// An origin and two edges, with this `play.coalesce` and `publish.coalesce`, or the defaults.
+    Cluster {
+        coalesce: Option<String>,
+        publish_coalesce: Option<String>,
+    },
     /// A bare relay in one thread.
     Floor,
     /// Another server.
@@ -71,7 +74,10 @@ impl Part {
 impl Servers {
     pub(super) async fn start(server: &Server, bits: u64) -> Result<Self, Failure> {
         let peer = match server {
-            Server::Cluster { coalesce } => return Self::cluster(coalesce.as_deref()).await,
+            Server::Cluster {
+                coalesce,
+                publish_coalesce,
+            } => return Self::cluster(coalesce.as_deref(), publish_coalesce.as_deref()).await,
             Server::Floor => {
                 let mut command = Command::new(this_program()?);
                 command.args(["bench", "streams-floor"]);
@@ -91,7 +97,10 @@ impl Servers {
         })
     }
 
-    async fn cluster(coalesce: Option<&str>) -> Result<Self, Failure> {
+    async fn cluster(
+        coalesce: Option<&str>,
+        publish_coalesce: Option<&str>,
+    ) -> Result<Self, Failure> {
         let folder = TempDir::new().map_err(|source| Failure::Here {
             what: "cannot make a folder".to_owned(),
             source,
@@ -109,9 +118,8 @@ impl Servers {
                 .args(["edge", "--id", name, "--origins", &origins])
                 .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
                 .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
-            if let Some(coalesce) = coalesce {
-                command.env("SELVAGE_PLAY__COALESCE", coalesce);
-            }
+            command.envs(coalesce.map(|it| ("SELVAGE_PLAY__COALESCE", it)));
+            command.envs(publish_coalesce.map(|it| ("SELVAGE_PUBLISH__COALESCE", it)));
             let mut edge = spawn(command)?;
             let addr = listening(&mut edge, "rtmp").await?;
             Ok::<_, Failure>((addr, Part::ours(name, edge)))

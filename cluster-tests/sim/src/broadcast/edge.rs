@@ -28,6 +28,7 @@ const PUBLISHING: publisher::Settings = publisher::Settings {
     wait: Duration::from_secs(4),
     keep: Duration::from_secs(6),
     timeout: Duration::from_secs(2),
+    coalesce: None,
 };
 
 pub(super) struct Edge {

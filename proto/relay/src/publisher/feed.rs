@@ -3,14 +3,12 @@
 use std::time::{Duration, Instant};
 
 use media::{Backlog, Credit, Cursor, Marks, Read};
-use model::{Class, Epoch, Frame, Kind, MediaTime, Position};
+use model::{Class, Epoch, Frame, Position};
 
 use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
-use crate::limits::{
-    PICTURE_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, SOUND_WAIT,
-    UNSENT_MAX,
-};
+use super::waiting::Waiting;
+use crate::limits::{RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX};
 use crate::link::{LinkId, Parting};
 
 pub(super) struct Feed<U: Uplink> {
@@ -26,47 +24,9 @@ pub(super) struct Feed<U: Uplink> {
     ingest_micros: u64,
     /// Traces of frames in the replay.
     samples: Marks<U::Sample>,
-    sound: Sound,
+    waiting: Waiting,
     /// Those of its recording, if there is one.
     pieces: Option<Pieces>,
-}
-
-/// Sound that waits for the next picture.
-#[derive(Default)]
-struct Sound {
-    /// The newest picture.
-    picture: Option<MediaTime>,
-    /// A picture is waiting to be sent, or nothing is expected to follow.
-    is_due: bool,
-    /// When the oldest frame began to wait.
-    since: Option<Instant>,
-}
-
-impl Sound {
-    fn note(&mut self, frame: &Frame) {
-        if frame.kind == Kind::Video {
-            self.picture = Some(frame.time);
-            self.is_due = true;
-        } else {
-            let behind = |picture: MediaTime| frame.time.0.saturating_sub(picture.0);
-            let is_expected = self
-                .picture
-                .map(behind)
-                .is_some_and(|ms| ms < PICTURE_WAIT_MS);
-            self.is_due |= !is_expected;
-        }
-    }
-
-    /// Whether all frames that were read may leave.
-    fn is_ready(&mut self, arrived: Instant, now: Instant) -> bool {
-        let since = *self.since.get_or_insert(arrived);
-        self.is_due || now >= since + SOUND_WAIT
-    }
-
-    fn sent(&mut self) {
-        self.is_due = false;
-        self.since = None;
-    }
 }
 
 struct Attached<U> {
@@ -75,7 +35,7 @@ struct Attached<U> {
 }
 
 impl<U: Uplink> Feed<U> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(coalesce: Option<Duration>) -> Self {
         Self {
             next: Position {
                 epoch: Epoch::default(),
@@ -88,7 +48,7 @@ impl<U: Uplink> Feed<U> {
             detached_since: None,
             ingest_micros: 0,
             samples: Marks::new(),
-            sound: Sound::default(),
+            waiting: Waiting::new(coalesce),
             pieces: None,
         }
     }
@@ -114,7 +74,7 @@ impl<U: Uplink> Feed<U> {
             self.ingest_micros = now_micros;
         }
         self.unsent += frame.payload.len() as u64;
-        self.sound.note(&frame);
+        self.waiting.note(&frame);
         if let Some(pieces) = &mut self.pieces {
             let time_ms = pieces.note(&frame);
             // While no origin carries the publish, nobody makes pieces.
@@ -131,25 +91,25 @@ impl<U: Uplink> Feed<U> {
         self.samples.note(at, sample);
     }
 
-    /// As [`Self::pump`], but sound waits for the next picture. The new frames `arrived` then, or later.
+    /// As [`Self::pump`], but frames may wait for others. The new frames `arrived` then, or later.
     pub(super) fn send(&mut self, arrived: Instant, now: Instant) -> u64 {
-        if self.unsent > 0 && self.sound.is_ready(arrived, now) {
+        if self.unsent > 0 && self.waiting.is_over(self.unsent, arrived, now) {
             self.pump()
         } else {
             0
         }
     }
 
-    /// When waiting sound must be sent.
+    /// When waiting frames must be sent.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.sound.since.map(|since| since + SOUND_WAIT)
+        self.waiting.deadline()
     }
 
     /// Sends what the credit allows. Returns how many frames were lost, because the replay did not
     /// reach back far enough.
     pub(super) fn pump(&mut self) -> u64 {
         let mut skipped = 0;
-        self.sound.sent();
+        self.waiting.sent();
         let Some(Attached { uplink, credit }) = &mut self.attached else {
             return skipped;
         };

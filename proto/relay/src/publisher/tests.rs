@@ -11,6 +11,7 @@ const SETTINGS: Settings = Settings {
     wait: Duration::from_secs(5),
     keep: Duration::from_secs(30),
     timeout: Duration::from_secs(2),
+    coalesce: None,
 };
 
 /// A link that notes what it is given: `C` and a number for a configuration in force, the class and
@@ -187,6 +188,40 @@ fn sound_leaves_with_the_next_picture_but_waits_no_longer_than_it_should() {
     publisher.push(sound(250), 0);
     publisher.send(at(250));
     assert_eq!(link.take(), ["Audio 6"]);
+}
+
+#[test]
+fn with_a_coalescing_time_all_frames_wait_unless_they_are_many() {
+    let (_, begin) = requested();
+    let at = |ms| begin + Duration::from_millis(ms);
+    let settings = Settings {
+        coalesce: Some(Duration::from_millis(100)),
+        ..SETTINGS
+    };
+    let (mut publisher, link) = (Publisher::new(settings, begin), Link::new(1));
+    publisher.handle_grant(link.clone(), grant(1, 0, 1 << 30), begin);
+    for (frame, ms) in [
+        (frame(Class::Key, 5), 5),
+        (sound(23), 23),
+        (frame(Class::Delta, 99), 99),
+    ] {
+        publisher.push(frame, 0);
+        publisher.send(at(ms));
+    }
+    assert!(link.take().is_empty());
+    assert_eq!(publisher.deadline(), Some(at(105)));
+    publisher.handle_timeout(Input::Read, at(105));
+    assert_eq!(link.take(), ["Key 0", "Audio 1", "Delta 2"]);
+    let large = Frame {
+        payload: vec![0; 600_000].into(),
+        ..frame(Class::Delta, 132)
+    };
+    for sent in [&[][..], &["Delta 3", "Delta 4"]] {
+        publisher.push(large.clone(), 0);
+        publisher.send(at(132));
+        assert_eq!(link.take(), sent);
+    }
+    assert_eq!(publisher.deadline(), None);
 }
 
 #[test]

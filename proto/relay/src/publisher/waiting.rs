@@ -1,0 +1,64 @@
+//! How long frames wait for others before they leave for the origin: a message costs more than a frame.
+
+use std::time::{Duration, Instant};
+
+use model::{Frame, Kind, MediaTime};
+
+use crate::limits::{COALESCED_BYTES, PICTURE_WAIT_MS, SOUND_WAIT};
+
+/// The frames that were read and not sent.
+pub(super) struct Waiting {
+    /// See [`Settings::coalesce`](super::Settings::coalesce).
+    coalesce: Option<Duration>,
+    /// The newest picture.
+    picture: Option<MediaTime>,
+    /// A picture is among them, or none is expected to follow.
+    is_complete: bool,
+    /// When the oldest began to wait.
+    since: Option<Instant>,
+}
+
+impl Waiting {
+    pub(super) const fn new(coalesce: Option<Duration>) -> Self {
+        Self {
+            coalesce,
+            picture: None,
+            is_complete: false,
+            since: None,
+        }
+    }
+
+    pub(super) fn note(&mut self, frame: &Frame) {
+        if frame.kind == Kind::Video {
+            self.picture = Some(frame.time);
+            self.is_complete = true;
+        } else {
+            let behind = |picture: MediaTime| frame.time.0.saturating_sub(picture.0);
+            let is_expected = self
+                .picture
+                .map(behind)
+                .is_some_and(|ms| ms < PICTURE_WAIT_MS);
+            self.is_complete |= !is_expected;
+        }
+    }
+
+    /// Whether the frames leave now. They have `bytes` together, and the new ones `arrived` then, or later.
+    pub(super) fn is_over(&mut self, bytes: u64, arrived: Instant, now: Instant) -> bool {
+        self.since.get_or_insert(arrived);
+        let is_enough = match self.coalesce {
+            Some(_) => bytes >= COALESCED_BYTES,
+            None => self.is_complete,
+        };
+        is_enough || self.deadline().is_some_and(|at| at <= now)
+    }
+
+    /// When they leave at the latest.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        Some(self.since? + self.coalesce.unwrap_or(SOUND_WAIT))
+    }
+
+    pub(super) const fn sent(&mut self) {
+        self.is_complete = false;
+        self.since = None;
+    }
+}
