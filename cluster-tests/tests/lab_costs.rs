@@ -1,5 +1,5 @@
 //! What a picture costs, counted in units that do not depend on the machine: allocations, allocated
-//! bytes, writing system calls, and wake-ups; and the memory of a stream.
+//! bytes, reading and writing system calls, and wake-ups; and the memory of a stream.
 //!
 //! An edge and an origin run in this process, publishers and players in others. Each cost has a limit
 //! 10 % above what it was when it was last lowered: raise a limit only for a reason that is worth it.
@@ -16,12 +16,13 @@ use std::alloc::System;
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use edge::{Edge, Origins};
 use node::link::{Listener, duplex};
 use node::shutdown::Drain;
 use origin::Origin;
+use rustix::process::{PTracer, Signal, set_ptracer};
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::{Process, selvage};
 use selvage_cluster_tests::lab::{SOON, pace, until};
@@ -36,6 +37,8 @@ struct Costs {
     allocations: f64,
     /// Allocated bytes for each byte of payload. Each copy into memory of its own adds 1.
     allocated: f64,
+    /// Reads of sockets, also those that find nothing.
+    reads: f64,
     /// Writes to sockets and to wake other threads. The system does not count datagrams.
     writes: f64,
     /// Times that a thread slept and was woken.
@@ -74,6 +77,7 @@ fn a_picture_costs_no_more_than_it_did() {
         Costs {
             allocations: 17.4,
             allocated: 4.95,
+            reads: 1.2,
             writes: 2.94,
             wake_ups: 2.75,
         },
@@ -83,6 +87,8 @@ fn a_picture_costs_no_more_than_it_did() {
         Costs {
             allocations: 10.9,
             allocated: 0.77,
+            // Two for each wake-up at most: a faster machine finds fewer datagrams at a time.
+            reads: 1.48,
             writes: 0.11,
             // One for each acknowledgement. A busy thread finds several at a time.
             wake_ups: 0.74,
@@ -93,6 +99,7 @@ fn a_picture_costs_no_more_than_it_did() {
         Costs {
             allocations: 0.29,
             allocated: 0.082,
+            reads: 0.041,
             writes: 1.04,
             wake_ups: 0.069,
         },
@@ -105,6 +112,7 @@ impl Costs {
         for (name, now, before) in [
             ("allocations", self.allocations, before.allocations),
             ("allocated bytes", self.allocated, before.allocated),
+            ("reads", self.reads, before.reads),
             ("writes", self.writes, before.writes),
             ("wake-ups", self.wake_ups, before.wake_ups),
         ] {
@@ -174,16 +182,20 @@ fn measure_rtmfp(edge: SocketAddr, idle: &Count, players: usize) -> Costs {
 fn least(edge: SocketAddr, idle: &Count, all: usize) -> Costs {
     let pictures = PICTURES_PER_SECOND * WINDOW.as_secs_f64() * all as f64;
     let payload = BITS as f64 / 8.0 * WINDOW.as_secs_f64() * all as f64;
-    let counts = (0..WINDOWS).map(|_| Count::over(WINDOW, edge));
-    let costs = counts.map(|count| Costs {
+    let counts: Vec<_> = (0..WINDOWS).map(|_| Count::over(WINDOW, edge)).collect();
+    let reads = (0..WINDOWS).map(|_| reads_over(WINDOW / 2) * 2.0 / pictures);
+    let reads = reads.fold(f64::INFINITY, f64::min);
+    let costs = counts.into_iter().map(|count| Costs {
         allocations: (count.allocations - idle.allocations) / pictures,
         allocated: (count.allocated - idle.allocated) / payload,
+        reads,
         writes: (count.writes - idle.writes) / pictures,
         wake_ups: (count.wake_ups - idle.wake_ups) / pictures,
     });
     let least = costs.reduce(|one, other| Costs {
         allocations: one.allocations.min(other.allocations),
         allocated: one.allocated.min(other.allocated),
+        reads,
         writes: one.writes.min(other.writes),
         wake_ups: one.wake_ups.min(other.wake_ups),
     });
@@ -230,6 +242,31 @@ impl Count {
             wake_ups: switches.sum(),
         }
     }
+}
+
+/// How often this process reads a socket in some time. The system has no count of `recv`. `strace` slows
+/// the process and wakes it, so nothing else is counted meanwhile.
+fn reads_over(time: Duration) -> f64 {
+    // With Yama a child needs this permission. Systems without it refuse the call.
+    let _ = set_ptracer(PTracer::Any);
+    let mut strace = program("strace", "strace");
+    strace.args([
+        "--follow-forks",
+        "--summary-only",
+        "--summary-columns=calls",
+    ]);
+    strace.args(["--trace=recvfrom,recvmsg,recvmmsg", "--attach"]);
+    let mut strace = Process::spawn("strace", strace.arg(std::process::id().to_string()));
+    until("strace is attached", SOON, || {
+        strace.stderr().contains("attached")
+    });
+    let began = Instant::now();
+    pace(time);
+    strace.signal(Signal::INT);
+    let share = time.as_secs_f64() / began.elapsed().as_secs_f64();
+    let summary = strace.wait(SOON).stderr;
+    let total = summary.lines().find_map(|line| line.strip_suffix("total"));
+    total.expect(&summary).trim().parse::<f64>().unwrap() * share
 }
 
 /// Segments with data that the edge has sent to its clients. `syscw` leaves out `send`, which makes one
