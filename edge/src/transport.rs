@@ -440,7 +440,7 @@ mod tests {
     /// The file gets other bytes than the queue, which shows where each byte came from.
     #[tokio::test]
     async fn bytes_come_from_the_file_while_it_is_open_and_then_from_the_queue() {
-        const LEN: usize = 2_000_000;
+        const LEN: usize = 8_000_000;
         let counted = |from: u8| (from..from + 101).cycle().take(LEN).collect::<Vec<_>>();
         let (filed, queued) = (counted(0), counted(128));
         let (mut transport, mut client) = connected().await;
@@ -449,19 +449,21 @@ mod tests {
         queue(&mut transport, b"before".into(), None);
         queue(&mut transport, queued.clone(), file.append(&filed).ok());
         queue(&mut transport, b"after".into(), None);
+
+        // The client reads between the writes, so each ends when the buffers are full.
+        let mut all = Vec::new();
+        for _ in 0..3 {
+            let (from, written) = (all.len(), write_once(&mut transport).await.unwrap());
+            all.resize(from + written.unwrap(), 0);
+            client.read_exact(&mut all[from..]).unwrap();
+        }
+        let sent = all.len() - b"before".len();
+        assert!((1..LEN).contains(&sent), "the socket took {sent} bytes");
+        drop(file);
         let received = std::thread::spawn(move || {
-            let mut all = Vec::new();
             client.read_to_end(&mut all).unwrap();
             all
         });
-
-        assert_eq!(write_once(&mut transport).await.unwrap(), Some(6));
-        let mut sent = 0;
-        for _ in 0..2 {
-            sent += write_once(&mut transport).await.unwrap().unwrap();
-        }
-        assert!(sent < LEN, "the socket took everything");
-        drop(file);
         while write_once(&mut transport).await.unwrap().is_some() {}
         drop(transport);
         let expected = [b"before", &filed[..sent], &queued[sent..], b"after"].concat();
