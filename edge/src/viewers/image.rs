@@ -157,7 +157,7 @@ impl Burst {
         (self.bytes.clone(), self.after.clone())
     }
 
-    /// Its bytes in `file`, if that is cheaper for so many viewers than a copy for each.
+    /// Returns where its bytes are in `file`. `None` if a copy for each viewer is cheaper.
     pub(super) fn pages(&mut self, file: &mut PageFile, viewers: usize) -> Option<Pages> {
         let len = self.bytes.len();
         if len < SENDFILE_BYTES_MIN
