@@ -134,9 +134,11 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
         publisher.await.expect("no publisher panics");
     }
     let writes = writer.await.expect("the writer does not panic");
+    // The judge takes the final version from the connections that are still open.
+    let mut readers = Vec::new();
     for (edge, number) in edges.iter().zip(1_000..) {
         let reader = Member::join_kept(*edge, "board", number, &recorder);
-        reader.await.expect("every edge has the object");
+        readers.push(reader.await.expect("every edge has the object"));
     }
     judge::demand(&recorder.history());
     let closed = stage.closed.lock().unwrap().clone();
