@@ -207,6 +207,8 @@ impl Flags {
         if self.bind.is_loopback() {
             // On other addresses the admin port needs a token.
             config.admin.listen = Some(self.listen(self.admin_port.unwrap_or(9352), index)?);
+            // All clients have the address of this machine.
+            config.limits.connections_per_address = config.limits.connections;
         }
         match certificate {
             Some(files) => {
@@ -303,4 +305,21 @@ fn hint(edge: &Edge, key: Option<&str>) -> String {
 )]
 fn say(text: &str) {
     eprintln!("{text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn one_address_may_have_all_connections_only_on_the_loopback() {
+        for (bind, may) in [("127.0.0.1", true), ("0.0.0.0", false)] {
+            let command = Flags::augment_args(clap::Command::new("dev"));
+            let flags = Flags::from_arg_matches(&command.get_matches_from(["dev", "--bind", bind]));
+            let limits = flags.unwrap().edge_config(0, None, None).unwrap().limits;
+            assert_eq!(limits.connections_per_address == limits.connections, may);
+        }
+    }
 }
