@@ -373,3 +373,24 @@ fn a_second_dev_cluster_takes_free_ports_and_reports_them() {
     assert!(!refused.status.success());
     assert!(refused.stderr.contains(&port), "{}", refused.stderr);
 }
+
+#[test]
+fn the_benchmark_of_shared_objects_measures_writers_subscribers_and_the_floor() {
+    let args = "bench so --without-etcd --writers 4 --seconds 1 --subscribers 20 --writes 5";
+    let args: Vec<_> = args.split(' ').collect();
+    let said = run(&args).well("the benchmark").stdout;
+    let figures = |begin: &str| -> Vec<f64> {
+        let (_, rest) = said.split_once(begin).expect(&said);
+        let words = rest.lines().next().unwrap().split(' ');
+        words.filter_map(|word| word.parse().ok()).collect()
+    };
+    for (begin, count) in [
+        ("| selvage | 4 |", 4),
+        ("5 writes:", 5),
+        ("the floor is", 1),
+    ] {
+        let figures = figures(begin);
+        assert_eq!(figures.len(), count, "{said}");
+        assert!(figures.iter().all(|figure| *figure > 0.0), "{said}");
+    }
+}

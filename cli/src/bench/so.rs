@@ -2,6 +2,7 @@
 //! subscribers.
 
 mod etcd;
+mod floor;
 mod ours;
 
 use std::fmt::Write as _;
@@ -10,6 +11,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::task::JoinSet;
 
 use super::report::Spread;
 use super::usage;
@@ -41,7 +43,8 @@ pub(crate) struct Flags {
 
 const HELP: &str = "\
 Three origins and two edges run as processes on this machine, with their logs in the folder for temporary
-files. etcd has three members with its defaults, on the same disk. Each writer has one pending write.";
+files. etcd has three members with its defaults, on the same disk. Each writer has one pending write.
+The floor of the fan-out is a bare loop that sends a value into each subscriber's socket.";
 
 /// Connections, first elections and caches are not measured.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -49,25 +52,65 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Between two writes of the fan-out.
 const EVERY: Duration = Duration::from_millis(100);
 
+/// The time in which writes and CPU time are counted.
+#[derive(Clone, Copy, Debug)]
+struct Window {
+    from: Instant,
+    until: Instant,
+}
+
+impl Window {
+    /// Begins after the warm-up.
+    fn new(length: Duration) -> Self {
+        let from = Instant::now() + WARM_UP;
+        let until = from + length;
+        Self { from, until }
+    }
+
+    /// Waits for the end, and returns the CPU time of these processes within the window.
+    async fn cpu(self, pids: Vec<u32>) -> Duration {
+        tokio::time::sleep_until(self.from.into()).await;
+        let before = cpu_of(&pids);
+        tokio::time::sleep_until(self.until.into()).await;
+        cpu_of(&pids).saturating_sub(before)
+    }
+}
+
 /// Answered writes.
 #[derive(Clone, Debug, Default)]
 struct Sample {
     /// Microseconds of each.
     times: Vec<u64>,
+    /// The CPU time of the servers.
+    cpu: Duration,
 }
 
 impl Sample {
-    /// Records a write that is answered now, if it is within the window.
-    fn note(&mut self, begun: Instant, from: Instant, until: Instant) {
+    /// Records a write that is answered now, if that is within the window.
+    fn note(&mut self, begun: Instant, window: Window) {
         let now = Instant::now();
-        if begun >= from && now <= until {
+        if (window.from..=window.until).contains(&now) {
             let time = now.duration_since(begun).as_micros();
             self.times.push(u64::try_from(time).unwrap_or(u64::MAX));
         }
     }
 
-    fn add(&mut self, other: Self) {
-        self.times.extend(other.times);
+    /// Waits for all writers, and measures the processes of the servers meanwhile.
+    async fn collect(
+        mut writers: JoinSet<Result<Self, Failure>>,
+        window: Window,
+        pids: Vec<u32>,
+    ) -> Result<Self, Failure> {
+        let times = async {
+            let mut times = Vec::new();
+            while let Some(done) = writers.join_next().await {
+                let sample = done.map_err(|error| Failure::Ended(error.to_string()))??;
+                times.extend(sample.times);
+            }
+            Ok::<_, Failure>(times)
+        };
+        let (times, cpu) = tokio::try_join!(times, async { Ok(window.cpu(pids).await) })?;
+        Ok(Self { times, cpu })
     }
 }
 
@@ -97,64 +140,63 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let mut rows = Vec::new();
     {
         let ours = ours::Selvage::start().await?;
-        for &writers in &flags.writers {
-            let before = cpu_of(&ours.pids());
-            let sample = ours.write(writers, value, seconds, WARM_UP).await?;
-            let spent = cpu_of(&ours.pids()).saturating_sub(before);
-            rows.push(row("selvage", writers, seconds, sample, spent));
-        }
+        // First, because closing the objects of many writers would count as its cost.
         if flags.subscribers > 0 {
-            let mut fanout = ours
-                .fan_out(flags.subscribers, value, flags.writes, EVERY)
-                .await?;
-            let (committed, last) = (
-                Spread::of(&mut fanout.committed),
-                Spread::of(&mut fanout.last),
-            );
-            say(&format!(
-                "fan-out: 1 writer, {} subscribers on 2 edges, {} writes: {:.2} CPU us per delivered \
-                 change; write to own answer p50 {:.2} ms, p99 {:.2} ms; write to the last \
-                 subscriber p50 {:.2} ms, p99 {:.2} ms\n",
-                flags.subscribers,
-                flags.writes,
-                fanout.cpu,
-                millis(committed.p50),
-                millis(committed.p99),
-                millis(last.p50),
-                millis(last.p99),
-            ));
+            fan_out(&ours, flags).await?;
+        }
+        for &writers in &flags.writers {
+            let sample = ours.write(writers, value, seconds).await?;
+            rows.push(row("selvage", writers, seconds, sample));
         }
     }
     if !flags.without_etcd {
         let etcd = etcd::Etcd::start().await?;
         for &writers in &flags.writers {
-            let from = Instant::now() + WARM_UP;
-            let before = cpu_of(&etcd.pids());
-            let sample = etcd.write(writers, value, from, from + seconds).await?;
-            let spent = cpu_of(&etcd.pids()).saturating_sub(before);
-            rows.push(row("etcd", writers, seconds, sample, spent));
+            let sample = etcd.write(writers, value, seconds).await?;
+            rows.push(row("etcd", writers, seconds, sample));
         }
     }
     say(&table(&rows));
     Ok(())
 }
 
-fn row(
-    server: &'static str,
-    writers: usize,
-    seconds: Duration,
-    mut sample: Sample,
-    spent: Duration,
-) -> Row {
+/// Measures one writer without subscribers, with them, and the floor.
+async fn fan_out(ours: &ours::Selvage, flags: &Flags) -> Result<(), Failure> {
+    let (subscribers, value, writes) = (flags.subscribers, usize::from(flags.value), flags.writes);
+    let alone = ours.fan_out(0, value, writes, EVERY).await?;
+    let mut fanout = ours.fan_out(subscribers, value, writes, EVERY).await?;
+    let floor = move || floor::fan_out(subscribers, value, writes, EVERY);
+    let floor = tokio::task::spawn_blocking(floor)
+        .await
+        .map_err(|error| Failure::Ended(error.to_string()))?
+        .map_err(|source| here("cannot measure the floor", source))?;
+    let each = |cpu: Duration| cpu.as_secs_f64() * 1e6 / (subscribers * writes).max(1) as f64;
+    let committed = Spread::of(&mut fanout.committed);
+    let last = Spread::of(&mut fanout.last);
+    say(&format!(
+        "fan-out: 1 writer, {subscribers} subscribers on 2 edges, {writes} writes: {:.2} CPU us per \
+         delivered change; write to own answer p50 {:.2} ms, p99 {:.2} ms; write to the last \
+         subscriber p50 {:.2} ms, p99 {:.2} ms\n  \
+         {:.2} us of it are also spent without subscribers; the floor is {:.2} us\n",
+        each(fanout.cpu),
+        millis(committed.p50),
+        millis(committed.p99),
+        millis(last.p50),
+        millis(last.p99),
+        each(alone.cpu),
+        each(floor),
+    ));
+    Ok(())
+}
+
+fn row(server: &'static str, writers: usize, seconds: Duration, mut sample: Sample) -> Row {
     let count = sample.times.len();
-    // The CPU time includes the warm-up.
-    let share = seconds.as_secs_f64() / (seconds + WARM_UP).as_secs_f64();
     let row = Row {
         server,
         writers,
         rate: count as f64 / seconds.as_secs_f64(),
         spread: Spread::of(&mut sample.times),
-        cpu: spent.as_secs_f64() * share * 1e6 / count.max(1) as f64,
+        cpu: sample.cpu.as_secs_f64() * 1e6 / count.max(1) as f64,
     };
     say(&format!(
         "  {server} {writers} writers: {:.0} writes/s\n",

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Sample, here};
+use super::{Sample, Window, here};
 use crate::exit::Failure;
 
 /// How long three members may take to elect a leader and accept a write.
@@ -122,7 +122,7 @@ impl Etcd {
     }
 
     /// The processes.
-    pub(super) fn pids(&self) -> Vec<u32> {
+    fn pids(&self) -> Vec<u32> {
         self.members.iter().filter_map(Child::id).collect()
     }
 
@@ -134,20 +134,19 @@ impl Etcd {
             .await
     }
 
-    /// Each writer has a key of its own, and waits for each answer before it writes again, until
-    /// `until`.
+    /// Each writer has a key of its own, and waits for each answer before it writes again.
     pub(super) async fn write(
         &self,
         writers: usize,
         value: usize,
-        from: Instant,
-        until: Instant,
+        seconds: Duration,
     ) -> Result<Sample, Failure> {
         let mut channels = Vec::new();
         for turn in 0..CONNECTIONS.min(writers) {
             let channel = self.channel(turn).await;
             channels.push(channel.map_err(|error| Failure::Ended(error.to_string()))?);
         }
+        let window = Window::new(seconds);
         let mut tasks = tokio::task::JoinSet::new();
         for writer in 0..writers {
             let Some(channel) = channels.get(writer % channels.len()).cloned() else {
@@ -157,24 +156,18 @@ impl Etcd {
             tasks.spawn(async move {
                 let mut sample = Sample::default();
                 let mut turn = 0_u64;
-                while Instant::now() < until {
+                while Instant::now() < window.until {
                     turn += 1;
                     let begun = Instant::now();
-                    put(channel.clone(), key.clone(), super::value(value, turn)).await?;
-                    sample.note(begun, from, until);
+                    put(channel.clone(), key.clone(), super::value(value, turn))
+                        .await
+                        .map_err(|status| Failure::Ended(format!("etcd: {status}")))?;
+                    sample.note(begun, window);
                 }
-                Ok::<_, tonic::Status>(sample)
+                Ok(sample)
             });
         }
-        let mut all = Sample::default();
-        while let Some(done) = tasks.join_next().await {
-            match done {
-                Ok(Ok(sample)) => all.add(sample),
-                Ok(Err(status)) => return Err(Failure::Ended(format!("etcd: {status}"))),
-                Err(error) => return Err(Failure::Ended(error.to_string())),
-            }
-        }
-        Ok(all)
+        Sample::collect(tasks, window, self.pids()).await
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Sample, here};
+use super::{Sample, Window, here};
 use crate::bench::peer::this_program;
 use crate::bench::processes::{listening, spawn};
 use crate::exit::Failure;
@@ -33,10 +33,8 @@ pub(super) struct Fanout {
     pub(super) committed: Vec<u64>,
     /// From a write until the last subscriber has received it, microseconds.
     pub(super) last: Vec<u64>,
-    /// CPU microseconds of all processes per delivered change.
-    pub(super) cpu: f64,
-    /// Delivered changes.
-    pub(super) delivered: u64,
+    /// The CPU time of all processes.
+    pub(super) cpu: Duration,
 }
 
 impl Selvage {
@@ -119,7 +117,7 @@ impl Selvage {
     }
 
     /// The processes.
-    pub(super) fn pids(&self) -> Vec<u32> {
+    fn pids(&self) -> Vec<u32> {
         self.processes.iter().filter_map(Child::id).collect()
     }
 
@@ -138,7 +136,6 @@ impl Selvage {
         writers: usize,
         value: usize,
         seconds: Duration,
-        warm_up: Duration,
     ) -> Result<Sample, Failure> {
         let mut objects = Vec::new();
         for writer in 0..writers {
@@ -146,33 +143,25 @@ impl Selvage {
             let object = use_object(&nc, &format!("writer-{writer}")).await?;
             objects.push((nc, object));
         }
-        let from = Instant::now() + warm_up;
-        let until = from + seconds;
+        let window = Window::new(seconds);
         let mut tasks = JoinSet::new();
         for (nc, (object, mut events)) in objects {
             tasks.spawn(async move {
                 let _open = nc;
                 let mut sample = Sample::default();
                 let mut turn = 0_u64;
-                while Instant::now() < until {
+                while Instant::now() < window.until {
                     turn += 1;
                     let text = super::text(value, turn);
                     let begun = Instant::now();
                     object.set("value", Value::from(text)).await?;
                     answered(&mut events).await?;
-                    sample.note(begun, from, until);
+                    sample.note(begun, window);
                 }
-                Ok::<_, Failure>(sample)
+                Ok(sample)
             });
         }
-        let mut all = Sample::default();
-        while let Some(done) = tasks.join_next().await {
-            match done {
-                Ok(sample) => all.add(sample?),
-                Err(error) => return Err(Failure::Ended(error.to_string())),
-            }
-        }
-        Ok(all)
+        Sample::collect(tasks, window, self.pids()).await
     }
 
     /// One writer, with subscribers on both edges.
@@ -185,9 +174,11 @@ impl Selvage {
     ) -> Result<Fanout, Failure> {
         let (delivered, mut arrivals) = tokio::sync::mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
+        // Each run needs a new object: writing the value that a slot has is no change.
+        let name = format!("fanout-{subscribers}");
         for subscriber in 0..subscribers {
             let nc = self.connect(subscriber).await?;
-            let (object, mut events) = use_object(&nc, "fanout").await?;
+            let (object, mut events) = use_object(&nc, &name).await?;
             let delivered = delivered.clone();
             tasks.spawn(async move {
                 let _open = (nc, object);
@@ -201,14 +192,13 @@ impl Selvage {
             });
         }
         let nc = self.connect(0).await?;
-        let (object, mut events) = use_object(&nc, "fanout").await?;
+        let (object, mut events) = use_object(&nc, &name).await?;
         while arrivals.try_recv().is_ok() {}
         let before = super::cpu_of(&self.pids());
         let mut fanout = Fanout {
             committed: Vec::new(),
             last: Vec::new(),
-            cpu: 0.0,
-            delivered: 0,
+            cpu: Duration::ZERO,
         };
         for turn in 0..writes {
             let begun = Instant::now();
@@ -233,11 +223,9 @@ impl Selvage {
                     }
                 }
             }
-            fanout.delivered += subscribers as u64;
             tokio::time::sleep(every.saturating_sub(begun.elapsed())).await;
         }
-        let spent = super::cpu_of(&self.pids()).saturating_sub(before);
-        fanout.cpu = spent.as_secs_f64() * 1e6 / fanout.delivered.max(1) as f64;
+        fanout.cpu = super::cpu_of(&self.pids()).saturating_sub(before);
         Ok(fanout)
     }
 }
