@@ -22,7 +22,7 @@ pub(super) fn fan_out(
         receivers.push(TcpStream::connect(listener.local_addr()?)?);
         let (sender, _) = listener.accept()?;
         sender.set_nodelay(true)?;
-        // A message that does not fit into a socket is an error, because nobody reads meanwhile.
+        // This thread also reads, so a blocking write to a full socket would never end.
         sender.set_nonblocking(true)?;
         senders.push(sender);
     }
