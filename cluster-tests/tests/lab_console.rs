@@ -107,7 +107,9 @@ fn a_player_goes_on_in_each_protocol_when_a_visitor_kills_its_origin() {
             await page.goto(`http://OTHER/live/a#${protocol}`);
             await plays(page, 1);
             const isSoon = (most) => parseFloat(document.getElementById("delay").textContent) <= most;
-            await page.waitForFunction(isSoon, delay);
+            await page.waitForFunction(isSoon, delay).catch(async (error) => {
+                throw new Error(`${error.message}\nThe delay of ${protocol}: ${await page.locator("#delay").innerText()}`);
+            });
             await page.evaluate(() => {
                 const video = document.querySelector("video");
                 video.onemptied = () => (window.isInterrupted = true);

@@ -61,6 +61,16 @@ fn browsers_show_pictures_soon_after_they_were_made() {
             await page.goto(`http://EDGE/live/a#${protocol}`);
             console.log(protocol, await settles(page, most));
         }
+        // A busy page takes no parts, so its picture stops. It makes up for a short stop by playing faster, and for a long one
+        // by skipping.
+        for (const stop of [3000, 7000]) {
+            await page.evaluate((stop) => {
+                const end = performance.now() + stop;
+                while (performance.now() < end);
+                window.since = undefined;
+            }, stop);
+            console.log(`hls after a stop of ${stop} ms`, await settles(page, 2500));
+        }
         // Without parts for low latency, players begin three segments of 2 s before the end of the playlist, which lacks the
         // one that is being made.
         await page.goto("http://EDGE/");
@@ -78,5 +88,5 @@ fn browsers_show_pictures_soon_after_they_were_made() {
         .well("the pages")
         .stdout;
     println!("milliseconds from the camera to the screen:\n{ages}");
-    assert_eq!(ages.lines().count(), 4, "{ages}");
+    assert_eq!(ages.lines().count(), 6, "{ages}");
 }

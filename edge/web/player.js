@@ -105,6 +105,9 @@ function load(address) {
   });
 }
 
+/** Seconds behind its aim from which HLS skips. If hls.js is much further behind, it does not catch up. */
+const HLS_SKIP = 2.5;
+
 function playHls() {
   const url = `${location.origin}${path}/index.m3u8${location.search}`;
   let hls = null;
@@ -113,9 +116,21 @@ function playHls() {
     if (isStopped) {
       return;
     }
-    // While it is further behind than the playlist asks for, it plays faster. A worker would need a script that is not a
-    // file of this server.
-    hls = new Hls({ lowLatencyMode: true, maxLiveSyncPlaybackRate: 1.25, enableWorker: false });
+    hls = new Hls({
+      lowLatencyMode: true,
+      // While it is further behind than the playlist asks for, it plays faster.
+      maxLiveSyncPlaybackRate: 1.25,
+      // Otherwise a stall adds a second to the delay, until the page is loaded again.
+      liveSyncOnStallIncrease: 0,
+      // A worker would need a script that is not a file of this server.
+      enableWorker: false,
+    });
+    hls.on(Hls.Events.LEVEL_UPDATED, () => {
+      const live = hls.liveSyncPosition;
+      if (!video.paused && video.readyState > 1 && live - video.currentTime > HLS_SKIP) {
+        video.currentTime = live;
+      }
+    });
     hls.on(Hls.Events.ERROR, (_event, { fatal, response }) => {
       if (fatal) {
         response?.code === 403 ? refused() : isAbsent();
