@@ -192,8 +192,11 @@ fn scripts_that_misbehave_disturb_no_others() {
     let more = written() - before;
     println!("they have written {more} lines to the log in {seconds:.1} s");
     assert!((more as f64) < 2000.0 + 200.0 * seconds, "{more} lines");
-    let bombs = starts("bombs");
-    assert!(bombs > 1, "it begins again when its memory is full");
+    // It gets only processor time that is left over, so a busy machine may not have filled its memory yet.
+    until("a new start when its memory is full", PLAYER, || {
+        starts("bombs") > 1
+    });
+    let (bombs, seconds) = (starts("bombs"), began.elapsed().as_secs_f64());
     assert!((bombs as f64) < 3.0 + seconds, "{bombs} times");
     drop(wild);
 
