@@ -5,7 +5,7 @@
 //!   for conditions.
 //! * [`judge`]: checks that shared objects behaved like a single object on one server.
 //! * [`nemesis`]: injects faults into a cluster.
-//! * `tests/architecture.rs`: the dependencies between crates, and other checks of the sources.
+//! * `tests/cluster/architecture.rs`: the dependencies between crates, and other checks of the sources.
 //! * `tests/lab_*.rs`: one file per guarantee of the product.
 //!
 //! `cluster-tests/run` installs the foreign programs and runs everything. No test sleeps, uses a

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 /// The target folder, found from the path of the running test
-/// (`target/debug/deps/lab_peers-0123`).
+/// (`target/debug/deps/cluster-0123`).
 ///
 /// # Panics
 /// The test is in another folder.

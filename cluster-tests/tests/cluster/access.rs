@@ -1,0 +1,6 @@
+//! Who may publish, play, read and write.
+
+mod keys;
+mod quotas;
+mod rules;
+mod webhooks;

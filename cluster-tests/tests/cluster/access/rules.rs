@@ -1,0 +1,455 @@
+//! Access rules: who may publish, play, read and write, with FFmpeg and our client.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use amf::Value;
+use client::{NetConnection, ObjectEvent, Options, SharedObject, SyncCode, Target};
+use model::ObjectKind;
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::peer::{Nginx, program, publish};
+use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Viewer, http, ports, until};
+use tempfile::TempDir;
+
+/// Two edges with these rules.
+struct Guarded {
+    cluster: Cluster,
+    folder: TempDir,
+}
+
+impl Guarded {
+    #[track_caller]
+    fn start(rules: &str, files: &[(&str, &str)]) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let config = folder.path().join("edge.toml");
+        let rules = rules.replace("FOLDER", folder.path().to_str().unwrap());
+        std::fs::write(&config, rules).unwrap();
+        let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+        Self { cluster, folder }
+    }
+
+    fn edge(&self) -> SocketAddr {
+        self.cluster.edges[0].addr
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// FFmpeg publishes. Returns what it prints when it is refused.
+    #[track_caller]
+    fn refusal(&self, path: &str) -> String {
+        let mut ffmpeg = publish(Fixture::H264, &format!("rtmp://{}/{path}", self.edge()));
+        until(&format!("{path} is refused"), PLAYER, || {
+            ffmpeg.ended().is_some()
+        });
+        ffmpeg.stderr()
+    }
+
+    /// No log of an edge has one of these texts.
+    #[track_caller]
+    fn keeps_secret(&self, secrets: &[&str]) {
+        for edge in &self.cluster.edges {
+            let said = edge.process.stdout() + &edge.process.stderr();
+            assert!(said.contains("access refused"), "{said}");
+            for secret in secrets {
+                assert!(!said.contains(secret), "{secret}: {said}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_stream_key_is_not_the_public_name() {
+    let guarded = Guarded::start(
+        "[[access.allow]]\nmay = ['publish']\nkey = 'k-s3cret'\nas = 'live/amy'\n",
+        &[],
+    );
+    let _amy = publish(
+        Fixture::H264,
+        &format!("rtmp://{}/live/k-s3cret", guarded.edge()),
+    );
+    let other = guarded.cluster.edges[1].addr;
+    let viewer = Viewer::play(other, "live", "amy");
+    until("amy is on air", PLAYER, || viewer.count() > 50);
+    for wrong in ["live/amy", "live/bob", "live/k-s3cret0"] {
+        let said = guarded.refusal(wrong);
+        assert!(said.contains("The key is not valid"), "{said}");
+    }
+    // The other edge refuses, too, and both keep the key to themselves.
+    let said = publish(Fixture::H264, &format!("rtmp://{other}/live/typo-k-s3cret"));
+    let mut said = said;
+    until("it is refused", PLAYER, || said.ended().is_some());
+    guarded.keeps_secret(&["s3cret"]);
+}
+
+#[test]
+fn a_key_in_a_file_is_accepted_and_refused_as_the_file_changes() {
+    let guarded = Guarded::start(
+        "[[access.allow]]\nmay = ['publish']\nkey_file = 'FOLDER/publish.key'\n",
+        &[("publish.key", "\u{feff}s3cret-1\r\n")],
+    );
+    let viewer = Viewer::play(guarded.edge(), "live", "a");
+    let mut ours = publish(
+        Fixture::H264,
+        &format!("rtmp://{}/live/a?key=s3cret-1", guarded.edge()),
+    );
+    until("the stream is on air", PLAYER, || viewer.count() > 50);
+    assert!(ours.ended().is_none());
+    let said = guarded.refusal("live/b");
+    assert!(said.contains("A key is needed to publish"), "{said}");
+    std::fs::write(guarded.file("publish.key"), "s3cret-2").unwrap();
+    until("the new key counts", SOON, || {
+        let said = guarded.cluster.edges[0].process.stderr();
+        said.contains("access rules were read again")
+    });
+    until("the publisher with the old key is closed", SOON, || {
+        ours.ended().is_some()
+    });
+    let said = guarded.refusal("live/b?key=s3cret-1");
+    assert!(said.contains("The key is not valid"), "{said}");
+    let viewer = Viewer::play(guarded.edge(), "live", "b");
+    let _second = publish(
+        Fixture::H264,
+        &format!("rtmp://{}/live/b?key=s3cret-2", guarded.edge()),
+    );
+    until("the second stream is on air", PLAYER, || {
+        viewer.count() > 50
+    });
+}
+
+#[test]
+fn players_need_a_key_over_rtmp_and_http() {
+    let guarded = Guarded::start(
+        "[http]\nstreams = true\n[[access.allow]]\nmay = ['play']\non = 'live'\nkey = 's3cret-seen'\n",
+        &[],
+    );
+    let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    let play = |url: String| {
+        let mut ffmpeg = program("ffmpeg", "ffmpeg");
+        ffmpeg.args(["-v", "warning", "-nostdin", "-i", &url]);
+        ffmpeg.args(["-frames:v", "10", "-f", "null", "-"]);
+        Process::spawn("ffmpeg playing", &ffmpeg).wait(PLAYER)
+    };
+    let rtmp = format!("rtmp://{}/live/a", guarded.edge());
+    let http = format!("http://{}/live/a.flv", guarded.cluster.edges[0].http);
+    for url in [&rtmp, &http] {
+        let allowed = play(format!("{url}?key=s3cret-seen"));
+        assert!(allowed.status.success(), "{}", allowed.stderr);
+        let refused = play(format!("{url}?key=other"));
+        assert!(!refused.status.success(), "{url}");
+    }
+    let (code, text) = http::get(guarded.cluster.edges[0].http, "/live/a.flv").unwrap();
+    assert_eq!(code, 403);
+    assert!(text.contains("A key is needed to play"), "{text}");
+}
+
+#[test]
+fn only_players_on_the_named_pages_watch() {
+    let guarded = Guarded::start(
+        "[[access.allow]]\nmay = ['play']\npage = ['https://www.example.com']\n",
+        &[],
+    );
+    let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    for (option, scheme, path) in [
+        ("-rtmp_pageurl", "rtmp", "live/a"),
+        ("-referer", "http", "live/a.flv"),
+        ("-referer", "http", "live/a/live.m3u8"),
+    ] {
+        for (page, is_allowed) in [
+            ("https://www.example.com/watch?v=1", true),
+            ("https://www.example.com.evil.example/", false),
+        ] {
+            let mut ffmpeg = program("ffmpeg", "ffmpeg");
+            ffmpeg.args(["-v", "warning", "-nostdin", option, page]);
+            let url = format!("{scheme}://{}/{path}", guarded.edge());
+            ffmpeg.args(["-i", &url, "-frames:v", "10", "-f", "null", "-"]);
+            let played = Process::spawn("ffmpeg playing", &ffmpeg).wait(PLAYER);
+            let is_played = played.status.success();
+            assert_eq!(is_played, is_allowed, "{url} on {page}: {}", played.stderr);
+        }
+    }
+}
+
+/// An encoder logs in over three connections, which a load balancer spreads.
+#[test]
+fn a_login_may_reach_three_edges() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("edge.toml");
+    let rules = "[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = 's3cret'\n";
+    std::fs::write(&config, rules).unwrap();
+    let cluster = Cluster::start_with(1, 3, &["--config", config.to_str().unwrap()]);
+    let port = ports::free(1)[0];
+    let mut text = format!(
+        "defaults\n mode tcp\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n\
+         listen edges\n bind {port}\n balance roundrobin\n"
+    );
+    for edge in &cluster.edges {
+        text += &format!(" server {} {}\n", edge.id, edge.addr);
+    }
+    let file = folder.path().join("haproxy.cfg");
+    std::fs::write(&file, text).unwrap();
+    let mut haproxy = program("haproxy", "haproxy");
+    haproxy.arg("-db").arg("-f").arg(&file);
+    let _haproxy = Process::spawn("haproxy", &haproxy);
+    until("the balancer listens", SOON, || {
+        std::net::TcpStream::connect(port).is_ok()
+    });
+    let _amy = publish(Fixture::H264, &format!("rtmp://amy:s3cret@{port}/live/a"));
+    let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
+    until("amy is on air", PLAYER, || viewer.count() > 50);
+    let mut gstreamer = program("gst-launch-1.0", "gstreamer1.0-tools");
+    let picture =
+        "--quiet videotestsrc is-live=true ! avenc_flv ! flvmux streamable=true ! rtmp2sink";
+    gstreamer.args(picture.split_whitespace());
+    gstreamer.args(["flash-version=FMLE/3.0", "username=amy", "password=s3cret"]);
+    gstreamer.arg(format!("location=rtmp://{port}/live/b"));
+    let _gstreamer = Process::spawn("gst-launch-1.0", &gstreamer);
+    let viewer = Viewer::play(cluster.edges[1].addr, "live", "b");
+    until("GStreamer is on air", PLAYER, || viewer.count() > 50);
+    let reached = cluster.edges.iter().filter(|edge| {
+        let metrics = http::get(edge.http, "/metrics").unwrap().1;
+        let total = "selvage_connections_total";
+        let mut lines = metrics.lines().filter(|line| line.starts_with(total));
+        lines.any(|line| !line.ends_with(" 0"))
+    });
+    assert!(reached.count() > 1, "the connections reached one edge");
+}
+
+#[test]
+fn an_address_is_refused_whatever_the_rules_allow() {
+    let guarded = Guarded::start("[access]\nrefuse = ['::ffff:127.0.0.1']\n", &[]);
+    let said = guarded.refusal("live/a");
+    assert!(
+        said.contains("Clients from this address are refused"),
+        "{said}"
+    );
+}
+
+#[test]
+fn an_encoder_logs_in_with_user_and_password() {
+    let guarded = Guarded::start(
+        "[[access.allow]]\nmay = ['publish']\non = 'live'\nuser = 'amy'\n\
+         password_file = 'FOLDER/amy.password'\n",
+        &[("amy.password", "s3cret-7\n")],
+    );
+    // The three connections of a login may reach several edges; here they reach one.
+    let url = |login: &str| format!("rtmp://{login}@{}/live/a", guarded.edge());
+    let viewer = Viewer::play(guarded.edge(), "live", "a");
+    let _amy = publish(Fixture::H264, &url("amy:s3cret-7"));
+    until("amy is on air", PLAYER, || viewer.count() > 50);
+    for wrong in ["amy:s3cret-8", "bob:s3cret-7"] {
+        let mut ffmpeg = publish(Fixture::H264, &url(wrong));
+        until("it is refused", PLAYER, || ffmpeg.ended().is_some());
+        let said = ffmpeg.stderr();
+        assert!(said.contains("Incorrect username/password"), "{said}");
+    }
+    let said = guarded.refusal("live/b");
+    assert!(said.contains("No credentials set"), "{said}");
+    let log = guarded.cluster.edges[0].process.stderr();
+    assert!(log.contains("wrong user or password") && !log.contains("s3cret"));
+}
+
+#[test]
+fn an_operator_disconnects_a_publisher_and_keeps_it_out() {
+    let guarded = Guarded::start("[admin]\nlisten = '127.0.0.1:0'\n", &[]);
+    let mut edge = guarded.cluster.edges.into_iter().next().unwrap();
+    let admin = edge.process.listening(&edge.id, "admin").to_string();
+    let kick = |what: &str| {
+        let kick = Process::selvage("kick", ["kick", what, "--admin", &admin, "--for", "5s"]);
+        kick.wait(SOON)
+    };
+    let said = kick("live/a");
+    assert!(!said.status.success());
+    assert!(said.stderr.contains("publishes live/a"), "{}", said.stderr);
+    let push = || publish(Fixture::H264, &format!("rtmp://{}/live/a", edge.addr));
+    let viewer = Viewer::play(edge.addr, "live", "a");
+    let mut publisher = push();
+    until("the stream is on air", PLAYER, || viewer.count() > 50);
+    let said = kick("live/a");
+    assert_eq!(said.stdout, "disconnected 1 client\n", "{}", said.stderr);
+    until("the publisher is closed", PLAYER, || {
+        publisher.ended().is_some()
+    });
+    let mut again = push();
+    until("it is kept out", PLAYER, || again.ended().is_some());
+    assert!(again.stderr().contains("refused"), "{}", again.stderr());
+    // Until the time is over.
+    until("it may return", PLAYER, || {
+        let mut publisher = push();
+        let before = viewer.count();
+        until("it publishes or is refused", PLAYER, || {
+            viewer.count() > before + 50 || publisher.ended().is_some()
+        });
+        publisher.ended().is_none()
+    });
+}
+
+/// A token for HS256, made by another program than ours.
+#[track_caller]
+fn token(claims: &str) -> String {
+    let script = "import hashlib, hmac, sys
+from base64 import urlsafe_b64encode as b64
+pack = lambda data: b64(data).rstrip(b'=')
+text = pack(b'{\"alg\":\"HS256\",\"typ\":\"JWT\"}') + b'.' + pack(sys.argv[1].encode())
+print((text + b'.' + pack(hmac.new(b'shared', text, hashlib.sha256).digest())).decode())";
+    let mut python = program("python3", "python3");
+    python.args(["-c", script, claims]);
+    let said = Process::spawn("python3", &python).wait(SOON);
+    assert!(said.status.success(), "{}", said.stderr);
+    said.stdout.trim().to_owned()
+}
+
+#[test]
+fn a_viewer_with_a_token_watches_until_it_ends() {
+    let guarded = Guarded::start(
+        "[access.tokens]\nabout = ['play']\nkey_file = 'FOLDER/tokens.key'\n",
+        &[("tokens.key", "shared\n")],
+    );
+    let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    // A minute of leeway for clocks, and some seconds.
+    let end = now.unwrap().as_secs() - 60 + 8;
+    let token = token(&format!("{{\"on\":\"live/a\",\"exp\":{end}}}"));
+    let viewer = Viewer::play(guarded.edge(), "live", &format!("a?token={token}"));
+    until("the viewer has pictures", PLAYER, || viewer.count() > 50);
+    let mut raw = Raw::connect(guarded.edge(), "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    assert_eq!(raw.play(stream, "a").unwrap(), "NetStream.Play.Failed");
+    until("the viewer is closed", PLAYER, || viewer.ended().is_some());
+    let left = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    assert!(left.unwrap().as_secs() >= end + 60, "too early");
+}
+
+/// A key set in a file and a token, signed by OpenSSL.
+fn identity_provider(folder: &Path, claims: &str) -> String {
+    let script = "import json, subprocess, sys
+from base64 import urlsafe_b64encode as b64
+pack = lambda data: b64(data).rstrip(b'=').decode()
+run = lambda words, given=b'': subprocess.run(
+    ['openssl', *words.split()], input=given, capture_output=True, check=True).stdout
+run('genrsa -out signer.key 2048')
+modulus = bytes.fromhex(run('rsa -in signer.key -modulus -noout').decode().split('=')[1])
+key = {'kty': 'RSA', 'kid': '1', 'use': 'sig', 'n': pack(modulus), 'e': 'AQAB'}
+json.dump({'keys': [key]}, open('jwks.json', 'w'))
+text = pack(b'{\"alg\":\"RS256\",\"kid\":\"1\"}') + '.' + pack(sys.argv[1].encode())
+print(text + '.' + pack(run('dgst -sha256 -sign signer.key', text.encode())))";
+    let mut python = program("python3", "python3");
+    python.args(["-c", script, claims]).current_dir(folder);
+    let said = Process::spawn("python3", &python).wait(SOON);
+    assert!(said.status.success(), "{}", said.stderr);
+    said.stdout.trim().to_owned()
+}
+
+#[test]
+fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
+    let folder = tempfile::tempdir().unwrap();
+    let token = identity_provider(folder.path(), "{\"on\":\"live\"}");
+    let addr = ports::free(1)[0];
+    let root = folder.path().display();
+    let provider = Nginx::start_with(
+        "application live { live on; }",
+        &format!("http {{ access_log off; server {{ listen {addr}; root {root}; }} }}"),
+    );
+    let guarded = Guarded::start(
+        &format!("[access.tokens]\nabout = ['play']\nkey_url = 'http://{addr}/jwks.json'\n"),
+        &[],
+    );
+    until("the keys are there", SOON, || {
+        let said = guarded.cluster.edges[0].process.stderr();
+        said.contains("access rules were read again")
+    });
+    // They stay when the signer is gone.
+    drop(provider);
+    let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    let viewer = Viewer::play(guarded.edge(), "live", &format!("a?token={token}"));
+    until("the viewer has pictures", PLAYER, || viewer.count() > 50);
+    let mut raw = Raw::connect(guarded.edge(), "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    let (signed, _) = token.rsplit_once('.').unwrap();
+    let forged = format!("a?token={signed}.AAAA");
+    assert_eq!(raw.play(stream, &forged).unwrap(), "NetStream.Play.Failed");
+}
+
+/// Sets a slot, and returns the code of the answer.
+async fn write(edge: SocketAddr, app: &str, object: &str) -> String {
+    let target: Target = format!("rtmp://{edge}/{app}").parse().unwrap();
+    let (nc, _) = NetConnection::connect(&target, &Options::player())
+        .await
+        .unwrap();
+    let used = SharedObject::connect(&nc, object, ObjectKind::Temporary).await;
+    let (object, mut events) = match used {
+        Ok(used) => used,
+        Err(client::Error::Object(code)) => return code,
+        Err(error) => panic!("{error}"),
+    };
+    object.set("a", Value::from("b")).await.unwrap();
+    loop {
+        match events.next().await.unwrap() {
+            ObjectEvent::Status { code } => return code,
+            ObjectEvent::Sync(sync) => {
+                let codes = sync.list.iter().map(|change| change.code);
+                if codes.into_iter().any(|code| code == SyncCode::Success) {
+                    return "success".to_owned();
+                }
+            }
+            ObjectEvent::Message { .. } => {}
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn everybody_writes_messages_and_the_team_the_rest() {
+    let guarded = Guarded::start(
+        "[[access.allow]]\nmay = ['read', 'write']\non = 'chat/*/messages'\n\
+         [[access.allow]]\nmay = ['read', 'write']\non = 'chat'\nkey = 's3cret-team'\n",
+        &[],
+    );
+    let edge = guarded.edge();
+    assert_eq!(write(edge, "chat", "messages").await, "success");
+    assert_eq!(write(edge, "chat/room", "messages").await, "success");
+    assert_eq!(
+        write(edge, "chat?key=s3cret-team", "board").await,
+        "success"
+    );
+    let refused = write(edge, "chat", "board").await;
+    assert_eq!(refused, "SharedObject.NoReadAccess");
+}
+
+#[test]
+fn rules_apply_as_soon_as_the_configuration_file_has_them() {
+    let guarded = Guarded::start("[http]\nstreams = true\n", &[]);
+    let mut open = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    let viewer = Viewer::play(guarded.edge(), "live", "a");
+    until("the stream is on air", PLAYER, || viewer.count() > 50);
+    let mut ffmpeg = program("ffmpeg", "ffmpeg");
+    let url = format!("http://{}/live/a.flv", guarded.cluster.edges[0].http);
+    ffmpeg.args(["-v", "warning", "-nostdin", "-i", &url, "-f", "null", "-"]);
+    let mut over_http = Process::spawn("ffmpeg playing", &ffmpeg);
+
+    let config = guarded.file("edge.toml");
+    let rules = "[[access.allow]]\nmay = ['publish', 'play']\nkey = 'k-s3cret'\n";
+    std::fs::write(&config, rules).unwrap();
+    until("the clients without a key are closed", SOON, || {
+        open.ended().is_some() && viewer.ended().is_some() && over_http.ended().is_some()
+    });
+    std::fs::write(&config, "[[access.allow]]\nmay = 'nothing'\n").unwrap();
+    until("the error is reported", SOON, || {
+        let said = guarded.cluster.edges[0].process.stderr();
+        said.contains("the changed configuration file is not used")
+    });
+    let said = guarded.refusal("live/b");
+    assert!(said.contains("A key is needed to publish"), "{said}");
+    let viewer = Viewer::play(guarded.edge(), "live", "b?key=k-s3cret");
+    let _allowed = publish(
+        Fixture::H264,
+        &format!("rtmp://{}/live/b?key=k-s3cret", guarded.edge()),
+    );
+    until("the stream with a key is on air", PLAYER, || {
+        viewer.count() > 50
+    });
+}

@@ -1,0 +1,132 @@
+//! Operators deploy applications to all origins, and go back.
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::lab::caller::Caller;
+use selvage_cluster_tests::lab::process::Finished;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until};
+use tempfile::TempDir;
+
+struct Operated {
+    cluster: Cluster,
+    admin: SocketAddr,
+    folder: TempDir,
+}
+
+impl Operated {
+    /// Writes a version of `chat` that answers with this number.
+    fn write(&self, version: u32) {
+        let script = "load('lib/version.asc');
+            Client.prototype.version = function() { return version; }";
+        let chat = self.folder.path().join("chat");
+        std::fs::create_dir_all(chat.join("lib")).unwrap();
+        std::fs::write(chat.join("main.asc"), script).unwrap();
+        let library = format!("version = {version}; // {}\r\n", "x".repeat(100_000));
+        std::fs::write(chat.join("lib/version.asc"), library).unwrap();
+    }
+
+    /// `selvage app …`
+    #[track_caller]
+    fn app(&self, args: &[&str]) -> Finished {
+        let admin = self.admin.to_string();
+        let args = [&["app"], args, &["--admin", &admin]].concat();
+        Process::selvage("app", args).wait(PLAYER)
+    }
+
+    #[track_caller]
+    fn deploy(&self, version: u32) -> Finished {
+        self.write(version);
+        let folder = self.folder.path().join("chat");
+        self.app(&["deploy", folder.to_str().unwrap()])
+            .well("deploy")
+    }
+
+    fn connect(&self, edge: usize) -> Caller {
+        let url = format!("rtmp://{}/chat/room1", self.cluster.edges[edge].addr);
+        Caller::connect(&url, "x")
+    }
+}
+
+/// Calls until the script answers with this version: a call fails while its instance begins again.
+#[track_caller]
+fn answers(caller: &Caller, version: u32) {
+    let line = format!("version = {version}");
+    until(&line, SOON, || {
+        let heard = caller.heard().len();
+        caller.call("version", []);
+        until("an answer", SOON, || caller.heard().len() > heard);
+        caller.heard().last() == Some(&line)
+    });
+}
+
+#[test]
+fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
+    let mut cluster = Cluster::start_with(3, 2, &["--admin", "127.0.0.1:0"]);
+    let edge = &mut cluster.edges[0];
+    let mut operated = Operated {
+        admin: edge.process.listening(&edge.id, "admin"),
+        cluster,
+        folder: tempfile::tempdir().unwrap(),
+    };
+    let first = operated.deploy(1);
+    let expected = "chat: version 1 is at origin-0, origin-1, origin-2\n";
+    assert!(first.stdout.starts_with(expected), "{}", first.stdout);
+    let callers = [0, 1].map(|edge| operated.connect(edge));
+    callers.iter().for_each(|caller| answers(caller, 1));
+
+    // Instances change when they are told to, and clients stay connected.
+    operated.deploy(2);
+    answers(&callers[0], 1);
+    operated.app(&["reload", "chat"]).well("reload");
+    callers.iter().for_each(|caller| answers(caller, 2));
+
+    // One that does not work is refused, with the place.
+    let library = operated.folder.path().join("chat/lib/version.asc");
+    std::fs::write(library, "version = 3;\nversion = ;").unwrap();
+    let folder = operated.folder.path().join("chat");
+    let refused = operated.app(&["deploy", folder.to_str().unwrap(), "--reload"]);
+    assert!(!refused.status.success());
+    assert!(
+        refused.stderr.contains("lib/version.asc:2"),
+        "{}",
+        refused.stderr
+    );
+    answers(&callers[0], 2);
+
+    operated
+        .app(&["rollback", "chat", "--reload"])
+        .well("rollback");
+    callers.iter().for_each(|caller| answers(caller, 1));
+    for caller in &callers {
+        assert!(!caller.heard().iter().any(|line| line.starts_with("closed")));
+    }
+
+    // Every origin has it after a restart.
+    for origin in &mut operated.cluster.origins {
+        origin.process.kill();
+    }
+    for origin in &mut operated.cluster.origins {
+        origin.start_again();
+    }
+    let late = operated.connect(1);
+    until("the application is back", PLAYER, || late.has("connected"));
+    answers(&late, 1);
+    let listed = operated.app(&["list"]).well("list");
+    assert!(
+        listed.stdout.starts_with("chat, version 1\n"),
+        "{}",
+        listed.stdout
+    );
+
+    // A rollback is undone by the next.
+    operated
+        .app(&["rollback", "chat", "--reload"])
+        .well("rollback");
+    answers(&late, 2);
+    let unknown = operated.app(&["rollback", "vod"]);
+    assert!(
+        unknown.stderr.contains("vod was never deployed"),
+        "{}",
+        unknown.stderr
+    );
+}

@@ -1,0 +1,375 @@
+//! Tools that were written for Flash Media Server administer a cluster.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use client::{Connection, Item, Options, PlayRequest, PlayStart, Target, Value};
+use selvage_cluster_tests::lab::caller::Caller;
+use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::{Cluster, Live, Pace, Process, SOON, Viewer, until};
+use selvage_cluster_tests::target::target_dir;
+use tempfile::TempDir;
+
+const CHAT: &str = "
+application.onAppStart = function() {
+    this.room = SharedObject.get('rooms/a', true);
+    this.room.setProperty('topic', 'x');
+}
+application.onConnect = function(client, name) {
+    this.acceptConnection(client);
+}
+Client.prototype.version = function() { trace('version 1'); return 1; }
+";
+
+/// `ann` may do everything, `bob` what is about `chat`. The passwords are `s3cret` and `pa&ss word`, as `openssl passwd -6`
+/// hashes them.
+const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
+
+struct Administered {
+    cluster: Cluster,
+    /// The administration port of each origin.
+    ports: Vec<SocketAddr>,
+    folder: TempDir,
+}
+
+impl Administered {
+    fn start(origins: usize, edges: usize) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let (apps, users) = (folder.path().join("apps"), folder.path().join("users"));
+        std::fs::create_dir_all(apps.join("chat")).unwrap();
+        std::fs::write(apps.join("chat/main.asc"), CHAT).unwrap();
+        std::fs::write(&users, USERS).unwrap();
+        let config = folder.path().join("origin.toml");
+        let text = format!(
+            "[apps]\nfolder = {apps:?}\n[fms_admin]\nlisten = \"127.0.0.1:0\"\nusers_file = {users:?}\n"
+        );
+        std::fs::write(&config, text).unwrap();
+        let args = ["--config", config.to_str().unwrap()];
+        let mut cluster = Cluster::start_configured(origins, &args, edges, &[]);
+        let ports = cluster.origins.iter_mut();
+        let ports = ports.map(|origin| origin.process.listening(&origin.id, "fms_admin"));
+        Self {
+            ports: ports.collect(),
+            cluster,
+            folder,
+        }
+    }
+
+    /// What a collector that is not ours makes of an answer: the text of each element, by its path.
+    #[track_caller]
+    fn ask_as(&self, origin: usize, user: [&str; 2], call: &[&str]) -> BTreeMap<String, String> {
+        let mut collector = program("python3", "python3");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/collector.py");
+        collector.arg(script).arg(self.ports[origin].to_string());
+        collector.args(user).args(call);
+        let said = Process::spawn("collector", &collector).wait(SOON);
+        assert!(said.status.success(), "{call:?}: {}", said.stderr);
+        let pairs = said.stdout.lines().filter_map(|line| line.split_once('='));
+        pairs
+            .map(|(path, text)| (path.to_owned(), text.to_owned()))
+            .collect()
+    }
+
+    #[track_caller]
+    fn ask(&self, origin: usize, call: &[&str]) -> BTreeMap<String, String> {
+        let answer = self.ask_as(origin, ["ann", "s3cret"], call);
+        assert_eq!(answer["code"], "NetConnection.Call.Success", "{answer:?}");
+        assert_eq!(answer["level"], "status");
+        // `Mon Jan  2 15:04:05 2012`
+        assert_eq!(answer["timestamp"].len(), 24);
+        // Every server has answered.
+        assert_eq!(answer.get("description"), None, "{call:?}");
+        answer
+    }
+
+    fn connect(&self, edge: usize, app: &str) -> Caller {
+        let caller = Caller::connect(
+            &format!("rtmp://{}/{app}", self.cluster.edges[edge].addr),
+            "x",
+        );
+        until("the client is connected", SOON, || caller.has("connected"));
+        caller
+    }
+}
+
+fn number(answer: &BTreeMap<String, String>, path: &str) -> f64 {
+    let text = answer.get(path);
+    let text = text.unwrap_or_else(|| panic!("no {path} in {answer:?}"));
+    text.parse().expect("a number")
+}
+
+/// The texts of an array.
+fn list(answer: &BTreeMap<String, String>, path: &str) -> Vec<String> {
+    let begin = format!("{path}._");
+    let items = answer.iter().filter(|(path, _)| path.starts_with(&begin));
+    items.map(|(_, text)| text.clone()).collect()
+}
+
+#[test]
+fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
+    let administered = Administered::start(3, 2);
+    let edges = &administered.cluster.edges;
+    let live = Live::publish(edges[0].addr, "live", "a", Pace::real());
+    live.go_on(50);
+    let viewers = [0, 1, 1].map(|edge| Viewer::play(edges[edge].addr, "live", "a"));
+    let last = live.sent().pop().expect("something was sent");
+    for viewer in &viewers {
+        viewer.until_got(&last);
+    }
+    let callers = [0, 1].map(|edge| administered.connect(edge, "chat/room1"));
+    for origin in 0..3 {
+        let ask = |call: &[&str]| administered.ask(origin, call);
+        ask(&["ping"]);
+        let server = ask(&["getServerStats"]);
+        assert_eq!(number(&server, "data.io.connected"), 6.0);
+        assert_eq!(number(&server, "data.io.total_connects"), 6.0);
+        assert_eq!(number(&server, "data.io.group_connects"), 2.0);
+        let (bytes_in, bytes_out) = (
+            number(&server, "data.io.bytes_in"),
+            number(&server, "data.io.bytes_out"),
+        );
+        assert!(bytes_in > 0.0 && bytes_out > bytes_in, "{server:?}");
+        assert!(number(&server, "data.physical_Mem") > 1e6);
+        assert!(number(&server, "data.cpus") >= 1.0);
+        assert!(number(&server, "data.uptime") < 600.0);
+        assert_eq!(list(&ask(&["getApps"]), "data"), ["chat", "live"]);
+        let active = ["chat/room1", "live/_definst_"];
+        assert_eq!(list(&ask(&["getActiveInstances"]), "data"), active);
+        let instance = ask(&["getInstanceStats", "appInst=live/_definst_"]);
+        assert_eq!(number(&instance, "data.connected"), 4.0);
+        assert!(number(&instance, "data.bytes_out") > number(&instance, "data.bytes_in"));
+        let app = ask(&["getAppStats", "app=chat"]);
+        assert_eq!(number(&app, "data.accepted"), 2.0);
+        assert_eq!(
+            list(&ask(&["getLiveStreams", "appInst=live"]), "data"),
+            ["a"]
+        );
+        let stream = ask(&["getLiveStreamStats", "appInst=live", "stream=a"]);
+        assert_eq!(stream["data.publisher.type"], "publishing");
+        let subscribers = stream
+            .keys()
+            .filter(|path| path.ends_with("subscribe_time"));
+        assert_eq!(subscribers.count(), 3);
+        let users = list(&ask(&["getUsers", "appInst=chat/room1"]), "data");
+        assert_eq!(users.len(), 2);
+        let objects = ask(&["getSharedObjects", "appInst=chat/room1"]);
+        assert_eq!(list(&objects, "data.persistent"), ["rooms/a"]);
+        let object = [
+            "getSharedObjectStats",
+            "appInst=chat/room1",
+            "sharedObject=rooms/a",
+        ];
+        assert_eq!(number(&ask(&object), "data.num_properties"), 1.0);
+        let script = ask(&["getScriptStats", "appInst=chat/room1"]);
+        // Two clients have connected.
+        assert!(number(&script, "data.total_processed") >= 2.0, "{script:?}");
+        let longest = number(&script, "data.time_high_water_mark");
+        let all = number(&script, "data.total_process_time");
+        assert!(0.0 < longest && longest <= all && all < 10.0, "{script:?}");
+        let instance = ask(&["getInstanceStats", "appInst=chat/room1"]);
+        assert!(number(&instance, "data.script.queue_high_water_mark") >= 1.0);
+        let kept = number(&ask(&["getMsgCacheStats"]), "data.size");
+        assert!(kept > 10_000.0, "{kept}");
+        let serving = ask(&["getEdgeConnections", "appInst=chat/room1"]);
+        assert_eq!(list(&serving, "data"), ["edge-0", "edge-1"]);
+        let id = format!("clientId={}", users[1]);
+        let user = ask(&["getUserStats", "appInst=chat/room1", &id]);
+        assert_eq!(user["data.protocol"], "rtmp");
+        let streams = ask(&["getNetStreamStats", "appInst=live", "streamids=-1"]);
+        let kinds = streams.values().filter(|text| *text == "playing live");
+        assert_eq!(kinds.count(), 3);
+    }
+    // A client that leaves is not forgotten.
+    drop(callers);
+    until("they have left", SOON, || {
+        let app = administered.ask(1, &["getAppStats", "app=chat"]);
+        number(&app, "data.total_disconnects") == 2.0 && number(&app, "data.connected") == 0.0
+    });
+    live.leave();
+}
+
+#[test]
+fn users_administer_their_applications_only_and_passwords_stay_secret() {
+    let administered = Administered::start(2, 2);
+    let rooms = [0, 1].map(|edge| administered.connect(edge, "chat/room1"));
+    let other = administered.connect(1, "live");
+    let bob = ["bob", "pa&ss word"];
+    let code = |user, call: &[&str]| administered.ask_as(0, user, call)["code"].clone();
+    for user in [["bob", "s3cret"], ["eve", ""], ["", ""]] {
+        assert_eq!(
+            code(user, &["ping"]),
+            "NetConnection.Connect.Rejected",
+            "{user:?}"
+        );
+    }
+    for call in [
+        &["getServerStats"][..],
+        &["getUsers", "appInst=live"],
+        &["unloadApp", "appInst=live"],
+        &["broadcastMsg", "scope=*", "method=hear"],
+    ] {
+        assert_eq!(
+            code(bob, call),
+            "NetConnection.Call.AccessDenied",
+            "{call:?}"
+        );
+    }
+    let apps = administered.ask_as(1, bob, &["getApps"]);
+    assert_eq!(list(&apps, "data"), ["chat"]);
+    let said = administered.ask_as(
+        1,
+        bob,
+        &[
+            "broadcastMsg",
+            "scope=chat/room1",
+            "method=hear",
+            "text=<all>",
+        ],
+    );
+    assert_eq!(said["data.clients"], "2");
+    for room in &rooms {
+        until("everybody in the room is called", SOON, || {
+            room.has("hear \"<all>\"")
+        });
+    }
+    assert!(!other.heard().iter().any(|line| line.starts_with("hear")));
+    // One client is disconnected, and then all of the application.
+    let ids = administered.ask_as(0, bob, &["getUsers", "appInst=chat/room1"]);
+    let id = format!("clientId={}", list(&ids, "data")[0]);
+    let call = ["disconnectUser", "appInst=chat/room1", &id];
+    assert_eq!(code(bob, &call), "NetConnection.Call.Success");
+    assert_eq!(code(bob, &call), "NetConnection.Call.Failed");
+    let closed = || {
+        let closed = |room: &&Caller| room.heard().iter().any(|line| line.starts_with("closed"));
+        rooms.iter().filter(closed).count()
+    };
+    until("one is disconnected", SOON, || closed() == 1);
+    let unloaded = administered.ask_as(0, bob, &["unloadApp", "appInst=chat"]);
+    assert_eq!(unloaded["data.clients"], "1", "{unloaded:?}");
+    assert_eq!(unloaded["data.instances"], "1", "{unloaded:?}");
+    until("the other one is, too", SOON, || closed() == 2);
+    assert!(!other.heard().iter().any(|line| line.starts_with("closed")));
+    // What there is not says so.
+    for (method, why) in [("getNothing", "getNothing"), ("getFileCacheStats", "disks")] {
+        let missing = administered.ask_as(0, ["ann", "s3cret"], &[method]);
+        assert_eq!(missing["code"], "NetConnection.Call.Failed");
+        assert!(missing["description"].contains(why), "{missing:?}");
+    }
+    for origin in &administered.cluster.origins {
+        let log = origin.process.stderr();
+        assert!(!log.contains("s3cret") && !log.contains("pa&ss"), "{log}");
+    }
+}
+
+/// Calls methods with a client that is not ours. Returns what it prints.
+#[track_caller]
+fn call_over_rtmp(port: SocketAddr, user: [&str; 2], calls: &[&str]) -> Vec<serde_json::Value> {
+    let modules = target_dir().join("peers/node/node_modules");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/node/admin.js");
+    let mut console = program("node", "nodejs");
+    console.env("NODE_PATH", modules).arg(script);
+    console
+        .arg(format!("rtmp://{port}/admin"))
+        .args(user)
+        .args(calls);
+    let said = Process::spawn("rtmp-client", &console).wait(SOON);
+    let lines = said.stdout.lines().map(serde_json::from_str);
+    lines.collect::<Result<_, _>>().expect("lines of JSON")
+}
+
+#[test]
+fn consoles_call_over_rtmp() {
+    let administered = Administered::start(2, 1);
+    let caller = administered.connect(0, "chat/room1");
+    let port = administered.ports[1];
+    let refused = call_over_rtmp(port, ["ann", "wrong"], &["ping"]);
+    assert_eq!(refused[0]["net"], "NetConnection.Connect.Rejected");
+    let calls = [
+        "ping",
+        "getActiveInstances",
+        "getInstanceStats chat/room1",
+        "broadcastMsg chat hear you",
+        "getNothing",
+        "reloadApp chat",
+    ];
+    let answers = call_over_rtmp(port, ["ann", "s3cret"], &calls);
+    assert_eq!(answers[0]["net"], "NetConnection.Connect.Success");
+    assert_eq!(answers[1]["level"], "status");
+    assert_eq!(answers[2]["data"], serde_json::json!(["chat/room1"]));
+    assert_eq!(answers[3]["data"]["connected"], 1);
+    assert_eq!(answers[4]["data"]["clients"], 1);
+    until("the client is called", SOON, || caller.has("hear \"you\""));
+    assert_eq!(answers[5]["code"], "NetConnection.Call.Failed");
+    assert_eq!(answers[6]["data"]["instances"], 1);
+    // A reload leaves clients connected.
+    caller.call("version", []);
+    until("the script answers", SOON, || caller.has("version = 1"));
+    // An invalid script is named, and changes nothing.
+    let script = administered.folder.path().join("apps/chat/main.asc");
+    std::fs::write(script, "application.onConnect = ;").unwrap();
+    let answers = call_over_rtmp(port, ["ann", "s3cret"], &["reloadApp chat"]);
+    assert_eq!(answers[1]["level"], "error");
+    let why = answers[1]["description"].as_str().unwrap();
+    assert!(why.contains("main.asc:1"), "{why}");
+}
+
+/// What a console that plays a log gets, until the log is refused or the test ends.
+fn follow(port: SocketAddr, user: [&'static str; 2], log: &'static str) -> Arc<Mutex<Vec<String>>> {
+    let said = Arc::<Mutex<Vec<String>>>::default();
+    let heard = said.clone();
+    let play = async move {
+        let target = Target::connection(&format!("rtmp://{port}/admin")).unwrap();
+        let options = Options::player().with_args(user.map(Value::from));
+        let console = Connection::open(&target, &options).await.unwrap();
+        let request = PlayRequest {
+            start: PlayStart::Live,
+            seconds: None,
+            reset: true,
+        };
+        let mut log = match console.play(log, request).await {
+            Ok(log) => log,
+            Err(error) => return heard.lock().unwrap().push(format!("refused: {error}")),
+        };
+        while let Ok(item) = log.next().await {
+            if let Item::Message(arrival) = item {
+                let text = String::from_utf8_lossy(&arrival.message.payload).into_owned();
+                heard.lock().unwrap().push(text);
+            }
+        }
+    };
+    std::thread::spawn(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(play);
+    });
+    said
+}
+
+#[test]
+fn consoles_follow_what_the_script_of_an_instance_says() {
+    let administered = Administered::start(2, 1);
+    let [room, other] = ["chat/room1", "chat/room2"].map(|app| administered.connect(0, app));
+    let console = follow(
+        administered.ports[1],
+        ["ann", "s3cret"],
+        "logs/application/chat/room1",
+    );
+    // Only what is said after the console has come.
+    until("the console hears the script", SOON, || {
+        room.call("version", []);
+        other.call("version", []);
+        let heard = console.lock().unwrap();
+        heard
+            .iter()
+            .any(|line| line.contains("onLog") && line.contains("version 1"))
+    });
+    let bob = ["bob", "pa&ss word"];
+    for log in ["logs/application/live/a", "logs/access", "a"] {
+        let refused = follow(administered.ports[0], bob, log);
+        until(log, SOON, || {
+            let heard = refused.lock().unwrap();
+            heard.iter().any(|line| line.starts_with("refused"))
+        });
+    }
+}

@@ -1,0 +1,205 @@
+//! Scripts that misbehave disturb no others, no stream and no log, though one origin runs them all. The figures are printed:
+//!
+//! ```text
+//! SELVAGE_NEIGHBOURS_SECONDS=20 \
+//!   cargo test --release -p selvage-cluster-tests --test cluster apps::neighbours:: -- --nocapture
+//! ```
+//!
+//! * `SELVAGE_NEIGHBOURS_SECONDS`: for how long calls and frames are measured, without and with them (short form: 3).
+#![allow(
+    clippy::print_stdout,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::lab::caller::Caller;
+use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
+use selvage_cluster_tests::lab::raw::Message;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until};
+use tempfile::TempDir;
+
+/// The neighbour.
+const CALM: &str = "
+application.onAppStart = function() { trace('calm began'); }
+Client.prototype.next = function(number) { return number + 1; }
+";
+
+/// Each begins by itself when its first client comes.
+const WILD: [(&str, &str); 5] = [
+    ("loops", "setInterval(function() { while (true); }, 1);"),
+    (
+        "bombs",
+        "var block = new Array(100001).join('x'), all = [];
+        setInterval(function() { for (;; ) all.push(block + all.length); }, 1);",
+    ),
+    (
+        "texts",
+        "var text = new Array(200001).join('a');
+        setInterval(function() {
+            (text + text).indexOf(text + 'b');
+            (text + text).split(text + 'b');
+            /(a+)+b/.test(text);
+        }, 1);",
+    ),
+    (
+        "timers",
+        "var ran = 0;
+        for (var i = 0; i < 10000; i++) setInterval(function() { ran++; }, 1);",
+    ),
+    (
+        "throws",
+        "application.onConnect = function(client) { this.acceptConnection(client); no.such.thing; }
+        application.onStatus = function() { no.such.thing; }
+        for (var i = 0; i < 100; i++) setInterval(function() { trace('again'); no.such.thing; }, 1);",
+    ),
+];
+
+struct Served {
+    cluster: Cluster,
+    admin: String,
+    _folder: TempDir,
+}
+
+fn start() -> Served {
+    let folder = tempfile::tempdir().unwrap();
+    let apps = folder.path().join("apps");
+    for (name, script) in WILD.into_iter().chain([("calm", CALM)]) {
+        std::fs::create_dir_all(apps.join(name)).unwrap();
+        std::fs::write(apps.join(name).join("main.asc"), script).unwrap();
+    }
+    let config = folder.path().join("origin.toml");
+    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    let config = ["--config", config.to_str().unwrap()];
+    let mut cluster = Cluster::start_configured(1, &config, 2, &["--admin", "127.0.0.1:0"]);
+    let edge = &mut cluster.edges[0];
+    Served {
+        admin: edge.process.listening(&edge.id, "admin").to_string(),
+        cluster,
+        _folder: folder,
+    }
+}
+
+impl Served {
+    #[track_caller]
+    fn connect(&self, edge: usize, app: &str) -> Caller {
+        let url = format!("rtmp://{}/{app}", self.cluster.edges[edge].addr);
+        let caller = Caller::connect(&url, app);
+        until(app, SOON, || caller.has("connected"));
+        caller
+    }
+}
+
+/// How long something took, each time.
+struct Times(Vec<Duration>);
+
+impl std::fmt::Display for Times {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut times = self.0.clone();
+        times.sort_unstable();
+        let at = |percent: usize| times[(times.len() - 1) * percent / 100];
+        let count = times.len();
+        write!(
+            f,
+            "{count}, p50 {:?}, p99 {:?}, most {:?}",
+            at(50),
+            at(99),
+            at(100)
+        )
+    }
+}
+
+/// Calls one after the other.
+#[track_caller]
+fn call(calm: &Caller, first: u32, until_when: Instant) -> Times {
+    let mut times = Vec::new();
+    for number in first.. {
+        if Instant::now() > until_when {
+            break;
+        }
+        let began = Instant::now();
+        calm.call("next", [f64::from(number).into()]);
+        let result = format!("next = {}", number + 1);
+        while !calm.heard().ends_with(std::slice::from_ref(&result)) {
+            assert!(
+                began.elapsed() < SOON,
+                "{number}: {:?}",
+                calm.heard().last()
+            );
+            std::thread::yield_now();
+        }
+        times.push(began.elapsed());
+    }
+    Times(times)
+}
+
+/// How long the frames of a time have taken to the viewer.
+fn delays(live: &Live, viewer: &Viewer, from: Instant, to: Instant) -> Times {
+    let got: HashMap<Vec<u8>, Instant> = viewer.look(|seen| {
+        let media = seen.media.iter();
+        media
+            .map(|(at, message): &(Instant, Message)| (message.body.clone(), *at))
+            .collect()
+    });
+    let sent = live.sent_when().into_iter();
+    let sent = sent.filter(|(at, _)| (from..to).contains(at));
+    let delays = sent.map(|(at, message)| got[&message.body].saturating_duration_since(at));
+    Times(delays.collect())
+}
+
+fn duration() -> Duration {
+    let set = std::env::var("SELVAGE_NEIGHBOURS_SECONDS").ok();
+    Duration::from_secs(set.map_or(3, |text| text.parse().expect("seconds")))
+}
+
+#[test]
+fn scripts_that_misbehave_disturb_no_others() {
+    let served = start();
+    let calm = served.connect(0, "calm");
+    let live = Live::publish(served.cluster.edges[0].addr, "live", "a", Pace::real());
+    let viewer = Viewer::play(served.cluster.edges[1].addr, "live", "a");
+    viewer.until_got(live.sent().last().unwrap());
+
+    let mut first = 0;
+    let mut measure = |when: &str| {
+        let from = Instant::now();
+        let calls = call(&calm, first, from + duration());
+        first += u32::try_from(calls.0.len()).unwrap();
+        let to = Instant::now();
+        live.go_on(1);
+        viewer.until_got(live.sent().last().unwrap());
+        let frames = delays(&live, &viewer, from, to);
+        println!("{when}: calls {calls}; frames {frames}");
+    };
+    measure("alone");
+    let lines = |wanted: &str| {
+        let log = served.cluster.origins[0].process.stderr();
+        log.lines().filter(|line| line.contains(wanted)).count()
+    };
+    let written = || -> usize {
+        let of = |(app, _): &(&str, &str)| lines(&format!("instance={app}/"));
+        WILD.iter().map(of).sum()
+    };
+    let starts = |app: &str| lines(&format!("application started instance={app}/"));
+    let wild: Vec<Caller> = WILD.iter().map(|(app, _)| served.connect(1, app)).collect();
+    let (before, began) = (written(), Instant::now());
+    measure("with five that misbehave");
+    let seconds = began.elapsed().as_secs_f64();
+    let more = written() - before;
+    println!("they have written {more} lines to the log in {seconds:.1} s");
+    assert!((more as f64) < 2000.0 + 200.0 * seconds, "{more} lines");
+    // It gets only processor time that is left over, so a busy machine may not have filled its memory yet.
+    until("a new start when its memory is full", PLAYER, || {
+        starts("bombs") > 1
+    });
+    let (bombs, seconds) = (starts("bombs"), began.elapsed().as_secs_f64());
+    assert!((bombs as f64) < 3.0 + seconds, "{bombs} times");
+    drop(wild);
+
+    viewer.judge(&live.leave());
+    let log = Process::selvage("app", ["app", "log", "calm", "--admin", &served.admin]);
+    let log = log.wait(PLAYER).well("log");
+    assert!(log.stdout.contains("calm began"), "{}", log.stdout);
+    assert_eq!(starts("calm"), 1);
+}

@@ -1,0 +1,181 @@
+//! How fast applications answer, and what idle ones take. The figures are printed:
+//!
+//! ```text
+//! SELVAGE_APP_SECONDS=10 SELVAGE_APP_INSTANCES=1000 \
+//!   cargo test --release -p selvage-cluster-tests --test cluster apps::speed:: -- --nocapture --test-threads 1
+//! ```
+//!
+//! * `SELVAGE_APP_SECONDS`: for how long calls and connects are made (short form: 1).
+//! * `SELVAGE_APP_INSTANCES`: how many idle instances there are (short form: 50).
+#![allow(
+    clippy::print_stdout,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use client::{Connection, Event, Options, Target, Value};
+use selvage_cluster_tests::lab::{Cluster, SOON, http, until};
+use tempfile::TempDir;
+
+const SCRIPT: &str = "
+var connected = 0;
+application.onConnect = function(client, name) {
+    client.name = name;
+    connected++;
+    return true;
+}
+Client.prototype.next = function(number) { return number + 1; }
+Client.prototype.count = function() { return connected; }
+";
+
+/// Connections for each edge, and calls that each of them has open.
+const CLIENTS: usize = 4;
+const OPEN: usize = 32;
+
+struct Served {
+    cluster: Cluster,
+    _folder: TempDir,
+}
+
+fn start(edges: usize) -> Served {
+    let folder = tempfile::tempdir().unwrap();
+    let apps = folder.path().join("apps");
+    std::fs::create_dir_all(apps.join("chat")).unwrap();
+    std::fs::write(apps.join("chat/main.asc"), SCRIPT).unwrap();
+    let config = folder.path().join("origin.toml");
+    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    let args = ["--config", config.to_str().unwrap()];
+    Served {
+        cluster: Cluster::start_configured(1, &args, edges, &[]),
+        _folder: folder,
+    }
+}
+
+impl Served {
+    async fn connect(&self, edge: usize, app: &str) -> Connection {
+        let url = format!("rtmp://{}/{app}", self.cluster.edges[edge].addr);
+        let target = Target::connection(&url).unwrap();
+        let options = Options::player().with_args([Value::from("amy")]);
+        Connection::open(&target, &options).await.unwrap()
+    }
+}
+
+fn setting(name: &str, otherwise: u64) -> u64 {
+    let set = std::env::var(name).ok();
+    set.map_or(otherwise, |text| text.parse().expect("a number"))
+}
+
+fn duration() -> Duration {
+    Duration::from_secs(setting("SELVAGE_APP_SECONDS", 1))
+}
+
+fn run<T>(test: impl Future<Output = T>) -> T {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build().unwrap().block_on(test)
+}
+
+fn median(times: &mut [Duration]) -> Duration {
+    times.sort_unstable();
+    times[times.len() / 2]
+}
+
+async fn answer(connection: &mut Connection) -> Value {
+    loop {
+        if let (Event::Result { value, .. }, _) = connection.next_event().await.unwrap() {
+            return value;
+        }
+    }
+}
+
+/// Has some calls open all the time, and checks their results. Returns how long each took.
+async fn call(mut connection: Connection, until: Instant) -> Vec<Duration> {
+    let (mut times, mut open) = (Vec::new(), VecDeque::new());
+    let mut last = 0_u32;
+    loop {
+        while open.len() < OPEN && Instant::now() < until {
+            let session = connection.session();
+            session.call("next", [f64::from(last).into()]).unwrap();
+            open.push_back((last, Instant::now()));
+            last += 1;
+        }
+        let Some((number, began)) = open.pop_front() else {
+            return times;
+        };
+        let answer = answer(&mut connection).await;
+        assert_eq!(answer.as_f64(), Some(f64::from(number + 1)));
+        times.push(began.elapsed());
+    }
+}
+
+#[test]
+fn calls_from_two_edges_are_answered_in_order() {
+    let served = start(2);
+    let (mut times, took) = run(async {
+        let mut connections = Vec::new();
+        for client in 0..2 * CLIENTS {
+            connections.push(served.connect(client % 2, "chat").await);
+        }
+        let began = Instant::now();
+        let calls = connections
+            .into_iter()
+            .map(|connection| call(connection, began + duration()));
+        let mut all = tokio::task::JoinSet::new();
+        calls.for_each(|calls| drop(all.spawn(calls)));
+        (all.join_all().await.concat(), began.elapsed())
+    });
+    let rate = times.len() as f64 / took.as_secs_f64();
+    let half = median(&mut times);
+    println!("one instance: {rate:.0} calls/s from two edges, p50 {half:?}");
+    assert!(times.len() >= 2 * CLIENTS * OPEN);
+}
+
+#[test]
+fn a_script_decides_about_every_client() {
+    let served = start(1);
+    let until = Instant::now() + 2 * duration();
+    let (mut asked, mut plain, counted) = run(async {
+        // The instance stays.
+        let mut first = served.connect(0, "chat").await;
+        let (mut asked, mut plain) = (Vec::new(), Vec::new());
+        while Instant::now() < until {
+            for (app, times) in [("chat", &mut asked), ("live", &mut plain)] {
+                let began = Instant::now();
+                let connection = served.connect(0, app).await;
+                times.push(began.elapsed());
+                connection.close().await.unwrap();
+            }
+        }
+        first.session().call("count", []).unwrap();
+        let counted = answer(&mut first).await.as_f64();
+        (asked, plain, counted)
+    });
+    assert_eq!(counted, Some(asked.len() as f64 + 1.0));
+    let (with, without) = (median(&mut asked), median(&mut plain));
+    let more = with.saturating_sub(without);
+    println!("connect: {with:?} with onConnect, {without:?} without: {more:?} more at p50");
+}
+
+#[test]
+fn idle_instances_are_small() {
+    let served = start(1);
+    let origin = &served.cluster.origins[0];
+    let count = setting("SELVAGE_APP_INSTANCES", 50);
+    run(async { drop(served.connect(0, "chat/first").await) });
+    let before = origin.process.resident();
+    run(async {
+        for instance in 0..count {
+            let connection = served.connect(0, &format!("chat/{instance}")).await;
+            connection.close().await.unwrap();
+        }
+    });
+    let running = format!("selvage_app_instances {}", count + 1);
+    until(&running, SOON, || {
+        let metrics = http::get(origin.http, "/metrics").unwrap().1;
+        metrics.lines().any(|line| line == running)
+    });
+    let each = (origin.process.resident().saturating_sub(before)) / count;
+    println!("{count} idle instances: {} kB each", each / 1000);
+    assert!(each < 700_000, "{each}");
+}

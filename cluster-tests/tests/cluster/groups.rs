@@ -1,0 +1,5 @@
+//! RTMFP groups.
+
+mod members;
+mod multicast;
+mod streams;

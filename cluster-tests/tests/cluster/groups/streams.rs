@@ -1,0 +1,414 @@
+//! Streams that the cluster exchanges with groups, with real members at several edges.
+#![allow(
+    clippy::print_stdout,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+use std::net::UdpSocket;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use client::{
+    GroupSpec, MessageKind, NetConnection, NetGroup, NetStream, Options, PlayRequest, StreamEvent,
+    StreamSettings, Target,
+};
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::netstream::is_picture;
+use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, Viewer, http, pace, until, until_async, until_some,
+};
+use tempfile::TempDir;
+
+/// A cluster that feeds `live/film` into a group, and publishes the group's `home` as `live/home`, which it records.
+struct Stage {
+    cluster: Cluster,
+    spec: String,
+    folder: TempDir,
+}
+
+impl Stage {
+    fn set(edges: usize) -> Self {
+        Self::with_port(edges, 0)
+    }
+
+    /// `port` is that of the edge that feeds the group.
+    fn with_port(edges: usize, port: u16) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let mut make = selvage();
+        make.args([
+            "group",
+            "make",
+            "hall",
+            "--unique",
+            "--publish-password",
+            "film",
+        ]);
+        let made = Process::spawn("make", &make).wait(SOON).well("make");
+        // The first one allows publishing.
+        let spec = made.stdout.lines().next().unwrap().to_owned();
+        let file = folder.path().join("groupspec");
+        std::fs::write(&file, format!("{spec}\n")).unwrap();
+        let exchange = |direction, stream| {
+            let file = file.display();
+            format!(
+                "[[groups]]\ngroupspec_file = '{file}'\ndirection = '{direction}'\nstream = '{stream}'\n"
+            )
+        };
+        let text = exchange("into-group", "live/film")
+            + &format!("port = {port}\n")
+            + &exchange("from-group", "live/home");
+        let config = folder.path().join("edge.toml");
+        std::fs::write(&config, text).unwrap();
+        let record = folder.path().join("origin.toml");
+        std::fs::write(&record, "[record]\nstreams = ['live/home']\n").unwrap();
+        let cluster = Cluster::start_configured(
+            2,
+            &["--config", record.to_str().unwrap()],
+            edges,
+            &[
+                "--config",
+                config.to_str().unwrap(),
+                "--admin",
+                "127.0.0.1:0",
+            ],
+        );
+        let this = Self {
+            cluster,
+            spec,
+            folder,
+        };
+        until("each exchange has an edge", SOON, || {
+            (0..edges)
+                .map(|edge| this.metric(edge, ACTIVE))
+                .sum::<u64>()
+                == 2
+        });
+        this
+    }
+
+    fn metric(&self, edge: usize, name: &str) -> u64 {
+        let (_, text) = http::get(self.cluster.edges[edge].http, "/metrics").unwrap();
+        let line = text.lines().find_map(|line| line.strip_prefix(name));
+        line.map_or(0, |value| value.trim().parse().unwrap())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// The address of a stream for members at this edge.
+    fn door(&mut self, edge: usize, name: &str) -> String {
+        let edge = &mut self.cluster.edges[edge];
+        format!(
+            "rtmfp://{}/hall/{name}",
+            edge.process.listening(&edge.id, "rtmfp")
+        )
+    }
+
+    fn member(&mut self, edge: usize, words: &[&str], file: &Path, name: &str) -> Process {
+        let mut command: Command = selvage();
+        command.args(words).arg(file).args(["--group", &self.spec]);
+        Process::spawn(words[0], command.arg(self.door(edge, name)))
+    }
+
+    fn player(&mut self, edge: usize, file: &str) -> (Process, PathBuf) {
+        let path = self.path(file);
+        let words = ["play", "--linger", "1", "-o"];
+        (self.member(edge, &words, &path, "film"), path)
+    }
+
+    /// The edge that exchanges this stream with the group.
+    fn edge_for(&self, stream: &str) -> usize {
+        until_some("an edge exchanges the stream", SOON, || {
+            let does = |edge: &usize| {
+                let log = self.cluster.edges[*edge].process.stderr();
+                log.lines()
+                    .any(|line| line.contains("exchanging") && line.contains(stream))
+            };
+            (0..self.cluster.edges.len()).find(does)
+        })
+    }
+}
+
+const ACTIVE: &str = "selvage_group_exchanges{what=\"active\"} ";
+const SENT: &str = "selvage_group_exchange_bytes_total{what=\"sent\"} ";
+
+fn source() -> Decoded {
+    peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path())
+}
+
+#[test]
+fn members_play_what_an_encoder_publishes_by_rtmp() {
+    let free = UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap();
+    let mut stage = Stage::with_port(2, free.port());
+    until("the member has the port that is configured", SOON, || {
+        UdpSocket::bind(free).is_err()
+    });
+    let players = [0, 1, 2].map(|number| stage.player(number % 2, &format!("{number}.flv")));
+    let url = stage.cluster.url(0, "live", "film");
+    peer::publish_once(Fixture::H264, &url)
+        .wait(PLAYER)
+        .well("the encoder");
+    let source = source();
+    for (player, file) in players {
+        player.wait(PLAYER).well("a player");
+        assert_eq!(peer::decode_file(Ffmpeg::Debian, &file), source);
+    }
+    for edge in &stage.cluster.edges {
+        let log = edge.process.stderr() + &edge.process.stdout();
+        assert!(!log.contains(&stage.spec[..40]), "the groupspec is secret");
+    }
+}
+
+#[test]
+fn rtmp_and_hls_play_what_a_member_publishes() {
+    let mut stage = Stage::set(2);
+    let words = ["publish", "--loop"];
+    let _publisher = stage.member(1, &words, &Fixture::H264.path(), "home");
+    let source = source();
+    let played = peer::decode(Ffmpeg::Debian, &stage.cluster.url(0, "live", "home"), 8);
+    played.shows(&source);
+    assert!(played.video.len() >= 190, "{played:?}");
+    let edge = stage.cluster.edges[1].addr;
+    let played = peer::decode(
+        Ffmpeg::Debian,
+        &format!("http://{edge}/live/home/index.m3u8"),
+        8,
+    );
+    played.shows(&source);
+    assert!(played.video.len() >= 190, "{played:?}");
+}
+
+/// The edge that feeds a member ends. Returns for how long the member gets nothing.
+fn replace_feeder(end: fn(&mut Process)) -> Duration {
+    let mut stage = Stage::set(3);
+    let feeder = stage.edge_for("live/film");
+    let [near, far] = [1, 2].map(|step| (feeder + step) % 3);
+    let (player, file) = stage.player(near, "film.flv");
+    let mut encoder = peer::publish(Fixture::H264, &stage.cluster.url(far, "live", "film"));
+    until("the member plays", PLAYER, || length(&file) > 200_000);
+    end(&mut stage.cluster.edges[feeder].process);
+    let (mut played, mut since) = (length(&file), Instant::now());
+    let (all, mut pause) = (played + 600_000, Duration::ZERO);
+    until("another edge feeds the member", PLAYER, || {
+        let now = length(&file);
+        if now > played {
+            pause = pause.max(since.elapsed());
+            (played, since) = (now, Instant::now());
+        }
+        now > all
+    });
+    encoder.terminate();
+    player.wait(PLAYER).well("the player");
+    // Without a gap, and without a repetition.
+    let shown = peer::decode_file(Ffmpeg::Debian, &file);
+    shown.but_the_last(3).shows(&source());
+    pause
+}
+
+#[test]
+fn members_miss_nothing_when_the_edge_that_feeds_them_is_killed() {
+    let pause = replace_feeder(Process::kill);
+    println!("killed: the member got nothing for {pause:?}");
+}
+
+#[test]
+fn members_miss_nothing_when_the_edge_that_feeds_them_drains() {
+    let pause = replace_feeder(Process::terminate);
+    println!("drained: the member got nothing for {pause:?}");
+}
+
+/// The pictures in an FLV file.
+fn pictures(file: &Path) -> Vec<Vec<u8>> {
+    let file = std::fs::read(file).unwrap();
+    let (mut pictures, mut rest) = (Vec::new(), &file[13..]);
+    while let Some((head, behind)) = rest.split_first_chunk::<11>() {
+        let len = u32::from_be_bytes([0, head[1], head[2], head[3]]) as usize;
+        if head[0] == 9 && behind[1] == 1 {
+            pictures.push(behind[..len].to_vec());
+        }
+        rest = &behind[len + 4..];
+    }
+    pictures
+}
+
+/// Checks that the pictures of the repeated file are there without a gap. Once, the last second may begin again, with its key
+/// frame. Returns how many are repeated.
+#[track_caller]
+fn assert_whole(shown: &[Vec<u8>], file: &[Vec<u8>]) -> usize {
+    let number = |picture| file.iter().position(|it| it == picture).unwrap();
+    let numbers: Vec<_> = shown.iter().map(number).collect();
+    let mut repeated = Vec::new();
+    for (index, pair) in numbers.windows(2).enumerate() {
+        let next = (pair[0] + 1) % file.len();
+        if pair[1] != next {
+            let again = (next + file.len() - pair[1]) % file.len();
+            let is_key = file[pair[1]][0] == 0x17;
+            assert!(
+                is_key && again <= 25,
+                "{pair:?} at {index} of {}",
+                shown.len()
+            );
+            repeated.push(again);
+        }
+    }
+    assert!(repeated.len() <= 1, "{repeated:?}");
+    repeated.iter().sum()
+}
+
+/// The edge that publishes what a member publishes in the group ends. Returns for how long viewers get nothing.
+fn replace_publisher(end: fn(&mut Process)) -> Duration {
+    let mut stage = Stage::set(3);
+    let taker = stage.edge_for("live/home");
+    let [near, far] = [1, 2].map(|step| (taker + step) % 3);
+    let words = ["publish", "--loop"];
+    let _publisher = stage.member(near, &words, &Fixture::H264.path(), "home");
+    let viewer = Viewer::play(stage.cluster.edges[far].addr, "live", "home");
+    let file = pictures(&Fixture::H264.path());
+    until("the viewer is within a group of pictures", PLAYER, || {
+        viewer.look(|seen| {
+            let last = seen.media.iter().rfind(|(_, it)| is_picture(it));
+            let number = last.and_then(|(_, it)| file.iter().position(|body| *body == it.body));
+            seen.media.len() > 300 && number.is_some_and(|number| (8..18).contains(&(number % 25)))
+        })
+    });
+    end(&mut stage.cluster.edges[taker].process);
+    let seen = viewer.count();
+    until("another edge publishes the stream", PLAYER, || {
+        viewer.count() > seen + 900
+    });
+    let (shown, pause) = viewer.look(|seen| {
+        let all = seen.media.iter().filter(|(_, it)| is_picture(it));
+        let shown: Vec<_> = all.collect();
+        let pauses = shown.windows(2).map(|pair| pair[1].0 - pair[0].0);
+        (
+            shown.iter().map(|it| it.1.clone()).collect::<Vec<_>>(),
+            pauses.max().unwrap(),
+        )
+    });
+    let bodies: Vec<_> = shown.iter().map(|it| it.body.clone()).collect();
+    let repeated = assert_whole(&bodies, &file);
+    // The clock of the stream goes on.
+    let time = shown[shown.len() - 1].time - shown[0].time;
+    let expected = 40 * u32::try_from(shown.len() - 1 - repeated).unwrap();
+    assert!(time.abs_diff(expected) <= 200, "{time} ms, not {expected}");
+    let times: Vec<_> = shown.iter().map(|it| it.time).collect();
+    assert!(times.is_sorted_by(|one, next| one < next), "{times:?}");
+
+    let name = stage.cluster.edges[far].id.clone();
+    let admin = stage.cluster.edges[far].process.listening(&name, "admin");
+    let copy = stage.path("recorded.flv");
+    until("the recording has all that was shown", PLAYER, || {
+        let mut export = selvage();
+        export.args([
+            "record",
+            "export",
+            "live/home",
+            "--admin",
+            &admin.to_string(),
+        ]);
+        let export = Process::spawn("export", export.arg(&copy));
+        export.wait(PLAYER).well("export");
+        let recorded = pictures(&copy);
+        std::fs::remove_file(&copy).unwrap();
+        assert_whole(&recorded, &file);
+        recorded.len() >= bodies.len()
+    });
+    println!("{} pictures, {repeated} of them again", shown.len());
+    pause
+}
+
+#[test]
+fn viewers_and_recordings_miss_nothing_when_the_edge_that_publishes_for_a_member_is_killed() {
+    let pause = replace_publisher(Process::kill);
+    println!("killed: viewers got nothing for {pause:?}");
+}
+
+#[test]
+fn viewers_and_recordings_miss_nothing_when_the_edge_that_publishes_for_a_member_drains() {
+    let pause = replace_publisher(Process::terminate);
+    println!("drained: viewers got nothing for {pause:?}");
+    assert!(pause < Duration::from_secs(3), "{pause:?}");
+}
+
+fn length(file: &Path) -> u64 {
+    std::fs::metadata(file).map_or(0, |file| file.len())
+}
+
+/// A member of the client library that counts the bytes of pictures and sound.
+async fn view(url: &str, spec: &GroupSpec) -> Arc<AtomicU64> {
+    let target = Target::connection(url).unwrap();
+    // The keys of members of other vendors.
+    let keys = client::PeerKeys::Old;
+    let (nc, _) = NetConnection::connect_with(&target, &Options::player(), keys)
+        .await
+        .unwrap();
+    let (group, _) = NetGroup::join(&nc, spec).await.unwrap();
+    let settings = StreamSettings::default();
+    let (stream, mut events) = NetStream::open_in_group(&group, settings).await.unwrap();
+    stream.play("film", PlayRequest::default()).await.unwrap();
+    let bytes = Arc::<AtomicU64>::default();
+    let count = bytes.clone();
+    tokio::spawn(async move {
+        let _all = (nc, group, stream);
+        while let Ok(event) = events.next().await {
+            if let StreamEvent::Message(arrival) = event
+                && arrival.message.kind != MessageKind::DataAmf0
+            {
+                count.fetch_add(arrival.message.payload.len() as u64, Relaxed);
+            }
+        }
+    });
+    bytes
+}
+
+/// Members: SELVAGE_GROUP_MEMBERS sets another number.
+fn members() -> usize {
+    let number = std::env::var("SELVAGE_GROUP_MEMBERS");
+    number
+        .ok()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(30)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_upload_does_not_grow_with_the_audience() {
+    const TIME: Duration = Duration::from_secs(20);
+    let mut stage = tokio::task::block_in_place(|| Stage::set(3));
+    let spec: GroupSpec = stage.spec.parse().unwrap();
+    let doors: Vec<_> = (0..3)
+        .map(|edge| stage.door(edge, "").trim_end_matches('/').to_owned())
+        .collect();
+    let mut viewers = Vec::new();
+    for number in 0..members() {
+        viewers.push(view(&doors[number % 3], &spec).await);
+    }
+    let url = stage.cluster.url(0, "live", "film");
+    let _encoder = tokio::task::block_in_place(|| peer::publish(Fixture::H264, &url));
+    let played = || viewers.iter().map(|bytes| bytes.load(Relaxed));
+    until_async("all members play", PLAYER, || {
+        played().all(|bytes| bytes > 200_000)
+    })
+    .await;
+    let sent = || -> u64 { (0..3).map(|edge| stage.metric(edge, SENT)).sum() };
+    let (before, sent_before) = (played().collect::<Vec<_>>(), sent());
+    tokio::task::block_in_place(|| pace(TIME));
+    let sent = sent() - sent_before;
+    let mut bytes: Vec<_> = played().zip(before).map(|(now, then)| now - then).collect();
+    bytes.sort_unstable();
+    let (least, median) = (bytes[0], bytes[bytes.len() / 2]);
+    let times = sent as f64 / median as f64;
+    println!(
+        "{} members: the cluster sent {times:.1} times the stream; in {TIME:?} the members got {least} to {} bytes",
+        bytes.len(),
+        bytes[bytes.len() - 1]
+    );
+    assert!(median > 500_000, "{median}");
+    assert!(least * 10 > median * 7, "somebody misses much: {bytes:?}");
+    assert!(times <= 6.0, "{times}");
+}

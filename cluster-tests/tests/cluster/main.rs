@@ -1,0 +1,22 @@
+//! Tests of the whole product, with real processes and other vendors' clients: one module per topic.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+mod access;
+mod apps;
+mod architecture;
+mod commands;
+mod groups;
+mod hls;
+mod objects;
+mod observe;
+mod origins;
+mod recordings;
+mod rtmfp;
+mod streams;
+mod transports;
+mod web;

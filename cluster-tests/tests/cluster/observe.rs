@@ -1,0 +1,5 @@
+//! Metrics and traces.
+
+mod frame_traces;
+mod prometheus;
+mod traces;

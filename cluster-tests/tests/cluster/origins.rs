@@ -1,0 +1,7 @@
+//! Membership, data folders and rolling updates.
+
+mod data;
+mod members;
+mod pause;
+mod rolling;
+mod scale;

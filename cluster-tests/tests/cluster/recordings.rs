@@ -1,0 +1,15 @@
+//! Recordings and VOD files.
+
+mod access;
+mod basics;
+mod delete;
+mod disks;
+mod files;
+mod kills;
+mod object_store;
+mod rtmfp;
+mod rules;
+mod seeks;
+mod transitions;
+mod vod;
+mod webhooks;

@@ -1,0 +1,16 @@
+//! Live streams over RTMP.
+
+mod audience;
+mod claims;
+mod corner_cases;
+mod costs;
+mod encoders;
+mod failover;
+mod fidelity;
+mod hostile;
+mod late_viewers;
+mod obs;
+mod peers;
+mod publishers;
+mod returning;
+mod urls;

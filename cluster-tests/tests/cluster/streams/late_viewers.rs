@@ -1,0 +1,389 @@
+//! What viewers receive when they join a running stream, and the memory that streams need.
+#![allow(
+    clippy::print_stdout,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc::{self, Sender};
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::players::{Kind, Player};
+use selvage_cluster_tests::lab::raw::amf::{self, Amf};
+use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
+use selvage_cluster_tests::lab::weight::{Audience, Streams};
+use selvage_cluster_tests::lab::{Cluster, Dev, PLAYER, Process, pace, until};
+
+#[test]
+fn ffmpeg_records_a_running_stream_in_every_form() {
+    let mut dev = Dev::start(1, 1);
+    let url = dev.url(0, "live", "a");
+    let _publisher = peer::publish(Fixture::H264, &url);
+    joined_in_mid_stream(dev.rtmp(0));
+    let folder = tempfile::tempdir().unwrap();
+    for ffmpeg in [Ffmpeg::Debian, Ffmpeg::Modern] {
+        for (file, map) in [("out.m3u8", false), ("out.mkv", false), ("out.mp4", true)] {
+            let mut command = ffmpeg.command();
+            command.args(["-v", "error", "-nostdin", "-y", "-i", &url, "-t", "2"]);
+            if map {
+                command.args(["-map", "0"]);
+            }
+            let path = folder.path().join(format!("{ffmpeg:?}-{file}"));
+            command.args(["-c", "copy"]).arg(&path);
+            let name = format!("{ffmpeg:?} ffmpeg recording {file}");
+            Process::spawn(&name, &command).wait(PLAYER).well(&name);
+            assert_eq!(tracks(&path.display().to_string()), ["audio", "video"]);
+        }
+    }
+    assert_eq!(tracks(&url), ["audio", "video"]);
+}
+
+#[test]
+fn players_show_a_running_stream_soon() {
+    let mut dev = Dev::start(1, 1);
+    let url = dev.url(0, "live", "a");
+    let _publisher = peer::publish(Fixture::H264, &url);
+    joined_in_mid_stream(dev.rtmp(0));
+    for player in [
+        Kind::Ffplay,
+        Kind::Mpv,
+        Kind::Vlc,
+        Kind::GStreamer,
+        Kind::GStreamer2,
+    ] {
+        let started = Instant::now();
+        let mut player = Player::play(player, &url);
+        player.until_shown(50, PLAYER);
+        println!(
+            "{:?}: 50 pictures after {:?}",
+            player.kind(),
+            started.elapsed()
+        );
+    }
+}
+
+#[test]
+fn a_published_file_has_no_end_for_its_viewers() {
+    let mut dev = Dev::start(1, 1);
+    let url = dev.url(0, "live", "a");
+    let folder = tempfile::tempdir().unwrap();
+    let film = folder.path().join("film.flv");
+    let mut command = Ffmpeg::Debian.command();
+    command
+        .args(["-v", "error", "-nostdin", "-i"])
+        .arg(Fixture::H264.path());
+    // The fixture lacks the usual properties of a file.
+    command
+        .args(["-c", "copy", "-flvflags", "add_keyframe_index"])
+        .arg(&film);
+    Process::spawn("ffmpeg", &command)
+        .wait(PLAYER)
+        .well("ffmpeg");
+    let film = film.display().to_string();
+    let _publisher = Process::selvage("selvage publish", ["publish", &film, &url]);
+    let (mut viewer, _) = play(dev.rtmp(0), "a");
+    let properties = next_of(&mut viewer, kind::DATA);
+    let values = amf::values(&properties.body).unwrap();
+    assert_eq!(values[0].as_text(), Some("onMetaData"));
+    assert_eq!(values[1].get("width").and_then(Amf::as_number), Some(320.0));
+    for of_a_file in ["duration", "filesize", "keyframes"] {
+        assert!(values[1].get(of_a_file).is_none(), "{values:?}");
+    }
+}
+
+#[test]
+fn audio_starts_at_once_without_a_key_frame() {
+    let cluster = Cluster::start(1, 2);
+    let studio = Studio::open(cluster.edges[0].addr, "a");
+    studio.sound(2_000);
+    for edge in [0, 1, 1] {
+        let (mut viewer, from) = play_from(&cluster, edge, &studio);
+        let got = until_sound(&mut viewer);
+        assert!(got.time >= from, "{} is older than {from}", got.time);
+        studio.picture(DELTA);
+        studio.picture(CONFIG);
+        let config = next_of(&mut viewer, kind::VIDEO);
+        assert_eq!(
+            config.body[..2],
+            CONFIG,
+            "a picture came without its key frame"
+        );
+    }
+    let (mut viewer, _) = play_from(&cluster, 1, &studio);
+    until_sound(&mut viewer);
+    studio.picture(DELTA);
+    studio.picture(KEY);
+    studio.picture(DELTA);
+    assert_eq!(next_of(&mut viewer, kind::VIDEO).body[..2], KEY);
+    assert_eq!(next_of(&mut viewer, kind::VIDEO).body[..2], DELTA);
+}
+
+#[test]
+fn viewers_do_not_join_at_an_old_key_frame() {
+    let cluster = Cluster::start(1, 2);
+    let studio = Studio::open(cluster.edges[0].addr, "a");
+    studio.picture(KEY);
+    studio.sound(3_000);
+    // This viewer is close enough to start with a key frame; the others start with audio.
+    let (mut early, _) = play_from(&cluster, 1, &studio);
+    assert_eq!(next_picture(&mut early).body[..2], KEY);
+    studio.sound(14_000);
+    for edge in [0, 1] {
+        let (mut viewer, from) = play_from(&cluster, edge, &studio);
+        let got = until_sound(&mut viewer);
+        assert!(got.time >= from, "{} is older than {from}", got.time);
+        studio.picture(KEY);
+        let key = next_picture(&mut viewer);
+        assert!(key.body[..2] == KEY && key.time >= from, "{key:?}");
+        studio.sound(14_000);
+    }
+}
+
+#[test]
+fn a_stream_without_key_frames_is_played_from_the_head() {
+    let cluster = Cluster::start(1, 2);
+    let studio = Studio::open(cluster.edges[0].addr, "a");
+    studio.picture(KEY);
+    let film = |seconds: u32| {
+        for _ in 0..seconds * 10 {
+            studio.sound(100);
+            studio.picture(DELTA);
+        }
+    };
+    film(12);
+    for edge in [0, 1, 1] {
+        let (mut viewer, from) = play_from(&cluster, edge, &studio);
+        until_sound(&mut viewer);
+        // An edge waits for a few seconds when it starts to receive the stream.
+        film(6);
+        let picture = next_picture(&mut viewer);
+        assert!(
+            picture.body[..2] == DELTA && picture.time >= from,
+            "{picture:?}"
+        );
+    }
+}
+
+#[test]
+fn memory_per_stream_follows_its_media() {
+    const STREAMS: usize = 60;
+    const BITS: u64 = 500_000;
+    let cluster = Cluster::start(1, 2);
+    let processes = || cluster.edges.iter().chain(&cluster.origins);
+    let mut streams = Streams::publish(cluster.edges[0].addr, STREAMS, BITS).unwrap();
+    let audience = Audience::watch(cluster.edges[1].addr, STREAMS).unwrap();
+    streams.go_on(1, 2).unwrap();
+    let before: Vec<u64> = processes().map(|node| node.process.resident()).collect();
+    streams.go_on(12, 2).unwrap();
+    let sent = STREAMS as u64 * BITS / 8 * 13;
+    until("the viewers have nearly everything", PLAYER, || {
+        audience.received() > sent * 9 / 10
+    });
+    // Buffers in use are freed, and returned to the system.
+    let mut received = 0;
+    while received != audience.received() {
+        received = audience.received();
+        pace(Duration::from_secs(1));
+    }
+    // Eight seconds are kept, of which one was there before.
+    let payload = STREAMS as u64 * BITS / 8 * 7;
+    for (node, before) in processes().zip(before) {
+        let grown = node.process.resident().saturating_sub(before);
+        let share = grown as f64 / payload as f64;
+        println!("{}: {share:.2} of the payload it keeps", node.id);
+        // Includes buffers in use and the allocator's overhead.
+        assert!(share < 2.0, "{}: {grown} bytes for {payload}", node.id);
+    }
+}
+
+/// The start of a video message.
+const CONFIG: [u8; 2] = [0x17, 0];
+const KEY: [u8; 2] = [0x17, 1];
+const DELTA: [u8; 2] = [0x27, 1];
+
+/// A publisher with continuous audio: 20 ms of audio every 2 ms. Video frames are sent on
+/// request.
+struct Studio {
+    say: Sender<Say>,
+    time: Arc<AtomicU32>,
+}
+
+enum Say {
+    Picture([u8; 2]),
+    /// This many milliseconds of audio at once.
+    Sound(u32),
+}
+
+impl Studio {
+    fn open(edge: SocketAddr, name: &str) -> Self {
+        let mut raw = Raw::connect(edge, "live").unwrap();
+        let stream = raw.create_stream().unwrap();
+        assert_eq!(
+            raw.publish(stream, name).unwrap(),
+            "NetStream.Publish.Start"
+        );
+        // Properties of a file.
+        let properties = ["width", "duration"].map(|name| (name.into(), Amf::Number(320.0)));
+        let properties = Amf::Object(properties.into());
+        let properties = amf::bytes(&[
+            Amf::text("@setDataFrame"),
+            Amf::text("onMetaData"),
+            properties,
+        ]);
+        raw.send(kind::DATA, stream, 0, &properties).unwrap();
+        raw.send(kind::VIDEO, stream, 0, &picture(CONFIG)).unwrap();
+        raw.send(kind::AUDIO, stream, 0, b"\xaf\0\x12\x10").unwrap();
+        let (say, asked) = mpsc::channel();
+        let time = Arc::new(AtomicU32::new(0));
+        let clock = Arc::clone(&time);
+        std::thread::spawn(move || {
+            loop {
+                let sound = match asked.recv_timeout(Duration::from_millis(2)) {
+                    Ok(Say::Picture(head)) => {
+                        let now = clock.load(Ordering::SeqCst);
+                        raw.send(kind::VIDEO, stream, now, &picture(head)).unwrap();
+                        continue;
+                    }
+                    Ok(Say::Sound(ms)) => ms,
+                    Err(mpsc::RecvTimeoutError::Timeout) => 20,
+                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                };
+                for _ in 0..sound / 20 {
+                    let now = clock.fetch_add(20, Ordering::SeqCst);
+                    if raw
+                        .send(kind::AUDIO, stream, now, b"\xaf\x01sound")
+                        .is_err()
+                    {
+                        return;
+                    }
+                }
+            }
+        });
+        Self { say, time }
+    }
+
+    fn picture(&self, head: [u8; 2]) {
+        self.say.send(Say::Picture(head)).unwrap();
+    }
+
+    fn sound(&self, ms: u32) {
+        let until = self.time.load(Ordering::SeqCst) + ms;
+        self.say.send(Say::Sound(ms)).unwrap();
+        while self.time.load(Ordering::SeqCst) < until {
+            pace(Duration::from_millis(1));
+        }
+    }
+}
+
+fn picture(head: [u8; 2]) -> Vec<u8> {
+    [&head[..], b"\0\0\0picture"].concat()
+}
+
+/// Plays the stream at an edge that has received everything sent before. Returns a time one
+/// second before the newest audio.
+fn play_from(cluster: &Cluster, edge: usize, studio: &Studio) -> (Raw, u32) {
+    // Messages need a moment to arrive.
+    pace(Duration::from_millis(100));
+    let from = studio.time.load(Ordering::SeqCst).saturating_sub(1_000);
+    (play(cluster.edges[edge].addr, "a").0, from)
+}
+
+fn play(edge: SocketAddr, name: &str) -> (Raw, u32) {
+    let mut viewer = Raw::connect(edge, "live").unwrap();
+    let stream = viewer.create_stream().unwrap();
+    assert_eq!(viewer.play(stream, name).unwrap(), "NetStream.Play.Start");
+    (viewer, stream)
+}
+
+/// The next message of the stream.
+#[track_caller]
+fn next(viewer: &mut Raw) -> Message {
+    loop {
+        let message = viewer.read_media().unwrap();
+        let ours = message.kind == kind::DATA
+            && amf::values(&message.body)
+                .is_some_and(|values| values[0].as_text() == Some("|RtmpSampleAccess"));
+        // This one comes from the server.
+        if !ours {
+            return message;
+        }
+    }
+}
+
+/// The next message of a type.
+#[track_caller]
+fn next_of(viewer: &mut Raw, kind: u8) -> Message {
+    let started = Instant::now();
+    loop {
+        let message = next(viewer);
+        assert!(started.elapsed() < PLAYER, "no message of type {kind}");
+        if message.kind == kind {
+            return message;
+        }
+    }
+}
+
+/// The next video frame.
+#[track_caller]
+fn next_picture(viewer: &mut Raw) -> Message {
+    loop {
+        let message = next_of(viewer, kind::VIDEO);
+        if message.body[..2] != CONFIG {
+            return message;
+        }
+    }
+}
+
+/// Reads what a viewer gets before the first audio: the current configuration, and properties
+/// with time 0, but no video frame.
+#[track_caller]
+fn until_sound(viewer: &mut Raw) -> Message {
+    let properties = next(viewer);
+    assert_eq!((properties.kind, properties.time), (kind::DATA, 0));
+    let values = amf::values(&properties.body).unwrap();
+    assert!(values[1].get("duration").is_none(), "{values:?}");
+    let config = next(viewer);
+    assert_eq!((config.kind, &config.body[..2]), (kind::VIDEO, &CONFIG[..]));
+    let config = next(viewer);
+    assert_eq!((config.kind, config.body[1]), (kind::AUDIO, 0));
+    let sound = next(viewer);
+    assert_eq!((sound.kind, sound.body[1]), (kind::AUDIO, 1));
+    sound
+}
+
+/// Waits until a viewer joins with a clock other than 0.
+#[track_caller]
+fn joined_in_mid_stream(edge: SocketAddr) {
+    until("somebody can join in mid-stream", PLAYER, || {
+        let (mut viewer, _) = play(edge, "a");
+        let properties = next(&mut viewer);
+        assert_eq!((properties.kind, properties.time), (kind::DATA, 0));
+        next_picture(&mut viewer).time > 1_000
+    });
+}
+
+/// The kinds of tracks, from ffprobe.
+#[track_caller]
+fn tracks(url: &str) -> Vec<String> {
+    let mut command = peer::program("ffprobe", "ffmpeg");
+    command.args(["-v", "error", "-show_entries", "stream=codec_type"]);
+    command.args(["-of", "csv=p=0", url]);
+    let name = format!("ffprobe {url}");
+    let finished = Process::spawn(&name, &command).wait(PLAYER).well(&name);
+    let mut tracks: Vec<String> = finished
+        .stdout
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect();
+    tracks.sort();
+    if Path::new(url).extension().is_some_and(|end| end == "m3u8") {
+        // ffprobe lists them again for their program.
+        tracks.dedup();
+    }
+    tracks
+}

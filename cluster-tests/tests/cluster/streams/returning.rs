@@ -1,0 +1,273 @@
+//! Publishers stop and return while viewers stay, and edges start while an origin is down.
+#![allow(
+    clippy::print_stdout,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::live::is_key;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
+use selvage_cluster_tests::lab::players::{Kind, Player};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::raw::{Message, kind};
+use selvage_cluster_tests::lab::{
+    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, pace, until, until_some,
+};
+
+const PUBLISHED: &str = "NetStream.Play.PublishNotify";
+const UNPUBLISHED: &str = "NetStream.Play.UnpublishNotify";
+
+/// How long the publisher is away: long enough to empty every player's buffer.
+const AWAY: Duration = Duration::from_secs(5);
+
+#[test]
+fn an_edge_that_starts_while_an_origin_is_dead_serves_with_the_others() {
+    let mut cluster = Cluster::start(3, 1);
+    let origins: Vec<_> = cluster.origins.iter().map(|origin| origin.addr).collect();
+    cluster.origins[2].process.kill();
+    let edge = Node::edge(1, &origins, &[]);
+    until("the new edge is ready", SOON, || edge.is_ready());
+    // Each origin owns some of these names.
+    for name in ["a", "b", "c", "d"] {
+        let viewer = Viewer::play(edge.addr, "live", name);
+        let live = Live::publish(edge.addr, "live", name, Pace::default());
+        live.go_on(50);
+        let sent = live.sent();
+        viewer.until_got(sent.last().unwrap());
+    }
+}
+
+#[test]
+fn an_origin_whose_name_has_a_dead_address_too_is_enough() {
+    let origin = Node::origin(0);
+    // A host name with two addresses, of which one has no server. Only this edge sees the file.
+    let folder = tempfile::tempdir().unwrap();
+    let hosts = folder.path().join("hosts");
+    std::fs::write(
+        &hosts,
+        "127.0.0.1 localhost origin.test\n127.0.0.2 origin.test\n",
+    )
+    .unwrap();
+    let selvage = selvage();
+    let mut command = program("unshare", "util-linux");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-c"]);
+    command.arg("mount --bind \"$0\" /etc/hosts && exec \"$@\"");
+    command.arg(&hosts).arg(selvage.get_program());
+    let origins = format!("dns:origin.test:{}", origin.addr.port());
+    command.args(["edge", "--id", "edge-0", "--origins", &origins]);
+    command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    for (name, _) in selvage.get_envs() {
+        command.env_remove(name);
+    }
+    let mut edge = Process::spawn("edge-0", &command);
+    let rtmp = edge.listening("edge-0", "rtmp");
+    until("the edge tries both addresses", SOON, || {
+        let log = edge.stderr();
+        log.contains("127.0.0.2") && log.contains("link to origin is up")
+    });
+    let live = until_some("the edge takes a publisher", SOON, || {
+        std::panic::catch_unwind(|| Live::publish(rtmp, "live", "a", Pace::default())).ok()
+    });
+    live.go_on(50);
+}
+
+/// A stream with another resolution and another sampling rate.
+fn other_settings() -> PathBuf {
+    let path = Fixture::H264.path().with_file_name("other-settings.flv");
+    let unfinished = path.with_extension(format!("{}", std::process::id()));
+    if !path.is_file() {
+        let mut command = Ffmpeg::Debian.command();
+        command.args(["-v", "error", "-nostdin", "-y", "-f", "lavfi", "-i"]);
+        command.args(["testsrc2=size=480x270:rate=25", "-f", "lavfi", "-i"]);
+        command.args(["sine=frequency=880:sample_rate=44100", "-t", "10"]);
+        command.args(["-c:v", "libx264", "-preset", "ultrafast", "-g", "25"]);
+        command.args([
+            "-pix_fmt", "yuv420p", "-c:a", "aac", "-ac", "2", "-f", "flv",
+        ]);
+        let made = command.arg(&unfinished).status().unwrap();
+        assert!(made.success(), "ffmpeg cannot make {}", path.display());
+        std::fs::rename(&unfinished, &path).unwrap();
+    }
+    path
+}
+
+/// Starts an encoder repeatedly until it is accepted.
+fn publish(file: &Path, url: &str) -> Process {
+    let mut command: Command = Ffmpeg::Debian.command();
+    command.args([
+        "-v",
+        "warning",
+        "-nostdin",
+        "-re",
+        "-stream_loop",
+        "-1",
+        "-i",
+    ]);
+    command.arg(file).args(["-c", "copy", "-f", "flv"]);
+    command.args(["-flvflags", "no_duration_filesize", url]);
+    until_some("the publisher is taken", PLAYER, || {
+        let mut process = Process::spawn("ffmpeg", &command);
+        pace(Duration::from_secs(1));
+        process.ended().is_none().then_some(process)
+    })
+}
+
+#[test]
+fn players_continue_with_the_next_publisher_after_a_loss_a_restart_and_the_end_of_an_edge() {
+    let mut cluster = Cluster::start(1, 3);
+    let url = |edge: usize| format!("rtmp://{}/live/a", cluster.edges[edge].addr);
+    let urls = [url(0), url(1), url(2)];
+    let (first, other) = (Fixture::H264.path(), other_settings());
+    let mut encoder = publish(&first, &urls[0]);
+    let kinds = [
+        Kind::Ffplay,
+        Kind::Mpv,
+        Kind::Vlc,
+        Kind::GStreamer,
+        Kind::GStreamer2,
+    ];
+    let mut players: Vec<Player> = kinds
+        .iter()
+        .map(|kind| Player::play(*kind, &urls[2]))
+        .collect();
+    for player in &mut players {
+        player.until_shown(50, PLAYER);
+    }
+    let mut play_on = |what: &str| {
+        let before: Vec<usize> = players.iter().map(Player::pictures).collect();
+        for (player, before) in players.iter_mut().zip(before) {
+            let since = Instant::now();
+            player.until_shown(before + 75, PLAYER);
+            println!(
+                "{what}: {:?} plays on ({:?})",
+                player.kind(),
+                since.elapsed()
+            );
+        }
+    };
+
+    encoder.kill();
+    pace(AWAY);
+    encoder = publish(&other, &urls[0]);
+    play_on("killed, and back after 5 s with other settings");
+
+    // It ends the stream, and returns at another edge.
+    encoder.terminate();
+    until("the encoder has ended", SOON, || encoder.ended().is_some());
+    encoder = publish(&first, &urls[1]);
+    play_on("ended, and back at once at another edge");
+
+    // Its network fails: the old connection remains open and silent.
+    encoder.freeze();
+    pace(AWAY);
+    let silent = std::mem::replace(&mut encoder, publish(&other, &urls[1]));
+    play_on("silent, and back over another connection");
+    drop(silent);
+
+    cluster.edges[1].process.kill();
+    drop(encoder);
+    let _encoder = publish(&first, &urls[0]);
+    play_on("its edge was killed, and it is back at another");
+}
+
+/// Whether a message was sent.
+fn is_of(sent: &[Message], message: &Message) -> bool {
+    sent.iter().any(|sent| sent.body == message.body)
+}
+
+fn small(key_bytes: u32) -> Pace {
+    Pace {
+        key_bytes,
+        ..Pace::real()
+    }
+}
+
+#[test]
+fn viewers_of_a_lost_publisher_wait_for_the_next_on_a_continuous_clock() {
+    let cluster = Cluster::start(2, 3);
+    let edges: Vec<SocketAddr> = cluster.edges.iter().map(|edge| edge.addr).collect();
+    for (name, first, second) in [("same", 0, 0), ("other", 0, 1), ("third", 1, 0)] {
+        let old = Live::publish(edges[first], "live", name, small(4_000));
+        let viewers: Vec<Viewer> = edges
+            .iter()
+            .map(|edge| Viewer::play(*edge, "live", name))
+            .collect();
+        until("everybody watches", SOON, || {
+            viewers.iter().all(|viewer| viewer.count() > 50)
+        });
+        // Its connection ends without a command.
+        let gone = old.leave();
+        for viewer in &viewers {
+            viewer.until_got(gone.last().unwrap());
+        }
+        let left = Instant::now();
+        pace(AWAY / 2);
+        let late: Vec<Viewer> = edges
+            .iter()
+            .map(|edge| Viewer::play(*edge, "live", name))
+            .collect();
+        pace(AWAY / 2);
+        let new = Live::publish(edges[second], "live", name, small(6_000));
+        let away = left.elapsed();
+        new.go_on(100);
+        let sent = new.sent();
+        for viewer in viewers.iter().chain(&late) {
+            viewer.until_got(sent.last().unwrap());
+            assert!(!viewer.was_told(UNPUBLISHED), "{name}");
+        }
+        for viewer in &viewers {
+            let (last, next) = viewer.look(|seen| {
+                let media = seen.media.iter().map(|(_, message)| message);
+                let media: Vec<_> = media.filter(|m| m.kind == kind::VIDEO).collect();
+                let next = media
+                    .iter()
+                    .position(|m| is_of(&sent, m) && !is_of(&gone, m));
+                let next = next.unwrap();
+                assert!(is_key(media[next]));
+                assert_eq!(media[next - 1].body[1], 0, "its configuration comes first");
+                (media[next - 2].time, media[next].time)
+            });
+            // The player's clock advances like real time, within the tolerance for a busy
+            // machine.
+            let step = Duration::from_millis(u64::from(next - last));
+            assert!(
+                step > away - AWAY / 5 && step < away + AWAY,
+                "{step:?} of {away:?}"
+            );
+        }
+        for viewer in &late {
+            assert_eq!(viewer.judge(&sent), 3, "who waited sees the beginning");
+        }
+    }
+}
+
+#[test]
+fn viewers_are_notified_of_the_end_if_no_publisher_follows_in_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("edge.toml");
+    let waits = "[play]\nrepublish_wait = \"1s\"\ninterrupted = \"4s\"\n";
+    std::fs::write(&config, waits).unwrap();
+    let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+    for (name, wait) in [("ended", 1), ("lost", 4)] {
+        let viewer = Viewer::play(cluster.edges[1].addr, "live", name);
+        let mut encoder = peer::publish(Fixture::H264, &cluster.url(0, "live", name));
+        until("it is on air", PLAYER, || viewer.count() > 50);
+        assert!(viewer.was_told(PUBLISHED));
+        let left = Instant::now();
+        if name == "ended" {
+            encoder.terminate();
+        } else {
+            encoder.kill();
+        }
+        until("the viewer is told", SOON, || viewer.was_told(UNPUBLISHED));
+        let told = left.elapsed();
+        println!("{name}: told after {told:?}");
+        assert!(told >= Duration::from_secs(wait), "{told:?}");
+    }
+}

@@ -1,0 +1,5 @@
+//! The PROXY protocol, RTMPT and WebSockets.
+
+mod balancer;
+mod proxy;
+mod tunnels;

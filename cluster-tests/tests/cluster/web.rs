@@ -1,0 +1,8 @@
+//! The web pages of an edge and the JavaScript client.
+
+mod console;
+mod delay;
+mod freeze;
+mod library;
+mod pages;
+mod watch;

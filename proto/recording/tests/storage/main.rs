@@ -1,0 +1,12 @@
+//! Tests of recordings and VOD files.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+mod corpus;
+mod films;
+mod formats;
+mod recording;

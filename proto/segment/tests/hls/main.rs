@@ -1,0 +1,10 @@
+//! Tests of HLS segments and playlists.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+mod corpus;
+mod packing;

@@ -1,0 +1,16 @@
+//! Tests of NetConnection, NetStream and shared object messages.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+mod asking;
+mod bandwidth;
+mod corpus;
+mod object_collapse;
+mod object_wire;
+mod remote_object;
+mod remote_objects;
+mod transcript;
