@@ -55,7 +55,7 @@ impl Browser {
                 "--disable-component-update",
                 "--disable-sync",
                 // It finds no other hosts.
-                "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+                "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
                 "--autoplay-policy=no-user-gesture-required",
             ])
             .arg(format!("http://{addr}/"));
@@ -92,7 +92,7 @@ pub fn browse(script: &str) -> Process {
         const told = async () => (await lines.next()).value;
         (async () => {{
             const browser = await chromium.launch({{ executablePath: process.env.CHROMIUM,
-                args: ["--no-sandbox", "--disable-dev-shm-usage", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+                args: ["--no-sandbox", "--disable-dev-shm-usage", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
                     "--autoplay-policy=no-user-gesture-required", "--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream"] }});
             {script}
             await browser.close();

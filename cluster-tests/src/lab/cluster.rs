@@ -173,7 +173,7 @@ impl Node {
         let data = folder.path().join("data").display().to_string();
         let mut args: Vec<String> = ["origin", "--id", &id, "--data", &data]
             .into_iter()
-            .chain(["--http", "127.0.0.1:0"])
+            .chain(["--http", &ports::any()])
             .map(str::to_owned)
             .collect();
         args.extend_from_slice(more);
@@ -305,7 +305,8 @@ impl Node {
             .collect::<Vec<_>>()
             .join(",");
         let mut args = vec!["edge", "--id", &id, "--origins", &known];
-        args.extend(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+        let any = ports::any();
+        args.extend(["--rtmp", &any, "--http", &any]);
         args.extend(more);
         Self::start(&id, "rtmp", &args)
     }

@@ -56,6 +56,7 @@ impl Disk {
     /// It cannot be mounted: that needs the same permissions as netlab.
     #[track_caller]
     pub fn memory() -> Self {
+        super::tier::needs_system("root, to mount a file system");
         let folder = folder();
         let flags = MountFlags::NOSUID | MountFlags::NODEV;
         let options = format!("size={MEMORY_MIB}m");

@@ -105,6 +105,7 @@ impl Field {
     /// Something for a netlab is missing, or a process does not start.
     #[track_caller]
     pub fn start(origins: usize, edges: usize, seed: u64, saved_often: bool) -> Self {
+        super::tier::needs_system("root, for network namespaces");
         let lab = Netlab::new(seed).unwrap_or_else(|error| {
             panic!(
                 "no network for this test: {error}; run it as root or with \

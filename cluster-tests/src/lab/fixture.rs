@@ -33,7 +33,7 @@ impl Fixture {
     /// The FFmpeg that can create, publish and play it.
     pub fn ffmpeg(self) -> Ffmpeg {
         match self {
-            Self::H264 | Self::LongGop | Self::AudioOnly | Self::VideoOnly => Ffmpeg::Debian,
+            Self::H264 | Self::LongGop | Self::AudioOnly | Self::VideoOnly => Ffmpeg::Legacy,
             Self::Hevc | Self::Av1 | Self::Vp9 | Self::Multitrack => Ffmpeg::Modern,
         }
     }

@@ -2,6 +2,7 @@
 
 pub mod arena;
 pub mod browser;
+pub mod cadence;
 pub mod caller;
 pub mod cluster;
 pub mod collector;
@@ -24,14 +25,18 @@ pub mod ports;
 pub mod process;
 pub mod raw;
 pub mod strangers;
+pub mod tier;
 pub mod until;
 pub mod weather;
 pub mod weight;
 
 pub use arena::Arena;
+pub use cadence::Cadence;
 pub use cluster::{Cluster, Dev};
 pub use collector::{Collector, Span};
 pub use front::Front;
 pub use live::{Live, Pace, Viewer};
 pub use process::{Finished, Process};
-pub use until::{PLAYER, SOON, pace, until, until_async, until_seen, until_some};
+pub use until::{
+    PLAYER, SOON, pace, stays, stays_async, until, until_async, until_seen, until_some,
+};

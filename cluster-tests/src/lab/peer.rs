@@ -1,8 +1,7 @@
-//! Foreign programs that use RTMP: FFmpeg (Debian's, and a newer one for enhanced RTMP),
+//! Foreign programs that use RTMP: FFmpeg (5.1, and a newer one for enhanced RTMP),
 //! rtmpdump, GStreamer, nginx with its rtmp module.
 //!
-//! If a program is missing, the test fails and names its Debian package;
-//! `cluster-tests/peers/install` installs all of them.
+//! If a program is missing, the test fails and says how to install it.
 
 use std::ffi::OsStr;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -11,6 +10,7 @@ use std::process::Command;
 
 use super::fixture::Fixture;
 use super::process::{Finished, Process};
+use super::tier;
 use super::until::{PLAYER, SOON, until_some};
 use crate::target::target_dir;
 
@@ -20,8 +20,8 @@ const ENHANCED: &str = "hvc1,av01,vp09,Opus,fLaC,ac-3,ec-3";
 /// A version of FFmpeg.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ffmpeg {
-    /// Debian's version, without enhanced RTMP.
-    Debian,
+    /// Version 5.1, without enhanced RTMP.
+    Legacy,
     /// Version 9, with enhanced RTMP.
     Modern,
 }
@@ -34,7 +34,7 @@ impl Ffmpeg {
     #[track_caller]
     pub fn command(self) -> Command {
         match self {
-            Self::Debian => program("ffmpeg", "ffmpeg"),
+            Self::Legacy => program("ffmpeg", "ffmpeg"),
             Self::Modern => {
                 let path = target_dir().join("peers/ffmpeg");
                 assert!(
@@ -48,22 +48,43 @@ impl Ffmpeg {
     }
 }
 
-/// A program of a Debian package.
+/// The programs that `cluster-tests/peers/install` puts into the target folder.
+const PORTABLE: &[&str] = &[
+    "curl", "ffmpeg", "ffprobe", "node", "npm", "openssl", "python3",
+];
+
+/// A third-party program: from the target folder if it is portable, else from the Debian package
+/// `package`.
 ///
 /// # Panics
-/// It is not installed.
+/// It is not installed, or the test's tier does not allow system packages.
 #[track_caller]
 pub fn program(name: &str, package: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
+    let system = std::env::split_paths(&path);
+    if PORTABLE.contains(&name) {
+        let folder = target_dir().join("peers/conda/bin");
+        let program = folder.join(name);
+        assert!(
+            program.is_file(),
+            "{name} is missing: run cluster-tests/peers/install"
+        );
+        let mut command = Command::new(program);
+        // npm finds node there.
+        let path = std::env::join_paths([folder].into_iter().chain(system));
+        command.env("PATH", path.expect("folders without a colon"));
+        return command;
+    }
+    tier::needs_system(name);
     // Folders of administrators' programs are often missing in `PATH`.
-    let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    let folders = system.chain(["/usr/sbin".into()]);
     let found = folders
         .map(|folder: PathBuf| folder.join(name))
         .find(|path| path.is_file());
     match found {
         Some(path) => Command::new(path),
         None => panic!(
-            "{name} is missing: apt-get install {package} (or run cluster-tests/peers/install)"
+            "{name} is missing: apt-get install {package} (or run cluster-tests/peers/install-system)"
         ),
     }
 }
@@ -343,7 +364,7 @@ impl Nginx {
         assert!(
             module.is_file(),
             "nginx's rtmp module is missing: apt-get install libnginx-mod-rtmp \
-             (or run cluster-tests/peers/install)"
+             (or run cluster-tests/peers/install-system)"
         );
         let folder = tempfile::tempdir().expect("a temporary folder");
         // nginx does not support port 0. A recently free port, on an address that only this

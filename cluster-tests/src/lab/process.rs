@@ -5,13 +5,13 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::until::{SOON, until, until_some};
-use crate::target::{profile_dir, target_dir};
+use crate::target::profile_dir;
 
 /// A running process, with its output. It is killed when this value is dropped or the thread
 /// that started it ends, so that it never outlives the test. If the test fails, the end of its
@@ -113,7 +113,7 @@ impl Process {
     /// Starts the `selvage` command.
     ///
     /// # Panics
-    /// It cannot be built or started.
+    /// It cannot be started.
     #[track_caller]
     pub fn selvage<S: AsRef<OsStr>>(name: &str, args: impl IntoIterator<Item = S>) -> Self {
         Self::spawn(name, selvage().args(args))
@@ -318,7 +318,7 @@ fn last_lines(text: &str) -> String {
 /// The `selvage` command of this build, without configuration in the environment.
 ///
 /// # Panics
-/// It cannot be built.
+/// It has not been built.
 pub fn selvage() -> Command {
     let mut command = Command::new(selvage_path());
     for (name, _) in std::env::vars_os() {
@@ -329,52 +329,20 @@ pub fn selvage() -> Command {
     command
 }
 
-/// The path of the `selvage` binary. Cargo brings it up to date once per test program.
-/// `SELVAGE_BIN` selects another one.
-fn selvage_path() -> &'static Path {
-    static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| {
-        if let Some(given) = std::env::var_os("SELVAGE_BIN") {
-            return given.into();
-        }
-        let profile = profile_dir();
-        let mut cargo = Command::new(env!("CARGO"));
-        // The same packages as in the test command, so that nothing is built twice.
-        cargo.args(["build", "--quiet", "--workspace", "--bins"]);
-        cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-        // Cargo's variables about this test's package would make some build scripts run again,
-        // and everything that depends on them.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if [
-                "CARGO_PKG_",
-                "CARGO_MANIFEST_",
-                "CARGO_CRATE_",
-                "CARGO_PRIMARY_",
-            ]
-            .iter()
-            .any(|prefix| text.starts_with(prefix))
-            {
-                cargo.env_remove(&name);
-            }
-        }
-        cargo.arg("--target-dir").arg(target_dir());
-        match profile.file_name().and_then(OsStr::to_str) {
-            Some("debug") | None => {}
-            Some(name) => {
-                cargo.args(["--profile", name]);
-            }
-        }
-        let built = cargo.stdin(Stdio::null()).output().expect("cargo starts");
-        assert!(
-            built.status.success(),
-            "the selvage command does not build:\n{}",
-            String::from_utf8_lossy(&built.stderr)
-        );
-        let path = profile.join("selvage");
-        assert!(path.is_file(), "cargo built no {}", path.display());
-        path
-    })
+/// The path of the server under test. `cluster-tests/run` builds it once and names it in
+/// `SELVAGE_PROGRAM` (or `SELVAGE_BIN`). Otherwise it is the one that Cargo builds beside the tests of the
+/// whole workspace.
+fn selvage_path() -> PathBuf {
+    let given = ["SELVAGE_BIN", "SELVAGE_PROGRAM"]
+        .iter()
+        .find_map(std::env::var_os);
+    let path = given.map_or_else(|| profile_dir().join("selvage"), PathBuf::from);
+    assert!(
+        path.is_file(),
+        "{} is missing: run the tests with cluster-tests/run",
+        path.display()
+    );
+    path
 }
 
 /// Makes the kernel kill the process when the thread that started it ends.

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// The timeout for actions of this project's processes.
-pub const SOON: Duration = Duration::from_secs(20);
+pub const SOON: Duration = Duration::from_secs(40);
 
 /// The timeout for foreign players, which probe, buffer and decode first.
-pub const PLAYER: Duration = Duration::from_secs(60);
+pub const PLAYER: Duration = Duration::from_secs(90);
 
 /// Waits until `look` returns a value.
 ///
@@ -61,6 +61,39 @@ pub async fn until_seen(what: &str, patience: Duration, mut holds: impl AsyncFnM
             started.elapsed() < patience,
             "waited {patience:?} in vain until {what}"
         );
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Checks that `holds` returns true throughout `period`: for tests that something does not happen.
+///
+/// # Panics
+/// It returns false. The message contains `what`.
+#[track_caller]
+pub fn stays(what: &str, period: Duration, mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    loop {
+        let waited = started.elapsed();
+        assert!(holds(), "no longer true after {waited:?}: {what}");
+        if waited >= period {
+            return;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// Like [`stays`], for tests whose clients are tasks, which run meanwhile.
+///
+/// # Panics
+/// It returns false. The message contains `what`.
+pub async fn stays_async(what: &str, period: Duration, mut holds: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    loop {
+        let waited = started.elapsed();
+        assert!(holds().await, "no longer true after {waited:?}: {what}");
+        if waited >= period {
+            return;
+        }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }

@@ -544,7 +544,7 @@ fn viewers_learn_why_they_may_not_watch_any_more() {
         command.args(["-f", "null", "-"]);
         Process::spawn("ffmpeg playing", &command)
     };
-    for ffmpeg in [Ffmpeg::Debian, Ffmpeg::Modern] {
+    for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
         let mut refused = play(format!("rtmp://{edge}/live/a?unpaid"), ffmpeg);
         says(&mut refused, "Not paid.");
         let mut ended = play(format!("rtmp://{edge}/live/a?short"), ffmpeg);
@@ -552,7 +552,7 @@ fn viewers_learn_why_they_may_not_watch_any_more() {
     }
     let refused = get(http, "/live/a.flv?unpaid").unwrap();
     assert_eq!(refused, (403, "Not paid.\n".to_owned()));
-    let mut ended = play(format!("http://{http}/live/a.flv?short"), Ffmpeg::Debian);
+    let mut ended = play(format!("http://{http}/live/a.flv?short"), Ffmpeg::Legacy);
     until("the time is over", PLAYER, || ended.ended().is_some());
     let log = cluster.edges[0].process.stderr();
     assert!(log.contains("/ask?***") && !log.contains("s3cret"), "{log}");

@@ -83,11 +83,11 @@ fn a_script_talks_to_members_and_exchanges_streams_with_them() {
         amy.stdout().contains("script: a file of 12345 bytes")
     });
 
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     let file = folder.path().join("far.flv");
     let mut player = member(&["play", "-o"], &file, "far");
     let _publisher = member(&["publish", "--loop"], &Fixture::H264.path(), "home");
-    let shown = peer::decode(Ffmpeg::Debian, &cluster.url(1, "hall", "shown"), 3);
+    let shown = peer::decode(Ffmpeg::Legacy, &cluster.url(1, "hall", "shown"), 3);
     shown.shows(&whole);
     assert!(shown.video.len() >= 50, "{shown:?}");
     until("a member plays the stream of a client", PLAYER, || {
@@ -96,6 +96,6 @@ fn a_script_talks_to_members_and_exchanges_streams_with_them() {
     player.terminate();
     player.wait(PLAYER);
     // The last pictures depend on some that are not there.
-    let played = peer::decode_file(Ffmpeg::Debian, &file).but_the_last(3);
+    let played = peer::decode_file(Ffmpeg::Legacy, &file).but_the_last(3);
     played.shows(&whole);
 }

@@ -220,7 +220,7 @@ application.onUnpublish = function(client, stream) {
 #[test]
 fn a_script_publishes_what_a_client_publishes_elsewhere() {
     let served = start(1, 2, &[("mirror", MIRROR)]);
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
     let listener = served.connect(0, "mirror", "amy");
     hears(&listener, "connected");
     let urls = [
@@ -228,7 +228,7 @@ fn a_script_publishes_what_a_client_publishes_elsewhere() {
         served.cluster.url(1, "other", "far"),
     ];
     let viewers =
-        urls.map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Debian, &url, 3600)));
+        urls.map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 3600)));
     let publisher = publish_once(Fixture::H264, &served.cluster.url(0, "mirror", "cam"));
     hears(&listener, "copy \"NetStream.Publish.Start\"");
     publisher.wait(PLAYER).well("ffmpeg publishing");

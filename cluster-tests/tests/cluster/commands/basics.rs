@@ -43,7 +43,7 @@ fn is_the_same_film([near, far]: [String; 2]) {
         "",
         "quiet when asked to be"
     );
-    let [original, copy] = [&original, &copy].map(|file| peer::decode_file(Ffmpeg::Debian, file));
+    let [original, copy] = [&original, &copy].map(|file| peer::decode_file(Ffmpeg::Legacy, file));
     assert!(original.video.len() > 200);
     assert_eq!(original, copy, "the decoded films differ");
 }

@@ -13,7 +13,7 @@ use selvage_cluster_tests::lab::{Cluster, Dev, Finished, PLAYER, Process, SOON, 
 #[track_caller]
 fn film(folder: &Path, seconds: u32) -> PathBuf {
     let path = folder.join(format!("film-{seconds}.flv"));
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command.args(["-v", "error", "-nostdin", "-i"]);
     command.arg(Fixture::H264.path());
     command.args(["-t", &seconds.to_string(), "-c", "copy"]);
@@ -182,7 +182,7 @@ fn a_recording_that_is_killed_can_be_played() {
             .is_some_and(|length| f64::from_be_bytes(*length) > 4.0)
     });
     player.kill();
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command.args(["-v", "error", "-i"]).arg(&copy);
     command.args(["-f", "null", "-"]);
     Process::spawn("ffmpeg", &command)
@@ -233,7 +233,7 @@ fn a_damaged_file_is_published_to_its_end() {
 fn a_file_that_cannot_be_published_is_refused_with_a_hint() {
     let folder = tempfile::tempdir().unwrap();
     let film = folder.path().join("film.mp4");
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command.args(["-v", "error", "-nostdin", "-i"]);
     command.arg(Fixture::H264.path());
     command.args(["-t", "1", "-c", "copy"]).arg(&film);
@@ -246,7 +246,7 @@ fn a_file_that_cannot_be_published_is_refused_with_a_hint() {
     let (_, convert) = refused.stderr.split_once("Convert it: ").unwrap();
     let (convert, _) = convert.split_once(" (").unwrap();
     let words = convert.split(' ').skip(1);
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command.args(["-v", "error", "-nostdin"]).args(words);
     Process::spawn("ffmpeg", &command)
         .wait(PLAYER)

@@ -228,10 +228,10 @@ fn a_stream_passes_from_member_to_member_unchanged() {
         .args(["--group", for_publishers]);
     let publisher = Process::spawn("publisher", publisher.arg(url(&mut cluster, 1)));
     publisher.wait(PLAYER).well("the publisher");
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     for (player, file) in players {
         player.wait(PLAYER).well("a player");
-        peer::decode_file(Ffmpeg::Debian, &file).shows(&source);
+        peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
     }
 }
 

@@ -265,12 +265,12 @@ fn members_repair_what_is_lost_and_serve_those_without_ip_multicast() {
         .well("the publisher");
     let sent = Ways::of(&publisher);
     println!("the publisher: {sent:?}");
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     for (number, (player, file)) in players.into_iter().enumerate() {
         let player = player.wait(PLAYER).well("a player");
         let ways = Ways::of(&player);
         println!("{number}: {ways:?}");
-        peer::decode_file(Ffmpeg::Debian, &file).shows(&source);
+        peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
         let by_members = ways.pushed + ways.requested;
         // Each has the whole stream once, whatever the ways.
         let whole = ways.ip_multicast + by_members;
@@ -312,8 +312,8 @@ fn only_the_source_is_heard_and_members_need_no_connections() {
     let heard = honest.wait(PLAYER).well("who accepts its source");
     let heard = Ways::of(&heard);
     assert_eq!(heard.ip_multicast, sent.ip_multicast);
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
-    peer::decode_file(Ffmpeg::Debian, &files[0]).shows(&source);
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    peer::decode_file(Ffmpeg::Legacy, &files[0]).shows(&source);
 }
 
 #[test]
@@ -347,12 +347,12 @@ fn an_edge_sends_a_stream_once_for_a_whole_network() {
     encoder.arg(format!("rtmp://{rtmp}/live/film"));
     let encoder = Process::spawn("encoder", &server.place(&encoder));
     encoder.wait(PLAYER).well("the encoder");
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     for (player, file) in players {
         let ways = Ways::of(&player.wait(PLAYER).well("a player"));
         println!("{ways:?}");
         assert!(ways.ip_multicast > 9 * (ways.pushed + ways.requested));
-        peer::decode_file(Ffmpeg::Debian, &file).shows(&source);
+        peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
     }
 }
 
@@ -373,6 +373,6 @@ fn ipv6_works_alike() {
     let heard = Ways::of(&player.wait(PLAYER).well("the player"));
     assert!(sent.ip_multicast > 0, "{sent:?}");
     assert!(heard.ip_multicast > sent.ip_multicast / 2, "{heard:?}");
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
-    peer::decode_file(Ffmpeg::Debian, &file).shows(&source);
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
 }

@@ -139,7 +139,7 @@ const ACTIVE: &str = "selvage_group_exchanges{what=\"active\"} ";
 const SENT: &str = "selvage_group_exchange_bytes_total{what=\"sent\"} ";
 
 fn source() -> Decoded {
-    peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path())
+    peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path())
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn members_play_what_an_encoder_publishes_by_rtmp() {
     let source = source();
     for (player, file) in players {
         player.wait(PLAYER).well("a player");
-        assert_eq!(peer::decode_file(Ffmpeg::Debian, &file), source);
+        assert_eq!(peer::decode_file(Ffmpeg::Legacy, &file), source);
     }
     for edge in &stage.cluster.edges {
         let log = edge.process.stderr() + &edge.process.stdout();
@@ -171,12 +171,12 @@ fn rtmp_and_hls_play_what_a_member_publishes() {
     let words = ["publish", "--loop"];
     let _publisher = stage.member(1, &words, &Fixture::H264.path(), "home");
     let source = source();
-    let played = peer::decode(Ffmpeg::Debian, &stage.cluster.url(0, "live", "home"), 8);
+    let played = peer::decode(Ffmpeg::Legacy, &stage.cluster.url(0, "live", "home"), 8);
     played.shows(&source);
     assert!(played.video.len() >= 190, "{played:?}");
     let edge = stage.cluster.edges[1].addr;
     let played = peer::decode(
-        Ffmpeg::Debian,
+        Ffmpeg::Legacy,
         &format!("http://{edge}/live/home/index.m3u8"),
         8,
     );
@@ -206,7 +206,7 @@ fn replace_feeder(end: fn(&mut Process)) -> Duration {
     encoder.terminate();
     player.wait(PLAYER).well("the player");
     // Without a gap, and without a repetition.
-    let shown = peer::decode_file(Ffmpeg::Debian, &file);
+    let shown = peer::decode_file(Ffmpeg::Legacy, &file);
     shown.but_the_last(3).shows(&source());
     pause
 }

@@ -43,7 +43,7 @@ fn publish(fixture: Fixture, url: &str) {
 }
 
 fn played(url: &str) -> Decoded {
-    peer::decode(Ffmpeg::Debian, url, 3600)
+    peer::decode(Ffmpeg::Legacy, url, 3600)
 }
 
 /// The duration that players show; 0 if they show none.
@@ -62,7 +62,7 @@ fn players_play_a_recording_at_another_edge_from_any_point() {
     let Recording { cluster, _config } = start(3, 2);
     publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let url = cluster.url(1, "live", "a");
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     until("the recording is complete", PLAYER, || {
         duration(&url) > Duration::from_millis(9_900)
     });
@@ -78,7 +78,7 @@ fn players_play_a_recording_at_another_edge_from_any_point() {
         let dump = Process::spawn("rtmpdump", &dump);
         // Its exit code says whether it has everything to the end of the stream.
         let _ = dump.wait(PLAYER);
-        peer::decode_file(Ffmpeg::Debian, &file).video
+        peer::decode_file(Ffmpeg::Legacy, &file).video
     };
     let part = dump(&["--start", "5", "--stop", "8"]);
     assert!((70..=80).contains(&part.len()), "{} pictures", part.len());
@@ -126,7 +126,7 @@ fn no_picture_is_missing_though_every_origin_is_killed_once() {
     until("the recording is complete", PLAYER, || {
         duration(&to) > Duration::from_millis(29_800)
     });
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
     let expected: Vec<String> = whole
         .iter()
         .cycle()
@@ -152,7 +152,7 @@ fn a_recording_outlives_the_disk_of_any_origin() {
     let url = cluster.url(0, "live", "a");
     publish(Fixture::H264, &url);
     until_complete(&url);
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
     until("each piece is at two origins", SOON, || {
         let mut copies = BTreeMap::<String, usize>::new();
         for name in cluster.origins.iter().flat_map(|origin| origin.recorded()) {
@@ -176,7 +176,7 @@ fn recordings_are_files_that_players_load_over_http() {
     let edge = cluster.edges[0].addr;
     publish(Fixture::H264, &cluster.url(0, "live", "a"));
     until_complete(&cluster.url(0, "live", "a"));
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     for file in ["a.mp4", "a.flv", "a/index.m3u8"] {
         let url = format!("http://{edge}/recordings/live/{file}");
         assert_eq!(played(&url).video, whole.video, "{file}");
@@ -229,7 +229,7 @@ fn a_film_is_imported_and_played() {
         assert_eq!(said.status.success(), !expected.is_empty(), "{said:?}");
     }
     let url = format!("rtmp://{}/vod/film", edges[0].addr);
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     assert_eq!(played(&url).video, whole.video);
 
     // And out again. Nothing is left of an export that fails.
@@ -246,7 +246,7 @@ fn a_film_is_imported_and_played() {
             .stdout;
         assert!(said.starts_with("exported vod/film: 00:10"), "{said}");
         let path = exported.path().join(file);
-        let decoded = peer::decode_file(Ffmpeg::Debian, &path);
+        let decoded = peer::decode_file(Ffmpeg::Legacy, &path);
         assert_eq!(decoded.video, whole.video, "{file}");
         let length = duration(path.to_str().unwrap()).as_secs_f64();
         assert!((9.9..10.2).contains(&length), "{file}: {length} s");

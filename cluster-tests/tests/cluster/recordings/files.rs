@@ -78,7 +78,7 @@ fn all_files_have_every_picture_once_though_origins_are_killed_between_them() {
         });
     }
     publisher.wait(PLAYER * 2).well("ffmpeg publishing");
-    let expected = peer::decode_file(Ffmpeg::Debian, &film).video;
+    let expected = peer::decode_file(Ffmpeg::Legacy, &film).video;
     until("all files together are the film", PLAYER, || {
         let files = files(&written);
         if files.iter().any(|it| it.extension().unwrap() != "mp4") {
@@ -86,7 +86,7 @@ fn all_files_have_every_picture_once_though_origins_are_killed_between_them() {
         }
         let pictures = files
             .iter()
-            .flat_map(|file| peer::decode_file(Ffmpeg::Debian, file).video);
+            .flat_map(|file| peer::decode_file(Ffmpeg::Legacy, file).video);
         let pictures: Vec<String> = pictures.collect();
         assert!(pictures.len() <= expected.len(), "{files:?}");
         pictures == expected

@@ -258,8 +258,8 @@ fn recordings_move_to_a_bucket_that_was_away_and_are_played_from_there() {
     let publisher = publish_once(Fixture::H264, &url);
     publisher.wait(PLAYER).well("ffmpeg publishing");
     let recordings = data.join("recordings");
-    let whole = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
-    let played = || peer::decode(Ffmpeg::Debian, &url, 3600).video;
+    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
+    let played = || peer::decode(Ffmpeg::Legacy, &url, 3600).video;
     until("the recording is complete", PLAYER, || {
         played().len() == whole.len()
     });

@@ -66,8 +66,8 @@ fn of_two_recorded_streams_one_gets_files_and_the_other_loses_its_old_parts() {
     });
     let written = files(&lecture);
     assert_eq!(written.len(), 1, "{written:?}");
-    let film = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
-    let file = peer::decode_file(Ffmpeg::Debian, &written[0]);
+    let film = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    let file = peer::decode_file(Ffmpeg::Legacy, &written[0]);
     assert_eq!(file.video, film.video);
     assert_eq!(files(&archive), [archive.join("lectures")]);
 

@@ -33,7 +33,7 @@ impl Cinema {
         Process::spawn("import", &import)
             .wait(PLAYER)
             .well("import");
-        let pictures = peer::decode_file(Ffmpeg::Debian, &film).video;
+        let pictures = peer::decode_file(Ffmpeg::Legacy, &film).video;
         assert_eq!(pictures.len(), 60 * RATE);
         Self {
             cluster: Cluster { origins, edges },
@@ -106,9 +106,9 @@ fn seek(ffmpeg: Ffmpeg, url: &str, second: usize) -> Vec<String> {
 fn ffmpeg_and_rtmpdump_begin_where_they_are_told() {
     let cinema = Cinema::open();
     for (ffmpeg, url) in [
-        (Ffmpeg::Debian, cinema.rtmp()),
-        (Ffmpeg::Debian, cinema.http(".flv")),
-        (Ffmpeg::Debian, cinema.http(".mp4")),
+        (Ffmpeg::Legacy, cinema.rtmp()),
+        (Ffmpeg::Legacy, cinema.http(".flv")),
+        (Ffmpeg::Legacy, cinema.http(".mp4")),
         (Ffmpeg::Modern, cinema.http(".mp4")),
         // Debian's cannot seek in HLS with MP4.
         (Ffmpeg::Modern, cinema.http("/index.m3u8")),
@@ -129,7 +129,7 @@ fn ffmpeg_and_rtmpdump_begin_where_they_are_told() {
     dump.args(["--start", "33", "--stop", "40"]);
     // Its exit code says whether it has everything to the end of the stream.
     let _ = Process::spawn("rtmpdump", &dump).wait(PLAYER);
-    let part = peer::decode_file(Ffmpeg::Debian, &file).but_the_last(5);
+    let part = peer::decode_file(Ffmpeg::Legacy, &file).but_the_last(5);
     let first = cinema.place(&part.video);
     assert_eq!(first, 33 * RATE / GROUP * GROUP, "the key frame before");
     let last = first + part.video.len();

@@ -70,19 +70,19 @@ fn films_of_all_kinds_are_played_at_every_edge() {
     ] {
         // For librtmp, a name ends with a space.
         let url = format!("rtmp://{edge}/vod/{name}").replace(' ', "%20");
-        let played = peer::decode(Ffmpeg::Debian, &url, 3600);
-        let expected = peer::decode_file(Ffmpeg::Debian, &at(file));
+        let played = peer::decode(Ffmpeg::Legacy, &url, 3600);
+        let expected = peer::decode_file(Ffmpeg::Legacy, &at(file));
         assert!(expected.video.len() > 70, "{name}");
         assert_eq!(played.video, expected.video, "{name}");
     }
-    let played = peer::decode(Ffmpeg::Debian, &format!("rtmp://{edge}/vod/cut.flv"), 3600);
-    let expected = peer::decode_file(Ffmpeg::Debian, &at("old.flv"));
+    let played = peer::decode(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/cut.flv"), 3600);
+    let expected = peer::decode_file(Ffmpeg::Legacy, &at("old.flv"));
     // The newest pictures may need one that is lost.
     let played = played.but_the_last(3).video;
     assert!(played.len() > 70 && expected.video.starts_with(&played));
     // The file says that it begins between two key frames. Players get the pictures before, too.
-    let played = peer::decode(Ffmpeg::Debian, &format!("rtmp://{edge}/vod/begun"), 3600);
-    let expected = peer::decode_file(Ffmpeg::Debian, &at("begun.mp4"));
+    let played = peer::decode(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/begun"), 3600);
+    let expected = peer::decode_file(Ffmpeg::Legacy, &at("begun.mp4"));
     assert!(played.video.ends_with(&expected.video));
     for (name, why) in [
         ("unknown.mp4", "mp4v"),
@@ -93,10 +93,10 @@ fn films_of_all_kinds_are_played_at_every_edge() {
         assert!(said.contains(why), "{name}: {said}");
     }
     // Over HTTP, too.
-    let whole = peer::decode_file(Ffmpeg::Debian, &at("film.mp4"));
+    let whole = peer::decode_file(Ffmpeg::Legacy, &at("film.mp4"));
     for path in ["film.mp4", "film.flv", "film/index.m3u8"] {
         let url = format!("http://{edge}/recordings/vod/{path}");
-        let played = peer::decode(Ffmpeg::Debian, &url, 3600);
+        let played = peer::decode(Ffmpeg::Legacy, &url, 3600);
         assert_eq!(played.video, whole.video, "{path}");
     }
     for hidden in ["../above.flv", "%2e%2e/above.flv", "none.mp4"] {
@@ -169,7 +169,7 @@ fn films_of_newer_codecs_fragmented_ones_and_those_with_any_frame_rate_are_playe
     let cluster = Cluster::start_configured(1, &args, 1, &[]);
     let edge = cluster.edges[0].addr;
     let url = |name: &str| format!("rtmp://{edge}/vod/{name}");
-    let h264 = ["obs", "first", "short", "rates"].map(|name| (Ffmpeg::Debian, name));
+    let h264 = ["obs", "first", "short", "rates"].map(|name| (Ffmpeg::Legacy, name));
     let modern = modern.map(|(_, name)| (Ffmpeg::Modern, name));
     for (player, name) in h264.into_iter().chain(modern) {
         let ending = if name == "short" { "mov" } else { "mp4" };
@@ -187,8 +187,8 @@ fn films_of_newer_codecs_fragmented_ones_and_those_with_any_frame_rate_are_playe
             "{name}"
         );
     }
-    let crashed = peer::decode(Ffmpeg::Debian, &url("crashed"), 3600).but_the_last(3);
-    let expected = peer::decode_file(Ffmpeg::Debian, &at("obs.mp4"));
+    let crashed = peer::decode(Ffmpeg::Legacy, &url("crashed"), 3600).but_the_last(3);
+    let expected = peer::decode_file(Ffmpeg::Legacy, &at("obs.mp4"));
     assert!(crashed.video.len() > 100 && expected.video.starts_with(&crashed.video));
     let (played, expected) = (
         times(&url("rates")),

@@ -105,8 +105,8 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
         "{path:?}"
     );
     assert_eq!(std::fs::metadata(path).unwrap().len(), file["bytes"]);
-    let expected = decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
-    assert_eq!(decode_file(Ffmpeg::Debian, path).video, expected);
+    let expected = decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
+    assert_eq!(decode_file(Ffmpeg::Legacy, path).video, expected);
 
     let _publisher = publish(Fixture::H264, &cluster.url(0, "live", "b"));
     until("the next one has begun, and has a part", PLAYER, || {
@@ -147,8 +147,8 @@ fn a_file_is_written_once_though_an_origin_is_killed_meanwhile() {
     });
     let file = files.join("live/a.flv");
     until("there is a file", PLAYER, || file.exists());
-    let expected = decode_file(Ffmpeg::Debian, &Fixture::H264.path()).video;
-    assert_eq!(decode_file(Ffmpeg::Debian, &file).video, expected);
+    let expected = decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
+    assert_eq!(decode_file(Ffmpeg::Legacy, &file).video, expected);
     // A second one would have another name.
     assert_eq!(std::fs::read_dir(files.join("live")).unwrap().count(), 1);
 }

@@ -177,7 +177,7 @@ fn nginx_pushes_without_waiting_and_its_first_pictures_can_be_decoded() {
             "the first message is no configuration"
         );
     });
-    let decoded = peer::decode(Ffmpeg::Debian, &cluster.url(0, "live", "a"), 2);
+    let decoded = peer::decode(Ffmpeg::Legacy, &cluster.url(0, "live", "a"), 2);
     assert!(decoded.video.len() >= 40, "{decoded:?}\n{}", nginx.log());
 }
 
@@ -310,7 +310,7 @@ fn players_that_ask_for_the_beginning_get_a_live_stream() {
         format!("rtmpsrc location={url} ! flvdemux name=d d.video ! fakesink num-buffers=50");
     peer::gstreamer(pipeline.split_whitespace());
 
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command.args([
         "-v",
         "error",
@@ -457,8 +457,8 @@ fn an_encoder_at_a_busy_edge_loses_nothing_and_its_end_is_noticed() {
     });
     let url = cluster.url(0, "live", "a");
     let mut encoder = peer::publish(Fixture::H264, &url);
-    let source = peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path());
-    peer::decode(Ffmpeg::Debian, &url, 5).shows(&source);
+    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    peer::decode(Ffmpeg::Legacy, &url, 5).shows(&source);
     assert_eq!(ask(edge, "a").1, BAD_NAME);
     encoder.kill();
     assert_eq!(ask(edge, "a").1, START);

@@ -26,7 +26,7 @@ fn ffmpeg_records_a_running_stream_in_every_form() {
     let _publisher = peer::publish(Fixture::H264, &url);
     joined_in_mid_stream(dev.rtmp(0));
     let folder = tempfile::tempdir().unwrap();
-    for ffmpeg in [Ffmpeg::Debian, Ffmpeg::Modern] {
+    for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
         for (file, map) in [("out.m3u8", false), ("out.mkv", false), ("out.mp4", true)] {
             let mut command = ffmpeg.command();
             command.args(["-v", "error", "-nostdin", "-y", "-i", &url, "-t", "2"]);
@@ -73,7 +73,7 @@ fn a_published_file_has_no_end_for_its_viewers() {
     let url = dev.url(0, "live", "a");
     let folder = tempfile::tempdir().unwrap();
     let film = folder.path().join("film.flv");
-    let mut command = Ffmpeg::Debian.command();
+    let mut command = Ffmpeg::Legacy.command();
     command
         .args(["-v", "error", "-nostdin", "-i"])
         .arg(Fixture::H264.path());

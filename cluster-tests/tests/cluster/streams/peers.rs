@@ -91,12 +91,12 @@ fn rtmpdump_records_until_the_publisher_leaves() {
     });
     drop(publisher);
     recorder.wait(PLAYER).well("rtmpdump");
-    let recorded = peer::decode_file(Ffmpeg::Debian, &file).but_the_last(4);
+    let recorded = peer::decode_file(Ffmpeg::Legacy, &file).but_the_last(4);
     assert!(
         recorded.video.len() >= 50 && recorded.audio.len() >= 90,
         "{recorded:?}"
     );
-    recorded.shows(&peer::decode_file(Ffmpeg::Debian, &Fixture::H264.path()));
+    recorded.shows(&peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()));
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn gstreamer_rtmp2sink_publishes() {
     let mut dev = Dev::start(2, 2);
     let _publisher = publish_with_gstreamer("rtmp2sink", &dev.url(0, "live", "a"));
     until_on_air(dev.rtmp(1), "a");
-    let decoded = peer::decode(Ffmpeg::Debian, &dev.url(1, "live", "a"), 2);
+    let decoded = peer::decode(Ffmpeg::Legacy, &dev.url(1, "live", "a"), 2);
     assert!(
         decoded.video.len() >= 40 && decoded.audio.len() >= 70,
         "{decoded:?}"
@@ -178,7 +178,7 @@ fn nginx_pulls_a_stream_from_an_edge() {
     viewer.play(stream, "a").unwrap();
     viewer.read_media().unwrap();
     let decoded = peer::decode(
-        Ffmpeg::Debian,
+        Ffmpeg::Legacy,
         &format!("rtmp://{}/mirror/a", nginx.addr),
         2,
     );

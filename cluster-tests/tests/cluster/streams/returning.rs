@@ -82,7 +82,7 @@ fn other_settings() -> PathBuf {
     let path = Fixture::H264.path().with_file_name("other-settings.flv");
     let unfinished = path.with_extension(format!("{}", std::process::id()));
     if !path.is_file() {
-        let mut command = Ffmpeg::Debian.command();
+        let mut command = Ffmpeg::Legacy.command();
         command.args(["-v", "error", "-nostdin", "-y", "-f", "lavfi", "-i"]);
         command.args(["testsrc2=size=480x270:rate=25", "-f", "lavfi", "-i"]);
         command.args(["sine=frequency=880:sample_rate=44100", "-t", "10"]);
@@ -99,7 +99,7 @@ fn other_settings() -> PathBuf {
 
 /// Starts an encoder repeatedly until it is accepted.
 fn publish(file: &Path, url: &str) -> Process {
-    let mut command: Command = Ffmpeg::Debian.command();
+    let mut command: Command = Ffmpeg::Legacy.command();
     command.args([
         "-v",
         "warning",

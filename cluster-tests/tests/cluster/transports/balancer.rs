@@ -45,7 +45,7 @@ fn players_and_publishers_of_rtmpt_may_reach_another_edge_with_each_request() {
     let (_haproxy, at) = balancer(folder.path(), &cluster.edges);
     let _publisher = publish(Fixture::H264, &format!("rtmpt://{at}/live/a"));
     let direct = format!("rtmp://{}/live/a", cluster.edges[0].addr);
-    assert!(peer::packets(Ffmpeg::Debian, &direct, 3)[0] >= 70);
+    assert!(peer::packets(Ffmpeg::Legacy, &direct, 3)[0] >= 70);
     let file = folder.path().join("dump.flv");
     let mut recorder = peer::rtmpdump(&format!("rtmpt://{at}/live/a"), &file);
     let records = |more: u64| {

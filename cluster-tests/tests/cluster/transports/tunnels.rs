@@ -19,14 +19,14 @@ fn players_and_publishers_use_rtmpt() {
     until("the stream is on air", PLAYER, || {
         http::get(far, "/live/a/index.m3u8").is_ok_and(|(code, _)| code == 200)
     });
-    for ffmpeg in [Ffmpeg::Debian, Ffmpeg::Modern] {
+    for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
         let packets = peer::packets(ffmpeg, &format!("rtmpt://{far}/live/a"), 3);
         assert!(
             packets.len() == 2 && packets[0] >= 70,
             "{ffmpeg:?}: {packets:?}"
         );
     }
-    let packets = peer::packets(Ffmpeg::Debian, &format!("rtmpts://{rtmps}/live/a"), 3);
+    let packets = peer::packets(Ffmpeg::Legacy, &format!("rtmpts://{rtmps}/live/a"), 3);
     assert!(packets.len() == 2, "RTMPTS: {packets:?}");
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("dump.flv");

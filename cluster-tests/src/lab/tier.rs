@@ -1,0 +1,61 @@
+//! The tier of a test follows from its path; `.config/nextest.toml` selects tests by the same rule.
+//!
+//! | module | tier | may |
+//! |---|---|---|
+//! | any other | `portable` | use the programs in `target/peers` |
+//! | `needs_system` | `system` | also use root and system packages |
+//! | `timed` | `timed` | also bound wall time; such tests run one at a time |
+//!
+//! The checks here fail a test that is in the wrong tier, also on a machine where it would pass.
+
+use std::time::Duration;
+
+/// Declares that the running test needs root or a system package.
+///
+/// # Panics
+/// The test is in the portable tier.
+#[track_caller]
+pub fn needs_system(what: &str) {
+    assert!(
+        is_in(&["needs_system", "timed"]),
+        "this test needs {what}: move it into a module `needs_system`"
+    );
+}
+
+/// Checks that an action took at most `limit`.
+///
+/// # Panics
+/// It took longer, or the test is not in the timed tier.
+#[track_caller]
+pub fn within(what: &str, limit: Duration, took: Duration) {
+    assert!(
+        is_in(&["timed"]),
+        "this test bounds the time of {what}: move it into a module `timed`"
+    );
+    eprintln!("{what}: {took:?}, limit {limit:?}");
+    assert!(took <= limit, "{what}: {took:?} is more than {limit:?}");
+}
+
+/// Whether the running test is in one of these modules. nextest starts a process per test and passes
+/// the test's path as an argument. Other runners have no tiers.
+fn is_in(modules: &[&str]) -> bool {
+    std::env::var_os("NEXTEST").is_none() || std::env::args().any(|arg| names(&arg, modules))
+}
+
+fn names(path: &str, modules: &[&str]) -> bool {
+    let mut parents = path.rsplit("::").skip(1);
+    parents.any(|parent| modules.contains(&parent))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_module_of_the_path_selects_a_tier() {
+        assert!(names("web::freeze::timed::a_test", &["timed"]));
+        assert!(names("timed::a_test", &["timed"]));
+        assert!(!names("web::freeze::timed", &["timed"]));
+        assert!(!names("web::untimed::a_test", &["timed"]));
+    }
+}
