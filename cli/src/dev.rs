@@ -55,6 +55,9 @@ pub(crate) struct Flags {
     /// Folder with applications: NAME/main.asc [default: none].
     #[arg(long, value_name = "DIR")]
     apps: Option<PathBuf>,
+    /// Folder with the npm packages hls.js and mpegts.js, or 'none' [default: /usr/share/selvage/web if it exists].
+    #[arg(long, value_name = "DIR")]
+    player_libraries: Option<PathBuf>,
     /// Time for which an edge collects messages, in ms [default: sound waits for the next picture].
     #[arg(long, value_name = "MS")]
     coalesce_ms: Option<u32>,
@@ -193,6 +196,8 @@ impl Flags {
         config.trace.frames = self.trace_frames;
         config.drain_grace = GRACE;
         config.http.console = true;
+        let libraries = &self.player_libraries;
+        config.http.player_libraries.clone_from(libraries);
         config.listen.rtmp = self.listen(self.rtmp_port.unwrap_or(1935), index)?;
         config.listen.rtmps = Some(self.listen(self.rtmps_port.unwrap_or(19350), index)?);
         config.listen.http = self.listen(self.http_port.unwrap_or(8080), index)?;

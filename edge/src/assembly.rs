@@ -29,7 +29,7 @@ use crate::config::{Config, Exchange, Unusable, load_exchanges};
 use crate::groups;
 use crate::library::{Dialling, Library};
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
-use crate::output::{self, Console, Hls, Readers, Trials, Web};
+use crate::output::{self, Console, Hls, PlayerLibraries, Readers, Trials, UnreadableLibrary, Web};
 use crate::shard::ToShard;
 use crate::status::Operators;
 use crate::streams;
@@ -105,6 +105,9 @@ pub enum BuildError {
     /// The access rules are unusable.
     #[error(transparent)]
     Access(#[from] AccessError),
+    /// The folder of the player libraries lacks a file.
+    #[error(transparent)]
+    PlayerLibraries(#[from] UnreadableLibrary),
     /// No origin is configured.
     #[error("origins: at least one is needed, as host:port, unix:/path or dns:name:port")]
     NoOrigins,
@@ -165,6 +168,7 @@ impl Edge {
             // It was validated.
             tunnels: Tunnels::new(config.pages().unwrap_or_default()),
             console,
+            player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };
         if config.http.streams == Some(true) {
             routes = routes.merge(output::routes(&web, HTTP_STREAMS_MAX));

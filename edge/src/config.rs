@@ -96,6 +96,10 @@ pub struct Http {
     pub console: bool,
     /// Pages of other hosts that may connect to shared objects and streams by RTMP over a WebSocket; `*` is all.
     pub pages: Vec<String>,
+    /// A `node_modules` folder with hls.js and mpegts.js for the player page, or `none`. If absent,
+    /// `/usr/share/selvage/web` is used if it exists.
+    #[serde(deserialize_with = "node::config::path")]
+    pub player_libraries: Option<PathBuf>,
 }
 
 /// RTMFP clients.

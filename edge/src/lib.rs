@@ -77,5 +77,5 @@ mod viewers;
 pub use assembly::{BuildError, Edge, Listeners, Origins};
 pub use config::{Coalesce, Config};
 pub use flags::{Flags, main};
-pub use output::Trials;
+pub use output::{Trials, UnreadableLibrary};
 pub use relay::route;

@@ -11,6 +11,7 @@ mod flv;
 mod hls;
 mod http;
 mod page;
+mod player_libraries;
 mod reader;
 mod recordings;
 mod refusal;
@@ -23,6 +24,8 @@ pub use self::console::Trials;
 pub(crate) use self::hls::Hls;
 use self::http::Format;
 pub(crate) use self::http::routes;
+pub(crate) use self::player_libraries::PlayerLibraries;
+pub use self::player_libraries::UnreadableLibrary;
 pub(crate) use self::reader::{Next, Reader, Readers};
 use crate::access::Rules;
 use crate::library::Library;
@@ -38,6 +41,7 @@ pub(crate) struct Web {
     pub(crate) tunnels: Tunnels,
     /// If the page at `/` is the console.
     pub(crate) console: Option<Console>,
+    pub(crate) player_libraries: PlayerLibraries,
 }
 
 impl Web {

@@ -9,6 +9,9 @@ const choice = document.querySelector("select");
 const path = location.pathname.replace(/\/+$/, "");
 const stream = readable(path.slice(1));
 const RETRY_MS = 2000;
+/** An edge has both mpegts.js and hls.js, or neither. Without them, our own client or the browser plays. */
+const hasLibraries = "mpegts" in window;
+const hasNativeHls = Boolean(video.canPlayType("application/vnd.apple.mpegurl"));
 /** A way to play the stream: `stop`, and `delay` in seconds if it can tell. */
 let player = null;
 let retry = 0;
@@ -53,6 +56,23 @@ function refused() {
 }
 
 const isAbsent = () => again(`Waiting for ${stream}: nobody publishes it now.`);
+const hasEnded = () => again(`${stream} has ended. Waiting for the next one.`);
+
+/**
+ * Browsers hide the status of a failed WebSocket or video source, so another request asks for it.
+ * @param {string} url
+ */
+async function failed(url) {
+  isAbsent();
+  const attempt = retry;
+  const request = new AbortController();
+  setTimeout(() => request.abort(), RETRY_MS);
+  const answer = await fetch(url.replace(/^ws/, "http"), { signal: request.signal }).catch(() => null);
+  request.abort();
+  if (answer?.status === 403 && retry === attempt && !player) {
+    refused();
+  }
+}
 
 /** Browsers start only muted videos by themselves; the controls start the others. */
 function play() {
@@ -62,6 +82,44 @@ function play() {
 /** HTTP-FLV, also over a WebSocket. */
 function playFlv(scheme) {
   const url = `${scheme}//${location.host}${path}.flv${location.search}`;
+  const onError = (code) => (code === 403 ? refused() : scheme.startsWith("ws") ? failed(url) : isAbsent());
+  const stop = (hasLibraries ? startMpegts : startOwnFlv)(url, onError);
+  // An edge sends each picture at once. So the newest one is as far ahead as it has been lately.
+  const leads = [];
+  return {
+    stop,
+    delay() {
+      const now = performance.now() / 1000;
+      if (video.buffered.length) {
+        leads.push(end() - now);
+        leads.splice(0, leads.length - LEADS);
+      }
+      return Math.max(...leads) + now - video.currentTime;
+    },
+  };
+}
+
+/**
+ * @param {string} url
+ * @param {(code?: number) => void} onError
+ * @returns {() => void} Stops the player.
+ */
+function startOwnFlv(url, onError) {
+  const playing = new AbortController();
+  const { signal } = playing;
+  const onStatus = ({ level, description }) => level === "error" && say(`${stream}: ${description}.`);
+  import("/selvage/client/flv.js")
+    .then((client) => client.playFlv(video, url, signal, onStatus))
+    .then(() => signal.aborted || hasEnded(), (error) => signal.aborted || onError(error.status));
+  return () => playing.abort();
+}
+
+/**
+ * @param {string} url
+ * @param {(code?: number) => void} onError
+ * @returns {() => void} Stops the player.
+ */
+function startMpegts(url, onError) {
   const flv = mpegts.createPlayer({ type: "flv", isLive: true, url }, {
     lazyLoad: false,
     // Otherwise pictures of a few bytes wait for others.
@@ -74,24 +132,12 @@ function playFlv(scheme) {
     liveBufferLatencyMaxLatency: 4,
     liveBufferLatencyMinRemain: 1,
   });
-  flv.on(mpegts.Events.ERROR, (_kind, _detail, info) => (info && info.code === 403 ? refused() : isAbsent()));
-  flv.on(mpegts.Events.LOADING_COMPLETE, () => again(`${stream} has ended. Waiting for the next one.`));
+  flv.on(mpegts.Events.ERROR, (_kind, _detail, info) => onError(info?.code));
+  flv.on(mpegts.Events.LOADING_COMPLETE, hasEnded);
   flv.attachMediaElement(video);
   flv.load();
   play();
-  // An edge sends each picture at once. So the newest one is as far ahead as it has been lately.
-  const leads = [];
-  return {
-    stop: () => flv.destroy(),
-    delay() {
-      const now = performance.now() / 1000;
-      if (video.buffered.length) {
-        leads.push(end() - now);
-        leads.splice(0, leads.length - LEADS);
-      }
-      return Math.max(...leads) + now - video.currentTime;
-    },
-  };
+  return () => flv.destroy();
 }
 
 /** Measurements of how far the newest picture is ahead: those of some seconds. */
@@ -157,11 +203,48 @@ function playHls() {
   };
 }
 
+/** The browser's own HLS player is started again if it has not advanced for this long. */
+const STALL_MS = 15000;
+
+/** HLS without hls.js. */
+function playNativeHls() {
+  const url = `${location.origin}${path}/index.m3u8${location.search}`;
+  const playing = new AbortController();
+  const { signal } = playing;
+  let stall = 0;
+  const watch = () => {
+    clearTimeout(stall);
+    stall = setTimeout(() => video.paused || failed(url), STALL_MS);
+  };
+  video.addEventListener("error", () => failed(url), { signal });
+  video.addEventListener("ended", hasEnded, { signal });
+  video.addEventListener("timeupdate", watch, { signal });
+  video.src = url;
+  play();
+  return {
+    stop() {
+      playing.abort();
+      clearTimeout(stall);
+      video.removeAttribute("src");
+      video.load();
+    },
+    // Only Safari tells when the stream began.
+    delay: () => (Date.now() - video.getStartDate?.()) / 1000 - video.currentTime,
+  };
+}
+
 const WAYS = {
   flv: () => playFlv(location.protocol),
   ws: () => playFlv(location.protocol.replace("http", "ws")),
-  hls: playHls,
+  hls: hasLibraries ? playHls : playNativeHls,
 };
+if (!hasLibraries && !hasNativeHls) {
+  // Links with #hls then play HTTP-FLV.
+  delete WAYS.hls;
+  choice.querySelector("[value=hls]").remove();
+} else if (!hasLibraries) {
+  choice.querySelector("[value=hls]").textContent = "HLS";
+}
 
 function start() {
   player = WAYS[choice.value]();
@@ -205,7 +288,7 @@ if (!stream) {
     const names = name.split("/").filter(Boolean).map((part) => encodeURIComponent(readable(part)));
     location.assign(`/${names.join("/")}${query.length ? `?${query.join("?")}` : ""}`);
   });
-} else if (mpegts.isSupported()) {
+} else if (hasLibraries ? mpegts.isSupported() : window.MediaSource ?? window.ManagedMediaSource) {
   describe();
   // A link keeps the choice.
   choice.value = location.hash.slice(1) in WAYS ? location.hash.slice(1) : "flv";
@@ -218,7 +301,7 @@ if (!stream) {
   say(`Waiting for ${stream}.`);
   start();
   setInterval(showFigures, 500);
-} else if (video.canPlayType("application/vnd.apple.mpegurl")) {
+} else if (hasNativeHls) {
   // Safari on phones plays only HLS, by itself.
   describe();
   document.querySelector("header label").hidden = true;

@@ -9,7 +9,42 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::peer::program;
 use super::process::Process;
+use super::until::{PLAYER, until};
 use crate::target::target_dir;
+
+/// Whether an edge has hls.js and mpegts.js for its player page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Libraries {
+    /// As in the Debian package and the image.
+    Installed,
+    /// As after `cargo install`.
+    Absent,
+}
+
+impl Libraries {
+    /// The value of `http.player_libraries`.
+    #[must_use]
+    pub fn setting(self) -> PathBuf {
+        match self {
+            Self::Installed => target_dir().join("player-libraries/web"),
+            Self::Absent => "none".into(),
+        }
+    }
+
+    /// The configuration file of an edge, with `more` as further lines.
+    ///
+    /// # Panics
+    /// The file cannot be written.
+    #[must_use]
+    pub fn config(self, more: &str) -> tempfile::TempPath {
+        let file = tempfile::Builder::new().suffix(".toml").tempfile();
+        let path = file.expect("a temporary file").into_temp_path();
+        let folder = self.setting();
+        let text = format!("http.player_libraries = '{}'\n{more}", folder.display());
+        std::fs::write(&path, text).expect("room for the configuration");
+        path
+    }
+}
 
 /// A browser with one page. It is closed with this value.
 #[derive(Debug)]
@@ -94,6 +129,15 @@ pub fn browse(script: &str) -> Process {
             const browser = await chromium.launch({{ executablePath: process.env.CHROMIUM,
                 args: ["--no-sandbox", "--disable-dev-shm-usage", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
                     "--autoplay-policy=no-user-gesture-required", "--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream"] }});
+            // Playwright waits 30 s by default, which a busy machine can exceed.
+            for (const method of ["newContext", "newPage"]) {{
+                const create = browser[method].bind(browser);
+                browser[method] = async (options) => {{
+                    const made = await create(options);
+                    made.setDefaultTimeout(80000);
+                    return made;
+                }};
+            }}
             {script}
             await browser.close();
             process.stdin.destroy();
@@ -104,6 +148,20 @@ pub fn browse(script: &str) -> Process {
     node.env("CHROMIUM", program("chromium", "chromium").get_program());
     node.arg("--eval").arg(script);
     Process::converse("playwright", &node)
+}
+
+/// Waits until a script of [`browse`] has printed this text.
+///
+/// # Panics
+/// The script ends without it, or takes too long.
+#[track_caller]
+pub fn until_said(script: &mut Process, text: &str) {
+    until(&format!("the page says {text}"), PLAYER * 2, || {
+        let has_ended = script.ended().is_some();
+        let is_said = script.stdout().contains(text);
+        assert!(is_said || !has_ended, "{}", script.stderr());
+        is_said
+    });
 }
 
 /// Answers one request.
@@ -118,8 +176,9 @@ fn serve(mut socket: &TcpStream, page: &str, reports: &Mutex<Vec<String>>) {
         reports.push(text.to_owned());
         ("text/plain", Some(Vec::new()))
     } else if let Some(module) = path.strip_prefix("/modules/") {
-        let modules: PathBuf = target_dir().join("peers/node/node_modules");
-        ("text/javascript", std::fs::read(modules.join(module)).ok())
+        let read = |folder| std::fs::read(target_dir().join(folder).join(module)).ok();
+        let folders = ["player-libraries/node_modules", "peers/node/node_modules"];
+        ("text/javascript", folders.into_iter().find_map(read))
     } else if path == "/" {
         ("text/html", Some(page.as_bytes().to_vec()))
     } else {

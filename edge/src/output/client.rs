@@ -26,6 +26,7 @@ pub(super) const MODULES: &[(&str, &str, &str)] = modules![
     "edge.js"
     "emitter.js"
     "encoding.js"
+    "flv.js"
     "index.js"
     "media.js"
     "mp4.js"

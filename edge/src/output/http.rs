@@ -59,8 +59,10 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
         hls,
         tunnels,
         console,
+        player_libraries,
         ..
     } = web.clone();
+    let player = page::player(&player_libraries);
     let requests = tunnels.routes();
     let places = Arc::new(Semaphore::new(responses_max));
     let admission = Admission::new(&access);
@@ -89,7 +91,7 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
                         return tunnel::accept(&tunnels, upgrade, client, &headers);
                     }
                     return match page::is_wanted(&headers) {
-                        true => page::page(),
+                        true => page::html(player),
                         false => StatusCode::NOT_FOUND.into_response(),
                     };
                 };
@@ -141,7 +143,7 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
                 }
             }
         };
-    page::routes(console.as_ref())
+    page::routes(console.as_ref(), &player_libraries)
         .merge(requests)
         .merge(recordings::routes(web))
         .route("/{*path}", get(serve))
@@ -243,6 +245,7 @@ mod tests {
             access,
             tunnels: Tunnels::new(None),
             console: None,
+            player_libraries: super::super::PlayerLibraries::default(),
         };
         let routes = routes_of(&[PAYLOAD], &web, 8);
         let server = Server::bind(([127, 0, 0, 1], 0).into(), routes)

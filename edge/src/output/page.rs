@@ -1,15 +1,20 @@
 //! Web pages: `/live/a` plays `/live/a.flv`, `/` may be the console, and others are below `/selvage`. They load nothing from
 //! other hosts.
 
+use std::sync::LazyLock;
+
 use axum::Router;
-use axum::http::{HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
-use super::{Console, client};
+use super::{Console, PlayerLibraries, client};
 
 /// The page, for every stream.
 const PAGE: &str = include_str!("../../web/player.html");
+
+/// The element of [`PAGE`] that an edge without the player libraries leaves out.
+const LIBRARY_SCRIPT: &str = r#"<script src="/selvage/mpegts.js" defer></script>"#;
 
 /// The console.
 const CONSOLE: &str = include_str!("../../web/console.html");
@@ -32,17 +37,6 @@ const FILES: &[(&str, &str, &str)] = &[
         "/selvage/player.css",
         "text/css",
         include_str!("../../web/player.css"),
-    ),
-    // Apache License 2.0, as the next one; see the texts beside them.
-    (
-        "/selvage/mpegts.js",
-        "text/javascript",
-        include_str!("../../web/mpegts.js"),
-    ),
-    (
-        "/selvage/hls.js",
-        "text/javascript",
-        include_str!("../../web/hls.js"),
     ),
     (
         "/selvage/objects.js",
@@ -96,8 +90,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       img-src 'self'; media-src 'self' blob:; base-uri 'none'; form-action 'none'";
 
 /// The pages without a stream, and the files.
-pub(super) fn routes(console: Option<&Console>) -> Router {
-    let first = if console.is_some() { CONSOLE } else { PAGE };
+pub(super) fn routes(console: Option<&Console>, libraries: &PlayerLibraries) -> Router {
+    let first = console.map_or_else(|| player(libraries), |_| CONSOLE);
     let mut router = console.map_or_else(Router::new, Console::routes);
     for &(path, text) in [("/", first)].iter().chain(OTHERS) {
         router = router.route(path, get(move || std::future::ready(html(text))));
@@ -106,6 +100,21 @@ pub(super) fn routes(console: Option<&Console>) -> Router {
         let headers = [(header::CONTENT_TYPE, kind), CACHED, FOR_ALL];
         let answer = (headers, content);
         router = router.route(path, get(move || std::future::ready(answer)));
+    }
+    for (package, content) in libraries.files() {
+        let answer = move || match &content {
+            Some(content) => {
+                let headers = [(header::CONTENT_TYPE, "text/javascript"), CACHED, FOR_ALL];
+                (headers, content.clone()).into_response()
+            }
+            None => {
+                let url = package.public_url();
+                let headers = [(header::LOCATION, url.as_str()), CACHED, FOR_ALL];
+                (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
+            }
+        };
+        let path = format!("/selvage/{}", package.name);
+        router = router.route(&path, get(move || std::future::ready(answer())));
     }
     router
 }
@@ -124,11 +133,16 @@ pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
 }
 
 /// The page for a stream.
-pub(super) fn page() -> Response {
-    html(PAGE)
+pub(super) fn player(libraries: &PlayerLibraries) -> &'static str {
+    static WITHOUT: LazyLock<String> = LazyLock::new(|| PAGE.replace(LIBRARY_SCRIPT, ""));
+    match libraries.are_present() {
+        true => PAGE,
+        false => WITHOUT.as_str(),
+    }
 }
 
-fn html(text: &'static str) -> Response {
+/// A response with a page.
+pub(super) fn html(text: &'static str) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::CONTENT_SECURITY_POLICY, POLICY),

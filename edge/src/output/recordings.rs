@@ -419,6 +419,7 @@ mod tests {
             access,
             tunnels: Tunnels::new(None),
             console: None,
+            player_libraries: super::super::PlayerLibraries::default(),
         };
         let server = Server::bind(([127, 0, 0, 1], 0).into(), routes(&web));
         let server = server.await.unwrap();
