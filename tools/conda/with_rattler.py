@@ -1,6 +1,6 @@
 """Creates an environment of conda-forge packages on a machine without a conda client.
 
-Usage: conda_create.py SPECS PREFIX CACHE
+Usage: with_rattler.py SPECS PREFIX CACHE
 """
 
 import asyncio
