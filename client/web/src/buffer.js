@@ -3,6 +3,9 @@
 /** Bytes that wait for the browser. It takes megabytes at once, unless the page is asleep. */
 const WAITING_MAX = 16 * 1024 * 1024;
 
+/** Waiting segments are appended together, up to about this many bytes. */
+const BATCH_MAX = 1024 * 1024;
+
 /** Feeds one track of a video. */
 export class Buffer {
   #type;
@@ -58,6 +61,28 @@ export class Buffer {
     this.#next();
   }
 
+  /** Joins the first waiting segments. A busy browser completes fewer appends per second than a stream has frames. */
+  #join() {
+    const batch = [];
+    let length = 0;
+    for (const segment of this.#waiting) {
+      if (typeof segment === "string" || length >= BATCH_MAX) {
+        break;
+      }
+      batch.push(segment);
+      length += segment.length;
+    }
+    if (batch.length > 1) {
+      const joined = new Uint8Array(length);
+      let at = 0;
+      for (const segment of batch) {
+        joined.set(segment, at);
+        at += segment.length;
+      }
+      this.#waiting.splice(0, batch.length, joined);
+    }
+  }
+
   #next() {
     const buffer = this.#buffer;
     if (!buffer || buffer.updating) {
@@ -71,6 +96,7 @@ export class Buffer {
         buffer.remove(0, end);
         return;
       }
+      this.#join();
       const segment = this.#waiting[0];
       if (typeof segment === "string") {
         buffer.changeType(segment);
