@@ -5,4 +5,5 @@ mod delay;
 mod freeze;
 mod library;
 mod pages;
+mod player;
 mod watch;
