@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::weight::{Audience, Streams};
-use selvage_cluster_tests::lab::{Cluster, pace};
+use selvage_cluster_tests::lab::{Cadence, Cluster};
 
 fn main() {
     let mut args = std::env::args().skip(1).map(|arg| arg.parse().ok());
@@ -33,9 +33,11 @@ fn main() {
     let sent = began.elapsed();
     // What is under way arrives, and what was freed goes back to the system.
     let mut before = 0;
+    let mut samples = Cadence::every(Duration::from_secs(2));
+    samples.tick();
     while before != audience.received() {
         before = audience.received();
-        pace(Duration::from_secs(2));
+        samples.tick();
     }
     let payload = count * bits;
     println!(

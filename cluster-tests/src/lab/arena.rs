@@ -6,7 +6,8 @@ use std::net::{SocketAddr, TcpStream};
 use super::cluster::Cluster;
 use super::live::{Live, Pace, Viewer};
 use super::raw::{Raw, dial};
-use super::until::SOON;
+use super::settings::Settings;
+use super::until::{SOON, until};
 
 /// The permitted growth of memory at the edge and at the origin, including the buffers of
 /// publisher and viewer and the allocator's overhead in debug builds.
@@ -19,6 +20,7 @@ pub struct Arena {
     live: Live,
     viewer: Viewer,
     resident: [u64; 2],
+    _settings: Settings,
 }
 
 impl Arena {
@@ -28,26 +30,28 @@ impl Arena {
     /// Something does not start.
     #[track_caller]
     pub fn open() -> Self {
-        Self::open_with(&[])
+        Self::open_with("")
     }
 
-    /// Like [`Self::open`], with additional arguments for the edge.
+    /// Like [`Self::open`], with this configuration of the edge.
     ///
     /// # Panics
     /// Something does not start.
     #[track_caller]
-    pub fn open_with(edge_args: &[&str]) -> Self {
-        let cluster = Cluster::start_with(1, 1, edge_args);
+    pub fn open_with(settings: &str) -> Self {
+        let settings = Settings::new(settings);
+        let cluster = Cluster::start_with(1, 1, &settings.args());
         let edge = cluster.edges[0].addr;
         let viewer = Viewer::play(edge, "live", "bystander");
         let live = Live::publish(edge, "live", "bystander", Pace::real());
-        live.go_on(50);
+        live.go_on(25);
         let resident = Self::measure(&cluster);
         Self {
             cluster,
             live,
             viewer,
             resident,
+            _settings: settings,
         }
     }
 
@@ -126,7 +130,8 @@ impl Arena {
             "memory grew by {grown:?} bytes"
         );
         let late = Viewer::play(self.edge(), "live", "bystander");
-        self.live.go_on(50);
+        until("a new viewer gets media", SOON, || late.count() > 0);
+        self.live.go_on(25);
         let sent = self.live.leave();
         for viewer in [&self.viewer, &late] {
             viewer.until_got(sent.last().expect("something was sent"));

@@ -10,13 +10,14 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::{Pid, test_kill_process};
 use tempfile::TempDir;
 
+use super::peer::program;
+use super::process::Process;
 use super::until::{SOON, until};
 
 /// The size of a disk in memory: the log of a minute of heavy writing, and two snapshots.
@@ -85,34 +86,40 @@ impl Disk {
     /// There is no space.
     #[track_caller]
     pub fn machine() -> Self {
+        super::tier::needs_system("root, to create a control group");
         let folder = folder();
         let kind = Kind::Machine(Group::of(folder.path()));
         Self { folder, kind }
     }
 
-    /// Creates a disk with its own file system, in a file. `None` if this machine does not allow it: it needs loop
-    /// devices.
-    #[must_use]
-    pub fn image(mib: u64) -> Option<Self> {
+    /// Creates a disk with its own file system, in a file. It can be both full and slow.
+    ///
+    /// # Panics
+    /// The machine has no loop devices, or cannot limit their rate.
+    #[track_caller]
+    pub fn image(mib: u64) -> Self {
+        super::tier::needs_system("root, to mount a file system");
         let folder = folder();
-        let image = folder.path().with_extension("image");
-        let is_made = File::create(&image).and_then(|file| file.set_len(mib << 20));
-        let run = |program: &str, args: &[&str]| {
-            let mut command = Command::new(program);
-            let ran = command.args(args).arg(&image).output();
-            ran.is_ok_and(|ran| ran.status.success())
-        };
-        let is_mounted = is_made.is_ok() && run("mkfs.ext4", &["-q", "-m", "0"]) && {
-            let mut command = Command::new("mount");
-            let ran = command.args(["-o", "loop"]).arg(&image).arg(folder.path());
-            ran.output().is_ok_and(|ran| ran.status.success())
-        };
-        // The loop device keeps it.
-        let _removed = fs::remove_file(&image);
-        is_mounted.then(|| {
-            let kind = Kind::Image(Group::of(folder.path()));
-            Self { folder, kind }
-        })
+        // It is removed on return; the loop device keeps its content.
+        let image = tempfile::NamedTempFile::new().expect("a temporary file");
+        image.as_file().set_len(mib << 20).expect("a sparse file");
+        let mut format = program("mkfs.ext4", "e2fsprogs");
+        format.args(["-q", "-m", "0"]).arg(image.path());
+        let mut attach = program("mount", "mount");
+        attach
+            .args(["-o", "loop"])
+            .arg(image.path())
+            .arg(folder.path());
+        for (name, command) in [("mkfs.ext4", format), ("mount -o loop", attach)] {
+            Process::spawn(name, &command).wait(SOON).well(name);
+        }
+        let kind = Kind::Image(Group::of(folder.path()));
+        let disk = Self { folder, kind };
+        assert!(
+            disk.can_be_slow(),
+            "no disk can be slowed down: that needs the cgroup controller blkio at {GROUPS}"
+        );
+        disk
     }
 
     /// Its folder.
@@ -307,7 +314,7 @@ fn folder() -> TempDir {
 }
 
 #[cfg(test)]
-mod tests {
+mod needs_system {
     use super::*;
 
     #[test]

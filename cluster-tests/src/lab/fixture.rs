@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::peer::Ffmpeg;
 use crate::target::target_dir;
@@ -55,22 +56,31 @@ impl Fixture {
     /// FFmpeg is missing or fails.
     #[track_caller]
     pub fn path(self) -> PathBuf {
-        let folder = target_dir().join("fixtures");
-        std::fs::create_dir_all(&folder).expect("the target folder takes folders");
-        let path = folder.join(format!("{self:?}.flv").to_lowercase());
-        let lock = File::create(path.with_extension("lock")).expect("the folder takes files");
-        lock.lock().expect("a file can be locked");
-        if !path.is_file() {
-            self.make(&path);
-        }
-        path
+        cached(&format!("{self:?}").to_lowercase(), |path| self.make(path))
+    }
+
+    /// Returns a file that repeats the stream for this many seconds.
+    ///
+    /// # Panics
+    /// FFmpeg is missing or fails.
+    #[track_caller]
+    pub fn lasting(self, seconds: u32) -> PathBuf {
+        cached(&format!("{self:?}-{seconds}s").to_lowercase(), |path| {
+            let mut command = self.ffmpeg().command();
+            command.args(["-v", "error", "-nostdin", "-y", "-stream_loop"]);
+            command.arg((seconds.div_ceil(10) - 1).to_string());
+            command
+                .arg("-i")
+                .arg(self.path())
+                .args(["-map", "0", "-c", "copy"]);
+            write(command, path);
+        })
     }
 
     #[track_caller]
     fn make(self, path: &Path) {
         const PICTURE: [&str; 4] = ["-f", "lavfi", "-i", "testsrc2=size=320x180:rate=25"];
         const TONE: [&str; 4] = ["-f", "lavfi", "-i", "sine=frequency=440:sample_rate=48000"];
-        let unfinished = path.with_extension("unfinished");
         let mut command = self.ffmpeg().command();
         command.args(["-v", "error", "-nostdin", "-y"]);
         if self.has_video() {
@@ -85,16 +95,7 @@ impl Fixture {
                 .args(["-map", "0", "-map", "1", "-map", "2"]);
         }
         command.args(["-t", "10"]).args(self.codecs());
-        command
-            .args(["-f", "flv", "-flvflags", "no_duration_filesize"])
-            .arg(&unfinished);
-        let made = command.output().expect("ffmpeg starts");
-        assert!(
-            made.status.success(),
-            "ffmpeg cannot make {self:?}:\n{}",
-            String::from_utf8_lossy(&made.stderr)
-        );
-        std::fs::rename(&unfinished, path).expect("a file can be renamed in its folder");
+        write(command, path);
     }
 
     fn codecs(self) -> Vec<&'static str> {
@@ -125,4 +126,48 @@ impl Fixture {
         };
         text.split_whitespace().collect()
     }
+}
+
+/// Returns an FLV file that FFmpeg 5.1 creates from these arguments, which contain no spaces. Use
+/// another `name` for other arguments.
+///
+/// # Panics
+/// FFmpeg is missing or fails.
+#[track_caller]
+pub fn encoded(name: &str, args: &str) -> PathBuf {
+    cached(name, |path| {
+        let mut command = Ffmpeg::Legacy.command();
+        command.args(["-v", "error", "-nostdin", "-y"]);
+        command.args(args.split_whitespace());
+        write(command, path);
+    })
+}
+
+/// The file `NAME.flv`, which `make` creates unless another test has done so.
+#[track_caller]
+fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
+    let folder = target_dir().join("fixtures");
+    std::fs::create_dir_all(&folder).expect("the target folder takes folders");
+    let path = folder.join(format!("{name}.flv"));
+    let lock = File::create(path.with_extension("lock")).expect("the folder takes files");
+    lock.lock().expect("a file can be locked");
+    if !path.is_file() {
+        let unfinished = path.with_extension("unfinished");
+        make(&unfinished);
+        std::fs::rename(&unfinished, &path).expect("a file can be renamed in its folder");
+    }
+    path
+}
+
+/// Runs FFmpeg with an FLV file as its output.
+#[track_caller]
+fn write(mut ffmpeg: Command, path: &Path) {
+    ffmpeg.args(["-f", "flv", "-flvflags", "no_duration_filesize"]);
+    let made = ffmpeg.arg(path).output().expect("ffmpeg starts");
+    assert!(
+        made.status.success(),
+        "ffmpeg cannot make {}:\n{}",
+        path.display(),
+        String::from_utf8_lossy(&made.stderr)
+    );
 }

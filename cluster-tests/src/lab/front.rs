@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::http;
-use super::until::pace;
+use super::cadence::Cadence;
+use super::{http, ports};
 
 /// The interval of readiness checks.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ impl Front {
     /// # Panics
     /// There is no free port.
     pub async fn start(edges: impl IntoIterator<Item = (SocketAddr, SocketAddr)>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let listener = TcpListener::bind(ports::any()).await.expect("a port");
         let addr = listener.local_addr().expect("it is bound");
         let edges = edges.into_iter().map(|(rtmp, http)| Edge {
             rtmp,
@@ -62,12 +62,13 @@ impl Front {
         });
         let looked_at = Arc::downgrade(&inner);
         std::thread::spawn(move || {
+            let mut checks = Cadence::every(LOOK_EVERY);
             while let Some(inner) = looked_at.upgrade() {
                 for edge in &inner.edges {
                     edge.ready.store(is_ready(edge.http), Ordering::Relaxed);
                 }
                 drop(inner);
-                pace(LOOK_EVERY);
+                checks.tick();
             }
         });
         let front = Self { addr, inner };

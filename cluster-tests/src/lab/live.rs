@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::cadence::Cadence;
 use super::raw::amf::{self, Amf};
 use super::raw::{Message, Raw, is_timeout, kind};
 use super::until::{SOON, until};
@@ -75,7 +76,16 @@ impl Live {
     /// The edge refuses.
     #[track_caller]
     pub fn publish(edge: SocketAddr, app: &str, name: &str, pace: Pace) -> Self {
-        let mut raw = Raw::connect(edge, app).expect("the edge takes a publisher");
+        let raw = Raw::connect(edge, app).expect("the edge takes a publisher");
+        Self::publish_over(raw, name, pace)
+    }
+
+    /// Publishes over this connection.
+    ///
+    /// # Panics
+    /// The edge refuses.
+    #[track_caller]
+    pub fn publish_over(mut raw: Raw, name: &str, pace: Pace) -> Self {
         let stream = raw.create_stream().expect("the edge gives a stream");
         let code = raw
             .publish(stream, name)
@@ -135,6 +145,16 @@ impl Live {
             self.count() >= goal || self.is_over()
         });
         assert!(self.count() >= goal, "the publisher was closed");
+    }
+
+    /// The last message sent so far.
+    ///
+    /// # Panics
+    /// None was sent.
+    #[track_caller]
+    pub fn newest(&self) -> Message {
+        let sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        sent.last().expect("something was sent").1.clone()
     }
 
     /// Whether the publisher's connection is closed.
@@ -381,8 +401,9 @@ fn publish(
             .push((Instant::now(), message));
         raw.send(kind, stream, time, as_sent)
     };
-    let started = Instant::now();
+    let mut cadence = Cadence::every(pace.every);
     for picture in 0_u32.. {
+        cadence.tick();
         let time = pace.from.wrapping_add(picture * PICTURE_MS);
         let mut out: Vec<Message> = Vec::new();
         if picture % CONFIG_EVERY == 0 {
@@ -448,10 +469,11 @@ fn publish(
             send(&mut raw, message, &as_sent)?;
         }
         if leave.load(Ordering::Relaxed) {
+            // Closing a socket with unread data resets the connection, and the last frames are lost.
+            raw.socket().shutdown(Shutdown::Write)?;
+            let _closed = io::copy(raw.socket(), &mut io::sink());
             return Ok(());
         }
-        let due = started + pace.every * (picture + 1);
-        std::thread::sleep(due.saturating_duration_since(Instant::now()));
     }
     Ok(())
 }

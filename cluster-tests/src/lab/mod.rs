@@ -10,6 +10,7 @@ pub mod crowd;
 pub mod datagrams;
 pub mod disk;
 pub mod facade;
+pub mod feed;
 pub mod field;
 pub mod fixture;
 pub mod front;
@@ -24,6 +25,7 @@ pub mod players;
 pub mod ports;
 pub mod process;
 pub mod raw;
+pub mod settings;
 pub mod strangers;
 pub mod tier;
 pub mod until;
@@ -37,6 +39,8 @@ pub use collector::{Collector, Span};
 pub use front::Front;
 pub use live::{Live, Pace, Viewer};
 pub use process::{Finished, Process};
+pub use settings::Settings;
 pub use until::{
-    PLAYER, SOON, pace, stays, stays_async, until, until_async, until_seen, until_some,
+    PLAYER, SOON, pace, stays, stays_async, until, until_async, until_costly, until_seen,
+    until_some,
 };

@@ -4,14 +4,14 @@
 //! If a program is missing, the test fails and says how to install it.
 
 use std::ffi::OsStr;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::fixture::Fixture;
 use super::process::{Finished, Process};
-use super::tier;
 use super::until::{PLAYER, SOON, until_some};
+use super::{ports, tier};
 use crate::target::target_dir;
 
 /// The codecs that FFmpeg announces in `connect`.
@@ -95,14 +95,7 @@ pub fn program(name: &str, package: &str) -> Command {
 /// The program is missing.
 #[track_caller]
 pub fn publish(fixture: Fixture, url: &str) -> Process {
-    let mut command = fixture.ffmpeg().command();
-    command.args(["-v", "warning", "-nostdin", "-re", "-stream_loop", "-1"]);
-    command
-        .arg("-i")
-        .arg(fixture.path())
-        .args(["-map", "0", "-c", "copy"]);
-    push_to(fixture.ffmpeg(), url, &mut command);
-    Process::spawn(&format!("ffmpeg publishing {fixture:?}"), &command)
+    push(fixture, url, &["-re", "-stream_loop", "-1"])
 }
 
 /// Publishes a file in real time, once.
@@ -111,22 +104,43 @@ pub fn publish(fixture: Fixture, url: &str) -> Process {
 /// The program is missing.
 #[track_caller]
 pub fn publish_once(fixture: Fixture, url: &str) -> Process {
-    let mut command = fixture.ffmpeg().command();
-    command.args(["-v", "warning", "-nostdin", "-re"]);
-    command
-        .arg("-i")
-        .arg(fixture.path())
-        .args(["-map", "0", "-c", "copy"]);
-    push_to(fixture.ffmpeg(), url, &mut command);
-    Process::spawn(&format!("ffmpeg publishing {fixture:?}"), &command)
+    push(fixture, url, &["-re"])
 }
 
-fn push_to(ffmpeg: Ffmpeg, url: &str, command: &mut Command) {
+/// How many times faster than real time [`publish_fast`] sends. The 8 s that servers keep of a
+/// stream then bridge a stall of 2 s. Segments of HLS and of recordings are longer than in real time.
+const FAST: &str = "4";
+
+/// Like [`publish`], four times faster than real time.
+///
+/// # Panics
+/// The program is missing.
+#[track_caller]
+pub fn publish_fast(fixture: Fixture, url: &str) -> Process {
+    push(fixture, url, &["-readrate", FAST, "-stream_loop", "-1"])
+}
+
+/// Like [`publish_once`], four times faster than real time.
+///
+/// # Panics
+/// The program is missing.
+#[track_caller]
+pub fn publish_once_fast(fixture: Fixture, url: &str) -> Process {
+    push(fixture, url, &["-readrate", FAST])
+}
+
+#[track_caller]
+fn push(fixture: Fixture, url: &str, reading: &[&str]) -> Process {
+    let mut command = fixture.ffmpeg().command();
+    command.args(["-v", "warning", "-nostdin"]).args(reading);
+    command.arg("-i").arg(fixture.path());
+    command.args(["-map", "0", "-c", "copy"]);
     command.args(["-f", "flv", "-flvflags", "no_duration_filesize"]);
-    if ffmpeg == Ffmpeg::Modern {
+    if fixture.ffmpeg() == Ffmpeg::Modern {
         command.args(["-rtmp_enhanced_codecs", ENHANCED]);
     }
     command.arg(url);
+    Process::spawn(&format!("ffmpeg publishing {fixture:?}"), &command)
 }
 
 /// Decoded media: a checksum of every video frame and every block of audio.
@@ -197,7 +211,26 @@ impl Decoded {
 /// The player fails or reports anything.
 #[track_caller]
 pub fn decode(ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Decoded {
-    let mut command = player(ffmpeg, url);
+    decode_with(player(ffmpeg, url, &[]), ffmpeg, url, seconds)
+}
+
+/// Plays and decodes a whole recording. Over RTMP the player announces a buffer of an hour, so that
+/// the edge does not send in real time.
+///
+/// # Panics
+/// The player fails or reports anything.
+#[track_caller]
+pub fn decode_recording(ffmpeg: Ffmpeg, url: &str) -> Decoded {
+    let buffer: &[&str] = if url.starts_with("rtmp") {
+        &["-rtmp_buffer", "3600000"]
+    } else {
+        &[]
+    };
+    decode_with(player(ffmpeg, url, buffer), ffmpeg, url, 3600)
+}
+
+#[track_caller]
+fn decode_with(mut command: Command, ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Decoded {
     command.args(["-t", &seconds.to_string(), "-f", "framecrc", "-"]);
     let name = format!("{ffmpeg:?} ffmpeg playing {url}");
     let finished = Process::spawn(&name, &command).wait(PLAYER).well(&name);
@@ -220,7 +253,7 @@ pub fn decode_file(ffmpeg: Ffmpeg, file: &Path) -> Decoded {
 /// The player fails or reports anything.
 #[track_caller]
 pub fn packets(ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Vec<usize> {
-    let mut command = player(ffmpeg, url);
+    let mut command = player(ffmpeg, url, &[]);
     command.args([
         "-t",
         &seconds.to_string(),
@@ -249,13 +282,13 @@ pub fn packets(ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Vec<usize> {
     (0..).map(of).take_while(|count| *count > 0).collect()
 }
 
-fn player(ffmpeg: Ffmpeg, url: &str) -> Command {
+fn player(ffmpeg: Ffmpeg, url: &str, options: &[&str]) -> Command {
     let mut command = ffmpeg.command();
     command.args(["-v", "error", "-xerror", "-nostdin"]);
     if ffmpeg == Ffmpeg::Modern && url.starts_with("rtmp") {
         command.args(["-rtmp_enhanced_codecs", ENHANCED]);
     }
-    command.args(["-i", url]);
+    command.args(options).args(["-i", url]);
     command
 }
 
@@ -360,6 +393,7 @@ impl Nginx {
     /// It is missing or does not start.
     #[track_caller]
     pub fn start_with(applications: &str, blocks: &str) -> Self {
+        let mut command = program("nginx", "nginx");
         let module = Path::new("/usr/lib/nginx/modules/ngx_rtmp_module.so");
         assert!(
             module.is_file(),
@@ -367,13 +401,8 @@ impl Nginx {
              (or run cluster-tests/peers/install-system)"
         );
         let folder = tempfile::tempdir().expect("a temporary folder");
-        // nginx does not support port 0. A recently free port, on an address that only this
-        // process uses, is safe.
-        let pid = std::process::id().to_be_bytes();
-        let free = TcpListener::bind(SocketAddr::from(([127, pid[2] | 1, pid[3], 2], 0)))
-            .expect("a free port");
-        let addr = free.local_addr().expect("a bound socket has an address");
-        drop(free);
+        // nginx does not support port 0.
+        let addr = ports::free(1)[0];
         let config = format!(
             "load_module {};\ndaemon off;\nmaster_process off;\npid nginx.pid;\n\
              error_log stderr info;\nevents {{ worker_connections 64; }}\n\
@@ -382,7 +411,6 @@ impl Nginx {
         );
         let file = folder.path().join("nginx.conf");
         std::fs::write(&file, config).expect("the temporary folder takes files");
-        let mut command = program("nginx", "nginx");
         command
             .arg("-p")
             .arg(folder.path())

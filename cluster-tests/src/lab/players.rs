@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use super::cadence::Cadence;
 use super::peer::program;
 use super::process::Process;
-use super::until::pace;
 
 /// A player.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,10 @@ impl Player {
     #[track_caller]
     pub fn until_shown(&mut self, pictures: usize, patience: Duration) {
         let started = Instant::now();
+        // Its output is long, and parsed as a whole each time.
+        let mut looks = Cadence::every(Duration::from_millis(200));
         loop {
+            looks.tick();
             let shown = self.pictures();
             if shown >= pictures {
                 return;
@@ -107,8 +110,6 @@ impl Player {
                 "{:?} has shown {shown} pictures, not {pictures}, after {patience:?}",
                 self.kind
             );
-            // Its output is long, and parsed as a whole each time.
-            pace(Duration::from_millis(200));
         }
     }
 
@@ -137,16 +138,17 @@ fn command(kind: Kind, url: &str, folder: &Path) -> Command {
             command
         }
         Kind::Vlc => {
+            let vlc = program("cvlc", "vlc-bin vlc-plugin-base");
             // VLC refuses to run as root.
             let mut command = if rustix::process::getuid().is_root() {
                 std::fs::set_permissions(folder, Permissions::from_mode(0o777))
                     .expect("the owner of a folder may open it");
                 let mut command = program("setpriv", "util-linux");
                 command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
-                command.arg("cvlc");
+                command.arg(vlc.get_program());
                 command
             } else {
-                program("cvlc", "vlc-bin vlc-plugin-base")
+                vlc
             };
             command.env("HOME", folder);
             command.args(["-I", "dummy", "--aout=adummy", "--vout=vdummy"]);

@@ -15,6 +15,9 @@ use rtmfp::crypto::{FlashSuite, Group, Suite};
 use rtmfp::packet::{Packet, open_multiplex};
 use rtmfp::startup::write_datagram;
 
+use super::ports;
+use super::until::SOON;
+
 /// Encodes a startup packet with one chunk.
 ///
 /// # Panics
@@ -41,9 +44,6 @@ pub struct Stranger {
     edge: SocketAddr,
 }
 
-/// The timeout for a response.
-const PATIENCE: Duration = Duration::from_secs(5);
-
 impl Stranger {
     /// Creates a client at the loopback address 127.0.0.`host`.
     ///
@@ -51,7 +51,7 @@ impl Stranger {
     /// The address cannot be used.
     pub fn new(host: u8, edge: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, host), 0))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(SOON))?;
         Ok(Self { socket, edge })
     }
 
@@ -190,8 +190,8 @@ impl Mangler {
         edge: SocketAddr,
         more: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + Clone + 'static,
     ) -> io::Result<Self> {
-        let near = UdpSocket::bind("127.0.0.1:0")?;
-        let far = UdpSocket::bind("127.0.0.1:0")?;
+        let near = UdpSocket::bind(ports::any())?;
+        let far = UdpSocket::bind(ports::any())?;
         far.connect(edge)?;
         let addr = near.local_addr()?;
         // The client's address is that of the first datagram.

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::cadence::Cadence;
 use super::raw::amf::Amf;
 use super::raw::{self, Raw, kind};
-use super::until::pace;
 
 /// Video frames per second, and between two key frames.
 const PICTURES: u64 = 30;
@@ -95,8 +95,9 @@ impl Streams {
         let sound = body(&[0xaf, 1], SOUND_BITS / 8 / SOUNDS);
         let picture = body(&[0x27, 1, 0, 0, 0], delta);
         let key = body(&[0x17, 1, 0, 0, 0], 5 * delta);
-        let began = Instant::now();
-        for tick in 1..=u32::try_from(seconds * PICTURES).map_err(io::Error::other)? {
+        let mut cadence = Cadence::every(Duration::from_secs(1) / 30 / speed);
+        cadence.tick();
+        for _ in 0..seconds * PICTURES {
             let time = u32::try_from(self.ticks * 1000 / PICTURES).map_err(io::Error::other)?;
             let sounds = |ticks: u64| ticks * SOUNDS / PICTURES;
             let due = sounds(self.ticks + 1) - sounds(self.ticks);
@@ -113,8 +114,7 @@ impl Streams {
                 }
             }
             self.ticks += 1;
-            let due = began + Duration::from_secs(1) * tick / 30 / speed;
-            pace(due.saturating_duration_since(Instant::now()));
+            cadence.tick();
         }
         Ok(())
     }
@@ -147,6 +147,7 @@ impl Audience {
         let (ends, counts) = (Arc::clone(&over), Arc::clone(&received));
         let reader = std::thread::spawn(move || {
             let mut sink = vec![0; 1 << 20];
+            let mut reads = Cadence::every(Duration::from_millis(10));
             while !ends.load(Ordering::Relaxed) {
                 for viewer in &mut viewers {
                     match viewer.socket().read(&mut sink) {
@@ -155,7 +156,7 @@ impl Audience {
                         Err(_) => return,
                     }
                 }
-                pace(Duration::from_millis(5));
+                reads.tick();
             }
         });
         Ok(Self {

@@ -7,6 +7,7 @@ mod disks;
 mod files;
 mod kills;
 mod object_store;
+mod outage;
 mod rtmfp;
 mod rules;
 mod seeks;

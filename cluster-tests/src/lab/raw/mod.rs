@@ -11,7 +11,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use amf::Amf;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 
+use super::ports;
 use super::until::SOON;
 
 /// Message type ids (RTMP 1.0 §5.4, §7.1).
@@ -112,7 +114,10 @@ struct Incoming {
 /// # Errors
 /// It is refused.
 pub fn dial(addr: SocketAddr) -> io::Result<TcpStream> {
-    let socket = TcpStream::connect_timeout(&addr, SOON)?;
+    with_timeouts(TcpStream::connect_timeout(&addr, SOON)?)
+}
+
+fn with_timeouts(socket: TcpStream) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(SOON))?;
     socket.set_write_timeout(Some(SOON))?;
@@ -168,6 +173,25 @@ impl Raw {
     pub fn open_behind(addr: SocketAddr, said: &[u8]) -> io::Result<Self> {
         let mut socket = dial(addr)?;
         socket.write_all(said)?;
+        Self::shake_hands(socket)
+    }
+
+    /// Like [`Self::connect`], from another IP address than the test's other clients. A publisher
+    /// that this client challenges has all of `publish.timeout` to answer, not just half a second.
+    ///
+    /// # Errors
+    /// The connection breaks, or the application is refused.
+    pub fn connect_from_elsewhere(addr: SocketAddr, app: &str) -> io::Result<Self> {
+        let flags = SocketFlags::CLOEXEC;
+        let socket = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)?;
+        bind(&socket, &SocketAddr::from((ports::host(), 0)))?;
+        connect(&socket, &addr)?;
+        let mut raw = Self::shake_hands(with_timeouts(socket.into())?)?;
+        raw.connect_app(addr, app)?;
+        Ok(raw)
+    }
+
+    fn shake_hands(mut socket: TcpStream) -> io::Result<Self> {
         let mut hello = vec![0_u8; 1537];
         hello[0] = 3;
         hello[9..]

@@ -12,14 +12,14 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::judge::playlist::Watch;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{program, publish};
-use selvage_cluster_tests::lab::until::pace;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, until};
+use selvage_cluster_tests::lab::{Cadence, PLAYER, Process, SOON, http, ports, until};
 
 /// HAProxy gives each request to the next edge that is ready.
 fn balancer(folder: &Path, edges: &[Node]) -> (Process, SocketAddr) {
     let addr = ports::free(1)[0];
     let mut text = format!(
         "defaults\n mode http\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n\
+         timeout check 60s\n\
          retries 3\n option redispatch 1\n retry-on conn-failure empty-response\n\
          listen edges\n bind {addr}\n balance roundrobin\n option httpchk GET /readyz\n"
     );
@@ -34,7 +34,10 @@ fn balancer(folder: &Path, edges: &[Node]) -> (Process, SocketAddr) {
     (Process::spawn("haproxy", &haproxy), addr)
 }
 
-/// What players have seen.
+/// For how long a playlist lists a part, at least.
+const PARTS_LISTED: Duration = Duration::from_secs(4);
+
+/// What players have seen. Their judges rest after each playlist, so that they bound no wall time.
 #[derive(Debug, Default)]
 struct Audience {
     is_over: AtomicBool,
@@ -48,12 +51,15 @@ impl Audience {
     /// Plays without parts, as most players do: a playlist each second, and each segment once.
     fn play(&self, at: SocketAddr) {
         let (mut last, mut watch) = (None, Watch::default());
+        let mut reloads = Cadence::every(Duration::from_secs(1));
         while !self.is_over.load(Ordering::Relaxed) {
+            reloads.tick();
             let list = match http::get(at, "/live/a/live.m3u8") {
                 Ok((200, list)) => list,
                 other => return self.complain(format!("a playlist: {other:?}")),
             };
             watch.see(&list, Instant::now());
+            watch.rest();
             if let Some(broken) = watch.broken().first() {
                 return self.complain(broken.clone());
             }
@@ -70,14 +76,15 @@ impl Audience {
                 self.load(at, name);
                 self.segments.fetch_add(1, Ordering::Relaxed);
             }
-            pace(Duration::from_secs(1));
         }
     }
 
     /// Plays with low latency: asks for the playlist with the next part, which is there when the response comes.
     fn play_parts(&self, at: SocketAddr) {
         let (mut next, mut watch) = (None, Watch::default());
+        let mut asked = Instant::now();
         while !self.is_over.load(Ordering::Relaxed) {
+            let before = std::mem::replace(&mut asked, Instant::now());
             let query = next.map_or(String::new(), |(segment, part)| {
                 format!("?_HLS_msn={segment}&_HLS_part={part}")
             });
@@ -85,10 +92,15 @@ impl Audience {
                 Ok((200, list)) => list,
                 other => return self.complain(format!("{query}: {other:?}")),
             };
+            if before.elapsed() > PARTS_LISTED {
+                // This player was too slow to see whether the announced part came.
+                watch = Watch::default();
+            }
             match next {
                 Some((segment, part)) => watch.see_awaited(&list, segment, part, Instant::now()),
                 None => watch.see(&list, Instant::now()),
             }
+            watch.rest();
             if let Some(broken) = watch.broken().first() {
                 return self.complain(broken.clone());
             }
@@ -129,54 +141,58 @@ impl Audience {
     }
 }
 
-#[test]
-fn players_do_not_notice_that_edges_come_and_go() {
-    let folder = tempfile::tempdir().unwrap();
-    let origin = Node::origin(0);
-    let edge = |number| Node::lasting_edge(number, &[origin.addr], &[]);
-    let mut edges: Vec<Node> = (0..4).map(edge).collect();
-    edges[3].process.kill();
-    let (_haproxy, at) = balancer(folder.path(), &edges);
-    let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", edges[0].addr));
-    until("there is a playlist", PLAYER, || {
-        http::get(at, "/live/a/live.m3u8")
-            .is_ok_and(|(code, list)| code == 200 && list.contains(".m4s"))
-    });
+mod needs_system {
+    use super::*;
 
-    let audience = Arc::new(Audience::default());
-    let players: Vec<_> = (0..200)
-        .map(|number| {
-            let audience = audience.clone();
-            std::thread::spawn(move || match number % 4 {
-                0 => audience.play_parts(at),
-                _ => audience.play(at),
-            })
-        })
-        .collect();
-    let played = |segments: usize| {
-        let target = audience.segments.load(Ordering::Relaxed) + segments * 150;
-        until("the players have loaded more segments", PLAYER, || {
-            assert!(
-                audience.errors.lock().unwrap().is_empty(),
-                "{:#?}",
-                audience.errors
-            );
-            audience.segments.load(Ordering::Relaxed) >= target
+    #[test]
+    fn players_do_not_notice_that_edges_come_and_go() {
+        let folder = tempfile::tempdir().unwrap();
+        let origin = Node::origin(0);
+        let edge = |number| Node::lasting_edge(number, &[origin.addr], &[]);
+        let mut edges: Vec<Node> = (0..4).map(edge).collect();
+        edges[3].process.kill();
+        let (_haproxy, at) = balancer(folder.path(), &edges);
+        let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", edges[0].addr));
+        until("there is a playlist", PLAYER, || {
+            http::get(at, "/live/a/live.m3u8")
+                .is_ok_and(|(code, list)| code == 200 && list.contains(".m4s"))
         });
-    };
-    played(2);
-    edges[1].process.kill();
-    played(2);
-    edges[3].start_again();
-    until("the edge is ready", SOON, || edges[3].is_ready());
-    played(2);
-    audience.is_over.store(true, Ordering::Relaxed);
-    for player in players {
-        player.join().unwrap();
+
+        let audience = Arc::new(Audience::default());
+        let players: Vec<_> = (0..200)
+            .map(|number| {
+                let audience = audience.clone();
+                std::thread::spawn(move || match number % 4 {
+                    0 => audience.play_parts(at),
+                    _ => audience.play(at),
+                })
+            })
+            .collect();
+        let played = |segments: usize| {
+            let target = audience.segments.load(Ordering::Relaxed) + segments * 150;
+            until("the players have loaded more segments", PLAYER, || {
+                assert!(
+                    audience.errors.lock().unwrap().is_empty(),
+                    "{:#?}",
+                    audience.errors
+                );
+                audience.segments.load(Ordering::Relaxed) >= target
+            });
+        };
+        played(2);
+        edges[1].process.kill();
+        played(2);
+        edges[3].start_again();
+        until("the edge is ready", SOON, || edges[3].is_ready());
+        played(2);
+        audience.is_over.store(true, Ordering::Relaxed);
+        for player in players {
+            player.join().unwrap();
+        }
+        assert!(
+            audience.errors.lock().unwrap().is_empty(),
+            "{:#?}",
+            audience.errors
+        );
     }
-    assert!(
-        audience.errors.lock().unwrap().is_empty(),
-        "{:#?}",
-        audience.errors
-    );
 }

@@ -107,14 +107,14 @@ fn clients_that_read_nothing_cost_little_and_are_closed() {
     let edge = cluster.edges[0].addr;
     // 20 Mbit/s.
     let mut streams = Streams::publish(edge, 1, 20_000_000).unwrap();
-    streams.go_on(4, 2).unwrap();
+    streams.go_on(4, 8).unwrap();
     let ask = |path: &str| {
         let mut socket = dial(edge).unwrap();
         write!(socket, "GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
         socket
     };
     let reader = ask("/live/weight-0.flv");
-    streams.go_on(16, 2).unwrap();
+    streams.go_on(16, 8).unwrap();
     let before = cluster.edges[0].process.resident();
     let mut slow: Vec<TcpStream> = (0..100).map(|_| ask("/live/weight-0.flv")).collect();
     let began = Instant::now();
@@ -146,7 +146,7 @@ fn is_reset(socket: &mut TcpStream) -> bool {
     socket.take_error().is_ok_and(|error| error.is_some()) || socket.write_all(b"\r\n").is_err()
 }
 
-/// `SELVAGE_REQUESTS` sets another number: a build that is not optimised is slow.
+/// `SELVAGE_REQUESTS` sets another number.
 fn requests() -> usize {
     let given = std::env::var("SELVAGE_REQUESTS").ok();
     given.map_or(10_000, |given| given.parse().unwrap())
@@ -159,7 +159,6 @@ fn requests_for_streams_that_do_not_exist_leave_nothing_behind() {
     let _publisher = publish(Fixture::H264, &format!("rtmp://{near}/live/a"));
     plays(far);
     let before = cluster.edges[1].process.resident();
-    let began = Instant::now();
     let (requests, threads) = (requests(), 8);
     std::thread::scope(|scope| {
         for thread in 0..threads {
@@ -178,15 +177,9 @@ fn requests_for_streams_that_do_not_exist_leave_nothing_behind() {
             });
         }
     });
-    let took = began.elapsed();
-    // Others are served at once, also those that come now.
-    let asked = Instant::now();
+    // Others are served, also those that come now.
     let (code, _) = http::get(far, "/live/a/live.m3u8?new=1").unwrap();
     assert_eq!(code, 200);
-    println!(
-        "{requests} requests in {took:?}, the next one in {:?}",
-        asked.elapsed()
-    );
     until("the origin has forgotten them, too", PLAYER, || {
         let metrics = http::get(cluster.origins[0].http, "/metrics").unwrap().1;
         let streams = metrics

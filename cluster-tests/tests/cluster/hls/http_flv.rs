@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpStream};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::browser::Browser;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::peer::{program, publish};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, until};
+use selvage_cluster_tests::lab::peer::{program, publish, publish_fast};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until};
 
 /// An edge that serves streams over HTTP, beside those of the cluster.
 fn edge(cluster: &Cluster) -> Node {
@@ -15,7 +15,7 @@ fn edge(cluster: &Cluster) -> Node {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     std::fs::write(&file, "[http]\nstreams = true\n").unwrap();
     let config = file.path().to_str().unwrap();
-    let rtmps = ["--rtmps", "127.0.0.1:0", "--tls-self-signed"];
+    let rtmps = ["--rtmps", &ports::any(), "--tls-self-signed"];
     Node::edge(9, &origins, &[&["--config", config][..], &rtmps].concat())
 }
 
@@ -34,22 +34,19 @@ fn play(url: &str) {
     player.args(["-v", "warning", "-nostdin", "-i", url]);
     player.args(["-map", "0:v", "-map", "0:a", "-frames:v", "100"]);
     player.args(["-f", "framecrc", "-"]);
-    let mut player = Process::spawn(&format!("ffmpeg playing {url}"), &player);
-    until("a hundred pictures are decoded", PLAYER, || {
-        player.ended().is_some()
-    });
-    let said = player.stdout();
-    let pictures = said.lines().filter(|line| line.starts_with("0,")).count();
-    assert_eq!(pictures, 100, "{}", player.stderr());
-    assert!(said.lines().any(|line| line.starts_with("1,")));
-    assert_eq!(player.stderr(), "", "nothing to complain about");
+    let said = Process::spawn(&format!("ffmpeg playing {url}"), &player).wait(PLAYER);
+    let lines = || said.stdout.lines();
+    let pictures = lines().filter(|line| line.starts_with("0,")).count();
+    assert_eq!(pictures, 100, "{}", said.stderr);
+    assert!(lines().any(|line| line.starts_with("1,")));
+    assert_eq!(said.stderr, "", "nothing to complain about");
 }
 
 #[test]
 fn ffmpeg_plays_over_http_at_every_port_what_another_edge_receives() {
     let cluster = Cluster::start(1, 1);
     let mut edge = edge(&cluster);
-    let _publisher = publish(
+    let _publisher = publish_fast(
         Fixture::H264,
         &format!("rtmp://{}/live/a", cluster.edges[0].addr),
     );
@@ -79,63 +76,6 @@ fn ffmpeg_plays_over_http_at_every_port_what_another_edge_receives() {
 }
 
 #[test]
-fn a_browser_plays_a_stream_with_mpegts_js_over_http_and_a_web_socket() {
-    let cluster = Cluster::start(1, 1);
-    let edge = edge(&cluster);
-    let _publisher = publish(
-        Fixture::H264,
-        &format!("rtmp://{}/live/a", cluster.edges[0].addr),
-    );
-    let page = r#"<!doctype html><video id="v" muted autoplay></video>
-        <script src="/modules/mpegts.js/dist/mpegts.js"></script>
-        <script>
-            const video = document.getElementById("v");
-            const report = (text) => fetch("/report?" + encodeURIComponent(text));
-            const player = mpegts.createPlayer({ type: "flv", isLive: true, url: "URL" });
-            player.on(mpegts.Events.ERROR, (kind, detail) => report(`error ${kind} ${detail}`));
-            player.attachMediaElement(video);
-            player.load();
-            player.play();
-            setInterval(() => {
-                const shown = video.getVideoPlaybackQuality().totalVideoFrames;
-                report(`${video.videoWidth}x${video.videoHeight}:${shown > 50 ? "plays" : "waits"}`);
-            }, 200);
-        </script>"#;
-    for url in [
-        format!("http://{}/live/a.flv", edge.http),
-        format!("ws://{}/live/a.flv", edge.addr),
-    ] {
-        let browser = Browser::open(&page.replace("URL", &url));
-        until("the browser shows fifty pictures", PLAYER, || {
-            let reports = browser.reports();
-            let errors = reports.iter().filter(|report| report.starts_with("error"));
-            assert_eq!(errors.count(), 0, "{url}: {reports:?}");
-            reports.iter().any(|report| report == "320x180%3Aplays")
-        });
-    }
-}
-
-#[test]
-fn the_page_of_an_edge_plays_the_stream_in_its_address() {
-    let cluster = Cluster::start(1, 1);
-    let edge = edge(&cluster);
-    let _publisher = publish(
-        Fixture::H264,
-        &format!("rtmp://{}/live/café", cluster.edges[0].addr),
-    );
-    // The page tells its parent how it fares.
-    let page = r#"<!doctype html><meta charset="utf-8"><script>
-            onmessage = ({ data }) => fetch("/report?" + encodeURIComponent(`${data.stream} ${data.selvage}`));
-        </script>
-        <iframe src="URL" allow="autoplay"></iframe>"#;
-    let browser = Browser::open(&page.replace("URL", &format!("http://{}/live/café", edge.addr)));
-    until("the page plays", PLAYER, || {
-        let reports = browser.reports();
-        reports.iter().any(|it| it == "live%2Fcaf%C3%A9%20plays")
-    });
-}
-
-#[test]
 fn a_stream_that_nobody_publishes_is_not_found_and_health_ports_have_no_streams_by_default() {
     let cluster = Cluster::start(1, 1);
     let edge = edge(&cluster);
@@ -152,4 +92,66 @@ fn a_stream_that_nobody_publishes_is_not_found_and_health_ports_have_no_streams_
     let (code, _) = http::get(cluster.edges[0].http, "/live/a.flv").unwrap();
     assert_eq!(code, 404);
     assert_eq!(status(cluster.edges[0].addr, "/live/a.flv"), "HTTP/1.1 200");
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn a_browser_plays_a_stream_with_mpegts_js_over_http_and_a_web_socket() {
+        let cluster = Cluster::start(1, 1);
+        let edge = edge(&cluster);
+        let _publisher = publish(
+            Fixture::H264,
+            &format!("rtmp://{}/live/a", cluster.edges[0].addr),
+        );
+        let page = r#"<!doctype html><video id="v" muted autoplay></video>
+        <script src="/modules/mpegts.js/dist/mpegts.js"></script>
+        <script>
+            const video = document.getElementById("v");
+            const report = (text) => fetch("/report?" + encodeURIComponent(text));
+            const player = mpegts.createPlayer({ type: "flv", isLive: true, url: "URL" });
+            player.on(mpegts.Events.ERROR, (kind, detail) => report(`error ${kind} ${detail}`));
+            player.attachMediaElement(video);
+            player.load();
+            player.play();
+            setInterval(() => {
+                const shown = video.getVideoPlaybackQuality().totalVideoFrames;
+                report(`${video.videoWidth}x${video.videoHeight}:${shown > 50 ? "plays" : "waits"}`);
+            }, 200);
+        </script>"#;
+        for url in [
+            format!("http://{}/live/a.flv", edge.http),
+            format!("ws://{}/live/a.flv", edge.addr),
+        ] {
+            let browser = Browser::open(&page.replace("URL", &url));
+            until("the browser shows fifty pictures", PLAYER, || {
+                let reports = browser.reports();
+                let errors = reports.iter().filter(|report| report.starts_with("error"));
+                assert_eq!(errors.count(), 0, "{url}: {reports:?}");
+                reports.iter().any(|report| report == "320x180%3Aplays")
+            });
+        }
+    }
+
+    #[test]
+    fn the_page_of_an_edge_plays_the_stream_in_its_address() {
+        let cluster = Cluster::start(1, 1);
+        let edge = edge(&cluster);
+        let _publisher = publish(
+            Fixture::H264,
+            &format!("rtmp://{}/live/café", cluster.edges[0].addr),
+        );
+        // The page tells its parent how it fares.
+        let page = r#"<!doctype html><meta charset="utf-8"><script>
+            onmessage = ({ data }) => fetch("/report?" + encodeURIComponent(`${data.stream} ${data.selvage}`));
+        </script>
+        <iframe src="URL" allow="autoplay"></iframe>"#;
+        let browser =
+            Browser::open(&page.replace("URL", &format!("http://{}/live/café", edge.addr)));
+        until("the page plays", PLAYER, || {
+            let reports = browser.reports();
+            reports.iter().any(|it| it == "live%2Fcaf%C3%A9%20plays")
+        });
+    }
 }

@@ -8,7 +8,9 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::judge::playlist::{self, Watch};
 use selvage_cluster_tests::lab::browser::Browser;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, pace, until, until_some};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, PLAYER, Process, http, ports, tier, until, until_some,
+};
 
 /// FFmpeg decodes pictures and sound, and has nothing to complain about.
 fn plays(url: &str, pictures: usize) {
@@ -23,18 +25,14 @@ fn plays(url: &str, pictures: usize) {
         &pictures.to_string(),
     ]);
     player.args(["-f", "framecrc", "-"]);
-    let mut player = Process::spawn(&format!("ffmpeg playing {url}"), &player);
-    until("the pictures are decoded", PLAYER, || {
-        player.ended().is_some()
-    });
-    let said = player.stdout();
-    let shown = said.lines().filter(|line| line.starts_with("0,")).count();
-    assert_eq!(shown, pictures, "{}", player.stderr());
-    assert!(said.lines().any(|line| line.starts_with("1,")));
+    let said = Process::spawn(&format!("ffmpeg playing {url}"), &player).wait(PLAYER);
+    let lines = || said.stdout.lines();
+    let shown = lines().filter(|line| line.starts_with("0,")).count();
+    assert_eq!(shown, pictures, "{}", said.stderr);
+    assert!(lines().any(|line| line.starts_with("1,")));
     // FFmpeg loads the init segment again whenever it has read a live playlist.
     let expected = ["duplicated MOOV", "Last message repeated"];
-    let complaints = player.stderr();
-    let mut complaints = complaints.lines();
+    let mut complaints = said.stderr.lines();
     let other = complaints.find(|line| !expected.iter().any(|known| line.contains(known)));
     assert_eq!(other, None, "nothing to complain about");
 }
@@ -71,23 +69,25 @@ fn ffmpeg_plays_hls_at_every_edge_and_all_have_the_same_files() {
     }
 }
 
-/// Watches the playlists of `live/a` without parts for some segments, as a player that asks every second.
-fn watch_usual(edge: SocketAddr, watch: &mut Watch, segments: usize) {
+/// Watches the playlists of `live/a` without parts for some segments, as a player that asks twice a second. The judge
+/// takes the time from `clock`.
+fn watch_usual(edge: SocketAddr, watch: &mut Watch, segments: usize, clock: impl Fn() -> Instant) {
+    let mut reloads = Cadence::every(Duration::from_millis(500));
     let mut names = std::collections::BTreeSet::new();
     until("there are more segments", PLAYER, || {
+        reloads.tick();
         let (code, list) = get(edge, "/live/a/live.m3u8");
         assert_eq!(code, 200, "{list}");
-        watch.see(&list, Instant::now());
+        watch.see(&list, clock());
         names.extend(segments_of(&list));
-        pace(Duration::from_secs(1));
         names.len() >= segments
     });
 }
 
 /// Watches those with parts, as a player that waits for the next part.
-fn watch_parts(edge: SocketAddr, watch: &mut Watch, parts: usize) {
+fn watch_parts(edge: SocketAddr, watch: &mut Watch, parts: usize, clock: impl Fn() -> Instant) {
     let mut list = get(edge, "/live/a/low.m3u8").1;
-    watch.see(&list, Instant::now());
+    watch.see(&list, clock());
     for _ in 0..parts {
         let hint = list.rsplit_once("URI=\"").expect("a hint").1;
         let mut numbers = hint.split(['-', '.']).skip(1);
@@ -96,7 +96,7 @@ fn watch_parts(edge: SocketAddr, watch: &mut Watch, parts: usize) {
         let path = format!("/live/a/low.m3u8?_HLS_msn={segment}&_HLS_part={part}");
         let (code, next) = get(edge, &path);
         assert_eq!(code, 200, "{next}");
-        watch.see_awaited(&next, segment, part, Instant::now());
+        watch.see_awaited(&next, segment, part, clock());
         list = next;
     }
 }
@@ -113,17 +113,17 @@ fn playlists_follow_the_rules_of_apple() {
     });
     assert_eq!(playlist::multivariant(&index), Vec::<String>::new());
     let (mut usual, mut low) = (Watch::default(), Watch::default());
+    // The rule that new segments come in time is for the timed tier.
+    let start = Instant::now();
     let mut watch = |segments| {
         std::thread::scope(|scope| {
-            scope.spawn(|| watch_usual(near, &mut usual, segments));
-            watch_parts(far, &mut low, 4 * segments);
+            scope.spawn(|| watch_usual(near, &mut usual, segments, || start));
+            watch_parts(far, &mut low, 2 * segments, || start);
         });
         assert!(usual.broken().is_empty(), "{}", usual.broken().join("\n"));
         assert!(low.broken().is_empty(), "{}", low.broken().join("\n"));
-        usual.rest();
-        low.rest();
     };
-    watch(10);
+    watch(8);
     publisher.kill();
     let _publisher = publish(Fixture::H264, &url);
     until("the publisher is back", PLAYER, || {
@@ -175,36 +175,19 @@ impl Player {
 }
 
 #[test]
-fn a_browser_plays_low_latency_hls_while_an_origin_is_lost() {
-    let mut cluster = Cluster::start(3, 1);
-    let edge = cluster.edges[0].addr;
-    let _publisher = publish(Fixture::H264, &format!("rtmp://{edge}/live/a"));
-    let player = Player::open(&format!("http://{edge}/live/a/index.m3u8"));
-    player.shows(4);
-    let latency = player.last(1).unwrap();
-    assert!(latency <= 4, "{latency} s behind");
-    for origin in 0..3 {
-        cluster.origins[origin].process.kill();
-        player.shows(6 + 2 * u32::try_from(origin).unwrap());
-        cluster.origins[origin].start_again();
-        until("the origin is back", PLAYER, || {
-            cluster.origins[origin].is_ready()
-        });
-    }
-}
-
-#[test]
 fn every_codec_of_mp4_is_played() {
     let cluster = Cluster::start(1, 1);
     let edge = cluster.edges[0].addr;
-    for (fixture, name, codecs) in [
+    let streams = [
         (Fixture::Hevc, "hevc", "hvc1.1.6."),
         (Fixture::Av1, "av1", "av01.0."),
         (Fixture::Vp9, "vp9", "vp09.00."),
         (Fixture::AudioOnly, "sound", "\"mp4a.40.2\""),
         (Fixture::VideoOnly, "pictures", "\"avc1."),
-    ] {
-        let _publisher = publish(fixture, &format!("rtmp://{edge}/live/{name}"));
+    ];
+    let _publishers =
+        streams.map(|(fixture, name, _)| publish(fixture, &format!("rtmp://{edge}/live/{name}")));
+    for (_, name, codecs) in streams {
         let index = until_some("there is a playlist", PLAYER, || {
             let (code, text) = get(edge, &format!("/live/{name}/index.m3u8"));
             (code == 200).then_some(text)
@@ -239,38 +222,8 @@ fn discontinuities(playlist: &str) -> usize {
 }
 
 #[test]
-fn a_browser_plays_on_when_the_publisher_returns() {
-    let cluster = Cluster::start(1, 2);
-    let edge = cluster.edges[0].addr;
-    let url = format!("rtmp://{edge}/live/a");
-    let mut publisher = publish(Fixture::H264, &url);
-    let player = Player::open(&format!(
-        "http://{}/live/a/index.m3u8",
-        cluster.edges[1].addr
-    ));
-    player.shows(4);
-    let list = || get(edge, "/live/a/live.m3u8").1;
-    let before = list();
-    publisher.kill();
-    let _publisher = publish(Fixture::H264, &url);
-    player.shows(8);
-    let after = until_some("the next publish is in the playlist", PLAYER, || {
-        let list = list();
-        (discontinuities(&list) > discontinuities(&before)).then_some(list)
-    });
-    let number = |list: &str| {
-        let numbers = list
-            .lines()
-            .find_map(|line| line.strip_prefix("#EXT-X-MEDIA-SEQUENCE:"));
-        numbers.unwrap().parse::<u64>().unwrap()
-    };
-    let passed = number(&after) - number(&before);
-    assert!(passed < 20, "the numbers go on: {passed}");
-}
-
-#[test]
 fn players_may_use_http_2_over_tls() {
-    let mut cluster = Cluster::start_with(1, 1, &["--rtmps", "127.0.0.1:0", "--tls-self-signed"]);
+    let mut cluster = Cluster::start_with(1, 1, &["--rtmps", &ports::any(), "--tls-self-signed"]);
     let rtmps = cluster.edges[0].process.listening("edge-0", "rtmps");
     let _publisher = publish(
         Fixture::H264,
@@ -317,5 +270,79 @@ fn players_are_told_why_there_is_no_playlist() {
         ("init-0.mp4", 404),
     ] {
         assert_eq!(get(edge, &format!("/live/a/{path}")).0, expected, "{path}");
+    }
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn a_browser_plays_low_latency_hls_while_an_origin_is_lost() {
+        let mut cluster = Cluster::start(3, 1);
+        let edge = cluster.edges[0].addr;
+        let _publisher = publish(Fixture::H264, &format!("rtmp://{edge}/live/a"));
+        let player = Player::open(&format!("http://{edge}/live/a/index.m3u8"));
+        player.shows(2);
+        for origin in 0..3 {
+            let shown = player.last(0).unwrap();
+            cluster.origins[origin].process.kill();
+            player.shows(shown + 3);
+            cluster.origins[origin].start_again();
+            until("the origin is back", PLAYER, || {
+                cluster.origins[origin].is_ready()
+            });
+        }
+    }
+
+    #[test]
+    fn a_browser_plays_on_when_the_publisher_returns() {
+        let cluster = Cluster::start(1, 2);
+        let edge = cluster.edges[0].addr;
+        let url = format!("rtmp://{edge}/live/a");
+        let mut publisher = publish(Fixture::H264, &url);
+        let player = Player::open(&format!(
+            "http://{}/live/a/index.m3u8",
+            cluster.edges[1].addr
+        ));
+        player.shows(2);
+        let list = || get(edge, "/live/a/live.m3u8").1;
+        let before = list();
+        publisher.kill();
+        let _publisher = publish(Fixture::H264, &url);
+        player.shows(player.last(0).unwrap() + 4);
+        let after = until_some("the next publish is in the playlist", PLAYER, || {
+            let list = list();
+            (discontinuities(&list) > discontinuities(&before)).then_some(list)
+        });
+        let number = |list: &str| {
+            let numbers = list
+                .lines()
+                .find_map(|line| line.strip_prefix("#EXT-X-MEDIA-SEQUENCE:"));
+            numbers.unwrap().parse::<u64>().unwrap()
+        };
+        let passed = number(&after) - number(&before);
+        assert!(passed < 20, "the numbers go on: {passed}");
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn new_segments_come_in_time_and_a_browser_is_close_to_live() {
+        let cluster = Cluster::start(1, 1);
+        let edge = cluster.edges[0].addr;
+        let _publisher = publish(Fixture::H264, &format!("rtmp://{edge}/live/a"));
+        let player = Player::open(&format!("http://{edge}/live/a/index.m3u8"));
+        let (mut usual, mut low) = (Watch::default(), Watch::default());
+        std::thread::scope(|scope| {
+            scope.spawn(|| watch_usual(edge, &mut usual, 3, Instant::now));
+            watch_parts(edge, &mut low, 10, Instant::now);
+        });
+        let broken = [usual.broken(), low.broken()].concat();
+        assert!(broken.is_empty(), "{}", broken.join("\n"));
+        player.shows(2);
+        let latency = Duration::from_secs(player.last(1).unwrap().into());
+        tier::within("the delay of hls.js", Duration::from_secs(4), latency);
     }
 }

@@ -2,7 +2,7 @@
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::netstream::NetStream;
-use selvage_cluster_tests::lab::peer::publish_once;
+use selvage_cluster_tests::lab::peer::publish_once_fast;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until};
 
@@ -19,7 +19,7 @@ fn recordings_are_only_for_those_who_may_play_the_stream() {
     let edges = config("edge.toml", rule);
     let cluster = Cluster::start_configured(1, &["--config", &origins], 1, &["--config", &edges]);
     let edge = cluster.edges[0].addr;
-    let publisher = publish_once(Fixture::H264, &cluster.url(0, "live", "a"));
+    let publisher = publish_once_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     publisher.wait(PLAYER).well("ffmpeg publishing");
 
     let get = |path: &str| http::get(edge, &format!("/recordings/live/{path}"));

@@ -2,17 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::disk::Disk;
+use selvage_cluster_tests::lab::feed::{Feed, video_frames};
 use selvage_cluster_tests::lab::netstream::{LivePoint, NetStream as Player, is_picture};
-use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg, program, publish_once};
+use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg, program, publish_once_fast};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{is_timeout, kind};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Viewer, http, until};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, Viewer, http, ports, until, until_some,
+};
 use tempfile::TempDir;
+
+use super::outage::Show;
 
 /// A cluster, and the configuration of its origins.
 struct Recording {
@@ -38,12 +44,12 @@ fn configured(origins: usize, edges: usize, record: &str) -> Recording {
 
 /// Publishes a file to its end.
 fn publish(fixture: Fixture, url: &str) {
-    let publisher = publish_once(fixture, url);
+    let publisher = publish_once_fast(fixture, url);
     publisher.wait(PLAYER).well("ffmpeg publishing");
 }
 
 fn played(url: &str) -> Decoded {
-    peer::decode(Ffmpeg::Legacy, url, 3600)
+    peer::decode_recording(Ffmpeg::Legacy, url)
 }
 
 /// The duration that players show; 0 if they show none.
@@ -66,29 +72,13 @@ fn players_play_a_recording_at_another_edge_from_any_point() {
     until("the recording is complete", PLAYER, || {
         duration(&url) > Duration::from_millis(9_900)
     });
-    assert_eq!(played(&url).video, whole.video);
-
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("part.flv");
-    let dump = |args: &[&str]| {
-        let mut dump = program("rtmpdump", "rtmpdump");
-        dump.args(["--quiet", "-r", &url, "-o"])
-            .arg(&file)
-            .args(args);
-        let dump = Process::spawn("rtmpdump", &dump);
-        // Its exit code says whether it has everything to the end of the stream.
-        let _ = dump.wait(PLAYER);
-        peer::decode_file(Ffmpeg::Legacy, &file).video
-    };
-    let part = dump(&["--start", "5", "--stop", "8"]);
-    assert!((70..=80).contains(&part.len()), "{} pictures", part.len());
-    // The newest picture may need one that comes after the end.
-    let first = whole.video.iter().position(|sum| *sum == part[0]).unwrap();
-    assert_eq!(first, 125);
-    assert_eq!(part[..70], whole.video[first..first + 70]);
-    // `--resume` continues at the last key frame of the file, and checks that it gets the same one.
-    assert!(dump(&["--stop", "6"]).len() < 160);
-    assert_eq!(dump(&["--resume"]), whole.video);
+    // With its usual buffer, the player gets the recording in real time.
+    assert_eq!(peer::decode(Ffmpeg::Legacy, &url, 3600).video, whole.video);
+    let mut player = Player::connect(cluster.edges[1].addr);
+    player.say("play", &[Amf::text("a"), Amf::Number(5_000.0)]);
+    let first = std::iter::repeat_with(|| player.read()).find(is_picture);
+    let published = video_frames(&std::fs::read(Fixture::H264.path()).unwrap());
+    assert!(first.unwrap().body == published[125]);
 }
 
 #[test]
@@ -97,32 +87,13 @@ fn no_picture_is_missing_though_every_origin_is_killed_once() {
         mut cluster,
         _config,
     } = start(3, 2);
-    let (from, to) = (cluster.url(0, "live", "a"), cluster.url(1, "live", "a"));
-    let mut publisher = program("ffmpeg", "ffmpeg");
-    publisher.args([
-        "-v",
-        "warning",
-        "-nostdin",
-        "-re",
-        "-stream_loop",
-        "2",
-        "-i",
-    ]);
-    publisher.arg(Fixture::H264.path());
-    publisher.args(["-map", "0", "-c", "copy", "-f", "flv", &from]);
-    let publisher = Process::spawn("ffmpeg publishing", &publisher);
-    let viewer = Viewer::play(cluster.edges[1].addr, "live", "a");
-    for origin in 0..3 {
-        // Seven seconds of pictures.
-        let seen = viewer.count();
-        until("the stream goes on", PLAYER, || viewer.count() > seen + 175);
-        cluster.origins[origin].process.kill();
-        cluster.origins[origin].start_again();
-        until("the origin is back", PLAYER, || {
-            cluster.origins[origin].is_ready()
-        });
+    let to = cluster.url(1, "live", "a");
+    let mut show = Show::start(&cluster, &Fixture::H264.lasting(30));
+    for (origin, second) in cluster.origins.iter_mut().zip([3, 11, 20]) {
+        show.run_to(second);
+        show.restart(origin);
     }
-    publisher.wait(PLAYER).well("ffmpeg publishing");
+    show.finish();
     until("the recording is complete", PLAYER, || {
         duration(&to) > Duration::from_millis(29_800)
     });
@@ -150,7 +121,7 @@ fn a_recording_outlives_the_disk_of_any_origin() {
         _config,
     } = start(3, 1);
     let url = cluster.url(0, "live", "a");
-    publish(Fixture::H264, &url);
+    Feed::publish(cluster.edges[0].addr, "a", &Fixture::H264.path()).finish();
     until_complete(&url);
     let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
     until("each piece is at two origins", SOON, || {
@@ -182,7 +153,7 @@ fn recordings_are_files_that_players_load_over_http() {
         assert_eq!(played(&url).video, whole.video, "{file}");
         let length = duration(&url).as_secs_f64();
         assert!((9.9..10.2).contains(&length), "{file}: {length} s");
-        // A player that seeks loads only a part. Debian's ffmpeg cannot seek in HLS with fMP4.
+        // A player that seeks loads only a part. FFmpeg 5.1 cannot seek in HLS with fMP4.
         let mut late = Ffmpeg::Modern.command();
         late.args(["-v", "error", "-nostdin", "-ss", "7", "-i", &url]);
         late.args(["-map", "0:v", "-frames:v", "1", "-f", "framecrc", "-"]);
@@ -208,7 +179,7 @@ fn recordings_are_files_that_players_load_over_http() {
 
 #[test]
 fn a_film_is_imported_and_played() {
-    let cluster = Cluster::start_with(3, 1, &["--admin", "127.0.0.1:0"]);
+    let cluster = Cluster::start_with(3, 1, &["--admin", &ports::any()]);
     let Cluster { mut edges, .. } = cluster;
     let admin = edges[0].process.listening("edge-0", "admin").to_string();
     let folder = tempfile::tempdir().unwrap();
@@ -219,10 +190,11 @@ fn a_film_is_imported_and_played() {
     Process::spawn("ffmpeg", &ffmpeg)
         .wait(PLAYER)
         .well("ffmpeg");
-    let mut import = program("sh", "dash");
-    let convert = "ffmpeg -v error -i \"$0\" -c copy -f flv - | \"$1\" record import - vod/film --admin \"$2\"";
+    let mut import = Command::new("sh");
+    let convert = "\"$3\" -v error -i \"$0\" -c copy -f flv - | \"$1\" record import - vod/film --admin \"$2\"";
     import.args(["-c", convert]).arg(&film);
     import.arg(selvage().get_program()).arg(&admin);
+    import.arg(ffmpeg.get_program());
     for expected in ["imported vod/film: 00:10", ""] {
         let said = Process::spawn("import", &import).wait(PLAYER);
         assert!(said.stdout.starts_with(expected), "{said:?}");
@@ -271,10 +243,10 @@ fn record(admin: &str, args: &[&str]) -> String {
 
 #[test]
 fn an_operator_has_a_stream_recorded_whichever_origin_carries_it() {
-    let mut cluster = Cluster::start_with(3, 1, &["--admin", "127.0.0.1:0"]);
+    let mut cluster = Cluster::start_with(3, 1, &["--admin", &ports::any()]);
     let admin = cluster.edges[0].process.listening("edge-0", "admin");
     let admin = admin.to_string();
-    let _publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
+    let _publisher = peer::publish_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     let edge = cluster.edges[0].addr;
     let viewer = Viewer::play(edge, "live", "a");
     until("the stream is live", PLAYER, || viewer.count() > 0);
@@ -419,21 +391,21 @@ fn a_player_follows_a_recording_closely_while_it_is_made() {
     }
 }
 
-/// Publishes a key frame every fifth of a second, until the server says this.
-fn publish_until(publisher: &mut Player, begin: Instant, code: &str) {
+/// Publishes key frames, four times faster than real time, until the server says this.
+fn publish_until(publisher: &mut Player, time: &mut u32, code: &str) {
     let deadline = Instant::now() + PLAYER;
     publisher
         .raw
         .socket()
-        .set_read_timeout(Some(Duration::from_millis(200)))
+        .set_read_timeout(Some(Duration::from_millis(50)))
         .unwrap();
     loop {
         assert!(Instant::now() < deadline, "the server does not say {code}");
-        let time = u32::try_from(begin.elapsed().as_millis()).unwrap();
+        *time += 200;
         let picture = [&b"\x17\x01\x00\x00\x00"[..], &[7; 20_000]].concat();
         publisher
             .raw
-            .send(kind::VIDEO, publisher.stream, time, &picture)
+            .send(kind::VIDEO, publisher.stream, *time, &picture)
             .unwrap();
         match publisher.raw.next_status() {
             Ok(status) if status == format!("NetStream.{code}") => return,
@@ -443,44 +415,79 @@ fn publish_until(publisher: &mut Player, begin: Instant, code: &str) {
     }
 }
 
-#[test]
-fn publishers_are_told_whether_there_is_a_recording_while_the_disk_is_full() {
-    let disk = Disk::memory();
-    let folder = disk.path().join("recordings");
-    let record = format!(
-        "folder = {:?}\nkeep_free = '1MiB'",
-        folder.display().to_string()
-    );
-    let Recording { cluster, _config } = configured(1, 1, &record);
-    let mut publisher = Player::connect(cluster.edges[0].addr);
-    publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
-    publisher.until("Record.Start");
-    let begin = Instant::now();
-    let configuration = b"\x17\x00\x00\x00\x00\x01\x42\xc0\x0c\xff\xe1\x00\x17\x67\x42\xc0\x0c\xda\x05\x06\x7e\x7c\x04\x40\x00\x00\x03\x00\x40\x00\x00\x0c\x83\xc5\x0a\xa8\x01\x00\x04\x68\xce\x0f\xc8";
-    publisher
-        .raw
-        .send(kind::VIDEO, publisher.stream, 0, configuration)
-        .unwrap();
-    disk.fill();
-    publish_until(&mut publisher, begin, "Record.DiskQuotaExceeded");
-    disk.empty();
-    publish_until(&mut publisher, begin, "Record.Start");
-    assert!(files(&folder.join("live/_definst_/a")) > 0);
-    publisher.say("closeStream", &[]);
-    publisher
-        .raw
-        .socket()
-        .set_read_timeout(Some(PLAYER))
-        .unwrap();
-    publisher.until("Record.Stop");
+/// How many files a folder has, once all of them are whole.
+fn files(folder: &Path) -> usize {
+    until_some("no file is half written", SOON, || {
+        let files = std::fs::read_dir(folder).unwrap();
+        let files: Vec<_> = files.map(|it| it.unwrap().path()).collect();
+        let are_whole = files.iter().all(|it| it.extension().unwrap() == "flv");
+        are_whole.then_some(files.len())
+    })
 }
 
-/// How many files a folder has. All of them are whole.
-fn files(folder: &Path) -> usize {
-    let names = std::fs::read_dir(folder)
-        .unwrap()
-        .map(|it| it.unwrap().file_name());
-    let names: Vec<String> = names.map(|it| it.to_str().unwrap().to_owned()).collect();
-    assert!(names.iter().all(|name| name.ends_with(".flv")), "{names:?}");
-    names.len()
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn rtmpdump_downloads_a_part_of_a_recording_and_resumes() {
+        let Recording { cluster, _config } = start(3, 2);
+        publish(Fixture::H264, &cluster.url(0, "live", "a"));
+        let url = cluster.url(1, "live", "a");
+        let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+        until_complete(&url);
+
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("part.flv");
+        let dump = |args: &[&str]| {
+            let mut dump = program("rtmpdump", "rtmpdump");
+            dump.args(["--quiet", "-r", &url, "-o"])
+                .arg(&file)
+                .args(args);
+            let dump = Process::spawn("rtmpdump", &dump);
+            // Its exit code says whether it has everything to the end of the stream.
+            let _ = dump.wait(PLAYER);
+            peer::decode_file(Ffmpeg::Legacy, &file).video
+        };
+        let part = dump(&["--start", "5", "--stop", "8"]);
+        assert!((70..=80).contains(&part.len()), "{} pictures", part.len());
+        // The newest picture may need one that comes after the end.
+        let first = whole.video.iter().position(|sum| *sum == part[0]).unwrap();
+        assert_eq!(first, 125);
+        assert_eq!(part[..70], whole.video[first..first + 70]);
+        // `--resume` continues at the last key frame of the file, and checks that it gets the same one.
+        assert!(dump(&["--stop", "6"]).len() < 160);
+        assert_eq!(dump(&["--resume"]), whole.video);
+    }
+
+    #[test]
+    fn publishers_are_told_whether_there_is_a_recording_while_the_disk_is_full() {
+        let disk = Disk::memory();
+        let folder = disk.path().join("recordings");
+        let record = format!(
+            "folder = {:?}\nkeep_free = '1MiB'",
+            folder.display().to_string()
+        );
+        let Recording { cluster, _config } = configured(1, 1, &record);
+        let mut publisher = Player::connect(cluster.edges[0].addr);
+        publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
+        publisher.until("Record.Start");
+        let mut time = 0;
+        let configuration = b"\x17\x00\x00\x00\x00\x01\x42\xc0\x0c\xff\xe1\x00\x17\x67\x42\xc0\x0c\xda\x05\x06\x7e\x7c\x04\x40\x00\x00\x03\x00\x40\x00\x00\x0c\x83\xc5\x0a\xa8\x01\x00\x04\x68\xce\x0f\xc8";
+        publisher
+            .raw
+            .send(kind::VIDEO, publisher.stream, 0, configuration)
+            .unwrap();
+        disk.fill();
+        publish_until(&mut publisher, &mut time, "Record.DiskQuotaExceeded");
+        disk.empty();
+        publish_until(&mut publisher, &mut time, "Record.Start");
+        assert!(files(&folder.join("live/_definst_/a")) > 0);
+        publisher.say("closeStream", &[]);
+        publisher
+            .raw
+            .socket()
+            .set_read_timeout(Some(PLAYER))
+            .unwrap();
+        publisher.until("Record.Stop");
+    }
 }

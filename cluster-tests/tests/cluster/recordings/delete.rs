@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{program, publish, publish_once};
+use selvage_cluster_tests::lab::peer::{program, publish_fast, publish_once_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, until, until_some};
 use tempfile::TempDir;
 
@@ -52,7 +52,7 @@ fn users_delete_what_a_rule_lets_them() {
     let (cluster, _config) = start(2, rules);
     let [one, other] = [cluster.edges[0].addr, cluster.edges[1].addr];
     let publishers =
-        ["a", "b"].map(|name| publish_once(Fixture::H264, &cluster.url(0, "live", name)));
+        ["a", "b"].map(|name| publish_once_fast(Fixture::H264, &cluster.url(0, "live", name)));
     for publisher in publishers {
         publisher.wait(PLAYER).well("ffmpeg publishing");
     }
@@ -88,7 +88,7 @@ fn users_delete_what_a_rule_lets_them() {
 fn a_stream_that_is_being_recorded_goes_on_as_a_new_recording() {
     let (cluster, _config) = start(1, "[[access.allow]]\nmay = ['delete']\n");
     let edge = cluster.edges[0].addr;
-    let mut publisher = publish(Fixture::H264, &cluster.url(0, "live", "a"));
+    let mut publisher = publish_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     let before = until_some("there is a recording", PLAYER, || {
         Some(segments(edge, "live/a")).filter(|segments| !segments.is_empty())
     });

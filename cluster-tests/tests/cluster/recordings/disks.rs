@@ -1,90 +1,81 @@
 //! Many recordings on a disk that is too slow, then full, and then as before. The log is on the same disk.
 //!
-//! `SELVAGE_RECORDED_STREAMS=100` is the full size, for release builds.
+//! The full size is `SELVAGE_RECORDED_STREAMS=100 cluster-tests/run --tier all recordings::disks:: --no-capture`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::disk::Disk;
+use selvage_cluster_tests::lab::netstream::is_picture;
 use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::raw::{Raw, kind};
 use selvage_cluster_tests::lab::weight::Streams;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Viewer, pace, until};
+use selvage_cluster_tests::lab::{Cadence, PLAYER, Process, SOON, Viewer, ports, tier, until};
 
 /// Bits per second of each stream.
 const BITS: u64 = 2_500_000;
 
-/// The longest pause of a live stream, and of the log, while the disk fails.
-const PAUSE_MAX: Duration = Duration::from_millis(1_500);
-
 /// A client that has the log decide something again and again: who publishes a name.
 struct Log {
     over: Arc<AtomicBool>,
-    slowest: Arc<Mutex<Duration>>,
-    thread: Option<JoinHandle<()>>,
+    /// How long each decision took.
+    decisions: Arc<Mutex<Vec<Duration>>>,
+    thread: JoinHandle<()>,
 }
 
 impl Log {
     fn ask(edge: SocketAddr) -> Self {
         let over = Arc::new(AtomicBool::new(false));
-        let slowest = Arc::new(Mutex::new(Duration::ZERO));
-        let (ends, longest) = (over.clone(), slowest.clone());
+        let decisions = Arc::new(Mutex::new(Vec::new()));
+        let (ends, decided) = (over.clone(), decisions.clone());
         let thread = std::thread::spawn(move || {
             let mut raw = Raw::connect(edge, "log").unwrap();
+            let mut requests = Cadence::every(Duration::from_millis(100));
             while !ends.load(Ordering::Relaxed) {
+                requests.tick();
                 let stream = raw.create_stream().unwrap();
                 let began = Instant::now();
                 let code = raw.publish(stream, &format!("entry-{stream}")).unwrap();
                 assert_eq!(code, "NetStream.Publish.Start");
-                let mut longest = longest.lock().unwrap();
-                *longest = longest.max(began.elapsed());
-                drop(longest);
+                decided.lock().unwrap().push(began.elapsed());
                 let args = [Amf::Null, Amf::Number(stream.into())];
                 raw.command(0, "deleteStream", 0.0, &args).unwrap();
-                pace(Duration::from_millis(50));
             }
         });
         Self {
             over,
-            slowest,
-            thread: Some(thread),
+            decisions,
+            thread,
         }
     }
 
-    /// The longest decision since the last call.
-    fn slowest(&self) -> Duration {
-        std::mem::take(&mut *self.slowest.lock().unwrap())
+    /// The durations of the decisions since the last call.
+    fn take(&self) -> Vec<Duration> {
+        std::mem::take(&mut *self.decisions.lock().unwrap())
     }
 
-    fn end(mut self) {
+    fn end(self) {
         self.over.store(true, Ordering::Relaxed);
-        let thread = self.thread.take().unwrap();
-        thread.join().expect("the log has decided everything");
+        self.thread.join().expect("the log has decided everything");
     }
 }
 
-/// The longest pause between two pictures of a viewer since `from`. None is missing.
-fn pause(viewer: &Viewer, from: Instant) -> Duration {
+/// When a viewer got each picture. None is missing.
+fn arrivals(viewer: &Viewer) -> Vec<Instant> {
     viewer.look(|seen| {
         assert_eq!(seen.ended, None);
-        let pictures = seen.media.iter().filter(|(at, message)| {
-            message.kind == kind::VIDEO && message.body.get(1) == Some(&1) && *at >= from
-        });
-        let pictures: Vec<_> = pictures.collect();
-        assert!(pictures.len() > 30, "{} pictures", pictures.len());
-        let pairs = pictures.windows(2);
-        let steps = pairs.map(|pair| {
+        let pictures: Vec<_> = seen.media.iter().filter(|(_, it)| is_picture(it)).collect();
+        for pair in pictures.windows(2) {
             let step = pair[1].1.time - pair[0].1.time;
             assert!((33..=34).contains(&step), "pictures are missing: {step} ms");
-            pair[1].0 - pair[0].0
-        });
-        steps.max().unwrap()
+        }
+        pictures.iter().map(|(at, _)| *at).collect()
     })
 }
 
@@ -107,82 +98,158 @@ fn files(folder: &Path) -> BTreeMap<String, u64> {
     files
 }
 
-#[test]
-fn live_streams_and_the_log_do_not_notice_a_disk_that_is_slow_full_and_back() {
-    let count = std::env::var("SELVAGE_RECORDED_STREAMS");
-    let count: usize = count.map_or(20, |count| count.parse().unwrap());
-    let rate = count as u64 * BITS / 8;
-    // It has room for two minutes, and can be slowed down only where there are loop devices.
-    let disk = Disk::image(200 + ((120 * rate) >> 20)).unwrap_or_else(Disk::memory);
-    let config = disk.path().join("origin.toml");
-    std::fs::write(&config, "[record]\nkeep_free = '64MiB'\n").unwrap();
-    let data = disk.path().join("data");
-    let mut command = selvage();
-    command.args(["origin", "--id", "origin-0", "--listen", "127.0.0.1:0"]);
-    command.args(["--http", "127.0.0.1:0", "--config"]);
-    command.arg(&config).arg("--data").arg(&data);
-    let mut origin = Process::spawn("origin-0", &command);
-    disk.serve(origin.id());
-    let grpc = origin.listening("origin-0", "grpc").to_string();
-    let mut edge = selvage();
-    edge.args(["edge", "--id", "edge-0", "--origins", &grpc]);
-    edge.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    let mut edge = Process::spawn("edge-0", &edge);
-    let addr = edge.listening("edge-0", "rtmp");
-    let recordings = data.join("recordings/live/_definst_");
+/// Recorded streams with viewers, at an origin with a disk of its own.
+struct Studio {
+    streams: Streams,
+    count: usize,
+    /// How many seconds of each stream were sent.
+    seconds: usize,
+    viewers: Vec<Viewer>,
+    log: Log,
+    origin: Process,
+    edge: Process,
+    recordings: PathBuf,
+    disk: Disk,
+}
 
-    let mut streams = Streams::publish_as("record", addr, count, BITS).unwrap();
-    let viewers: Vec<Viewer> = (0..count.min(5))
-        .map(|number| Viewer::play(addr, "live", &format!("weight-{number}")))
-        .collect();
-    let log = Log::ask(addr);
-    streams.go_on(3, 1).unwrap();
-    // Publishes until every publisher was told this. Returns how many files there are.
-    let mut until_told = |name: &str, code: &str| {
-        let (began, mut told) = (Instant::now(), BTreeMap::<String, usize>::new());
-        log.slowest();
-        let code = format!("NetStream.Record.{code}");
-        while told.get(&code).is_none_or(|told| *told < count) {
-            streams.go_on(3, 1).unwrap();
-            for code in streams.told().unwrap().into_iter().flatten() {
-                *told.entry(code).or_default() += 1;
-            }
-            assert!(began.elapsed() < 2 * PLAYER, "{name}: {told:?}");
+impl Studio {
+    fn open() -> Self {
+        let count = std::env::var("SELVAGE_RECORDED_STREAMS");
+        let count: usize = count.map_or(20, |count| count.parse().unwrap());
+        // It has room for three minutes.
+        let disk = Disk::image(200 + ((180 * count as u64 * BITS / 8) >> 20));
+        let config = disk.path().join("origin.toml");
+        std::fs::write(&config, "[record]\nkeep_free = '64MiB'\n").unwrap();
+        let data = disk.path().join("data");
+        let any = ports::any();
+        let mut command = selvage();
+        command.args(["origin", "--id", "origin-0", "--listen", &any]);
+        command.args(["--http", &any, "--config"]);
+        command.arg(&config).arg("--data").arg(&data);
+        let mut origin = Process::spawn("origin-0", &command);
+        disk.serve(origin.id());
+        let grpc = origin.listening("origin-0", "grpc").to_string();
+        let mut edge = selvage();
+        edge.args(["edge", "--id", "edge-0", "--origins", &grpc]);
+        edge.args(["--rtmp", &any, "--http", &any]);
+        let mut edge = Process::spawn("edge-0", &edge);
+        let addr = edge.listening("edge-0", "rtmp");
+        let viewer = |number| Viewer::play(addr, "live", &format!("weight-{number}"));
+        Self {
+            viewers: (0..count.min(5)).map(viewer).collect(),
+            streams: Streams::publish_as("record", addr, count, BITS).unwrap(),
+            count,
+            seconds: 0,
+            log: Log::ask(addr),
+            origin,
+            edge,
+            recordings: data.join("recordings/live/_definst_"),
+            disk,
         }
-        let pause = viewers.iter().map(|viewer| pause(viewer, began)).max();
-        let (pause, slowest) = (pause.unwrap(), log.slowest());
-        let files = files(&recordings).len();
-        let said = format!(
-            "{name}, {:?}: {files} files, live paused for {pause:?}, the log for {slowest:?}, {told:?}",
-            began.elapsed()
-        );
-        println!("{said}");
-        assert!(pause < PAUSE_MAX && slowest < PAUSE_MAX, "{said}");
-        files
-    };
-    until_told("as usual", "Start");
-    if disk.can_be_slow() {
-        disk.slow_to(rate / 4);
-        until_told("slow", "Failed");
-        disk.slow_to(0);
-        until_told("as fast as before", "Start");
     }
-    disk.fill_but(32 << 20);
-    let before = until_told("full", "DiskQuotaExceeded");
-    disk.empty();
-    let now = until_told("with room again", "Start");
-    assert!(now >= before + count, "recordings go on");
-    log.end();
-    drop(streams);
-    until("nothing is left half written", SOON, || {
-        let names = std::fs::read_dir(&recordings).unwrap();
-        let folders = names.map(|folder| std::fs::read_dir(folder.unwrap().path()).unwrap());
-        let mut names = folders.flatten().map(|file| file.unwrap().file_name());
-        names.all(|name| name.to_str().unwrap().ends_with(".flv"))
-    });
-    let said = origin.stderr();
-    let warnings = said.lines().filter(|line| line.contains("WARN")).count();
-    assert!(warnings < 20, "{said}");
-    origin.terminate();
-    until("the origin ends", PLAYER, || origin.ended().is_some());
+
+    /// Lets the disk take a quarter of what the streams have in real time.
+    fn slow_down(&self) {
+        self.disk.slow_to(self.count as u64 * BITS / 8 / 4);
+    }
+
+    /// Sends a second of each stream, and waits until the viewers have every picture of it.
+    fn go_on(&mut self, speed: u32) {
+        self.streams.go_on(1, speed).unwrap();
+        self.seconds += 1;
+        until("the viewers have every picture", SOON, || {
+            self.viewers
+                .iter()
+                .all(|viewer| arrivals(viewer).len() == self.seconds * 30)
+        });
+    }
+
+    /// Publishes until every publisher was told this, and the log has decided something. Returns how many files there are.
+    fn until_told(&mut self, disk: &str, code: &str) -> usize {
+        let code = format!("NetStream.Record.{code}");
+        let mut are_told = vec![false; self.count];
+        self.log.take();
+        until(
+            &format!("all are told {code} with a disk that is {disk}"),
+            PLAYER,
+            || {
+                self.go_on(3);
+                for (is_told, codes) in are_told.iter_mut().zip(self.streams.told().unwrap()) {
+                    *is_told |= codes.contains(&code);
+                }
+                !are_told.contains(&false)
+            },
+        );
+        until(
+            &format!("the log decides with a disk that is {disk}"),
+            SOON,
+            || !self.log.take().is_empty(),
+        );
+        files(&self.recordings).len()
+    }
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn live_streams_and_the_log_do_not_notice_a_disk_that_is_slow_full_and_back() {
+        let mut studio = Studio::open();
+        studio.until_told("as usual", "Start");
+        studio.slow_down();
+        studio.until_told("slow", "Failed");
+        studio.disk.slow_to(0);
+        studio.until_told("as fast as before", "Start");
+        studio.disk.fill_but(32 << 20);
+        let before = studio.until_told("full", "DiskQuotaExceeded");
+        studio.disk.empty();
+        let now = studio.until_told("no longer full", "Start");
+        assert!(now >= before + studio.count, "recordings go on");
+        studio.log.end();
+        drop(studio.streams);
+        until("nothing is left half written", SOON, || {
+            let names = std::fs::read_dir(&studio.recordings).unwrap();
+            let folders = names.map(|folder| std::fs::read_dir(folder.unwrap().path()).unwrap());
+            let mut names = folders.flatten().map(|file| file.unwrap().file_name());
+            names.all(|name| name.to_str().unwrap().ends_with(".flv"))
+        });
+        let said = studio.origin.stderr();
+        let warnings = said.lines().filter(|line| line.contains("WARN")).count();
+        assert!(warnings < 20, "{said}");
+        assert_eq!(studio.edge.ended(), None);
+        studio.origin.terminate();
+        until("the origin ends", PLAYER, || {
+            studio.origin.ended().is_some()
+        });
+    }
+}
+
+mod timed {
+    use super::*;
+
+    /// The longest pause of a live stream, and of the log, while the disk is slow.
+    const PAUSE_MAX: Duration = Duration::from_millis(1_500);
+
+    #[test]
+    fn live_streams_and_the_log_do_not_pause_while_a_disk_is_slow() {
+        let mut studio = Studio::open();
+        studio.slow_down();
+        // The first parts are complete after six seconds. The disk needs 24 s for them.
+        for speed in [2; 7].into_iter().chain([1; 2]) {
+            studio.go_on(speed);
+        }
+        assert!(
+            files(&studio.recordings).len() < studio.count,
+            "the disk is not slow"
+        );
+        let decisions = studio.log.take().into_iter().max().unwrap();
+        tier::within("a decision of the log", PAUSE_MAX, decisions);
+        for viewer in &studio.viewers {
+            let arrivals = arrivals(viewer);
+            let pauses = arrivals.windows(2).map(|pair| pair[1] - pair[0]);
+            tier::within("a pause of a live stream", PAUSE_MAX, pauses.max().unwrap());
+        }
+        studio.disk.slow_to(0);
+        studio.log.end();
+    }
 }

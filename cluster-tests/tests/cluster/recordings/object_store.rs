@@ -4,14 +4,15 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::fixture::{Fixture, encoded};
 use selvage_cluster_tests::lab::disk::Disk;
+use selvage_cluster_tests::lab::feed::Feed;
 use selvage_cluster_tests::lab::netstream::NetStream;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish_once};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, is_timeout, kind};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, until};
+use selvage_cluster_tests::lab::{Cadence, PLAYER, Process, SOON, http, ports, until};
 use selvage_cluster_tests::target::target_dir;
 
 const SECRET: &str = "a-secret-that-no-log-has";
@@ -35,7 +36,7 @@ impl Store {
         );
         let mut server = program("python3", "python3");
         server.env("PYTHONPATH", modules);
-        server.args(["-m", "moto.server", "-H", "127.0.0.1", "-p"]);
+        server.args(["-m", "moto.server", "-H", &addr.ip().to_string(), "-p"]);
         let process = Process::spawn("moto", server.arg(addr.port().to_string()));
         until("the S3 server listens", PLAYER, || {
             TcpStream::connect(addr).is_ok()
@@ -56,10 +57,12 @@ impl Store {
             .collect()
     }
 
-    /// How often an object was uploaded.
+    /// How often an object was uploaded. Attempts before the bucket exists are refused, and do not count.
     fn uploads(&self, object: &str) -> usize {
         let said = self.process.stderr();
-        let uploads = said.lines().filter(|line| line.contains("PUT"));
+        let uploads = said
+            .lines()
+            .filter(|line| line.contains("PUT") && line.contains(" 200 "));
         uploads.filter(|line| line.contains(object)).count()
     }
 }
@@ -98,15 +101,15 @@ impl Moving {
         if let Some(store) = store {
             command.env("AWS_ENDPOINT_URL", format!("http://{store}"));
         }
-        command.args(["origin", "--id", "origin-0", "--listen", "127.0.0.1:0"]);
-        command.args(["--http", "127.0.0.1:0", "--config"]);
+        command.args(["origin", "--id", "origin-0", "--listen", &ports::any()]);
+        command.args(["--http", &ports::any(), "--config"]);
         command.arg(&config).arg("--data").arg(folder.join("data"));
         let mut origin = Process::spawn("origin-0", &command);
         let grpc = origin.listening("origin-0", "grpc").to_string();
         let mut edge = selvage();
         edge.args(["edge", "--id", "edge-0", "--origins", &grpc]);
-        edge.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-        edge.args(["--admin", "127.0.0.1:0"]);
+        edge.args(["--rtmp", &ports::any(), "--http", &ports::any()]);
+        edge.args(["--admin", &ports::any()]);
         let mut edge = Process::spawn("edge-0", &edge);
         let rtmp = edge.listening("edge-0", "rtmp");
         let admin = edge.listening("edge-0", "admin").to_string();
@@ -128,29 +131,10 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
         admin,
         ..
     } = Moving::start(None, folder.path(), "");
-    let film = folder.path().join("film.flv");
-    let mut ffmpeg = program("ffmpeg", "ffmpeg");
-    ffmpeg.args([
-        "-v",
-        "error",
-        "-f",
-        "lavfi",
-        "-i",
-        "testsrc=size=64x36:rate=2",
-    ]);
-    ffmpeg.args([
-        "-t",
-        "3600",
-        "-g",
-        "4",
-        "-c:v",
-        "libx264",
-        "-preset",
-        "ultrafast",
-    ]);
-    Process::spawn("ffmpeg", ffmpeg.arg(&film))
-        .wait(PLAYER)
-        .well("ffmpeg");
+    let film = encoded(
+        "one-hour",
+        "-f lavfi -i testsrc=size=64x36:rate=2 -t 3600 -g 4 -c:v libx264 -preset ultrafast",
+    );
     let mut import = selvage();
     import.args(["record", "import"]).arg(&film);
     import.args(["live/film", "--admin", &admin]);
@@ -170,9 +154,13 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
         origin.stderr().contains("cannot upload recordings")
     });
     let store = Store::start_at(store);
-    until("everything is uploaded", PLAYER, || {
-        pieces(&recordings) == 0
-    });
+    let mut looks = Cadence::every(Duration::from_millis(200));
+    for left in (0..recorded.div_ceil(100)).rev() {
+        until("a hundred more are uploaded", PLAYER, || {
+            looks.tick();
+            pieces(&recordings) <= left * 100
+        });
+    }
     let mut length = program("ffprobe", "ffmpeg");
     length.args([
         "-v",
@@ -188,56 +176,13 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
         .well("ffprobe");
     let seconds: f64 = said.stdout.trim().parse().unwrap();
     assert!((3_599.0..3_601.0).contains(&seconds), "{seconds}");
-    let said = store.process.stderr();
-    let uploads = said
-        .lines()
-        .filter(|line| line.contains("PUT") && line.contains(".flv"));
-    assert_eq!(uploads.count(), recorded, "each is uploaded once");
+    assert_eq!(store.uploads(".flv"), recorded, "each is uploaded once");
     let said = origin.stderr();
     assert_eq!(
         said.matches("cannot upload recordings").count(),
         1,
         "{said}"
     );
-}
-
-#[test]
-fn while_a_bucket_is_away_recordings_take_the_space_that_is_free_and_publishers_learn_when_it_ends()
-{
-    let store = ports::free(1)[0];
-    let disk = Disk::memory();
-    let moving = Moving::start(Some(store), disk.path(), "keep_free = '64MiB'");
-    let mut publisher = NetStream::connect(moving.rtmp);
-    publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
-    publisher.until("Record.Start");
-    let configuration =
-        b"\x17\0\0\0\0\x01\x42\xc0\x1f\xff\xe1\0\x04\x67\x42\xc0\x1f\x01\0\x02\x68\xce";
-    let stream = publisher.stream;
-    let send = |raw: &mut Raw, time, body: &[u8]| raw.send(kind::VIDEO, stream, time, body);
-    send(&mut publisher.raw, 0, configuration).unwrap();
-    let picture = [&b"\x17\x01\0\0\0"[..], &[7; 200_000]].concat();
-    let mut time = 0;
-    let mut publish_until = |publisher: &mut NetStream, code: &str| {
-        let began = Instant::now();
-        let quiet = Some(Duration::from_millis(50));
-        publisher.raw.socket().set_read_timeout(quiet).unwrap();
-        loop {
-            assert!(began.elapsed() < PLAYER, "the server does not say {code}");
-            // Faster than real time.
-            time += 500;
-            send(&mut publisher.raw, time, &picture).unwrap();
-            match publisher.raw.next_status() {
-                Ok(said) if said == format!("NetStream.Record.{code}") => return,
-                Ok(other) => panic!("{other} instead of {code}"),
-                Err(error) => assert!(is_timeout(&error), "{error}"),
-            }
-        }
-    };
-    publish_until(&mut publisher, "DiskQuotaExceeded");
-    let recordings = disk.path().join("data/recordings");
-    assert!(pieces(&recordings) > 5);
-    let _store = Store::start_at(store);
-    publish_until(&mut publisher, "Start");
 }
 
 #[test]
@@ -255,11 +200,10 @@ fn recordings_move_to_a_bucket_that_was_away_and_are_played_from_there() {
     let url = format!("rtmp://{rtmp}/live/кино");
 
     store.process.freeze();
-    let publisher = publish_once(Fixture::H264, &url);
-    publisher.wait(PLAYER).well("ffmpeg publishing");
+    Feed::publish(rtmp, "кино", &Fixture::H264.path()).finish();
     let recordings = data.join("recordings");
     let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
-    let played = || peer::decode(Ffmpeg::Legacy, &url, 3600).video;
+    let played = || peer::decode_recording(Ffmpeg::Legacy, &url).video;
     until("the recording is complete", PLAYER, || {
         played().len() == whole.len()
     });
@@ -287,4 +231,47 @@ fn recordings_move_to_a_bucket_that_was_away_and_are_played_from_there() {
     assert_eq!(store.objects(), Vec::<String>::new());
     let said = origin.stderr();
     assert!(!said.contains(SECRET), "{said}");
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn while_a_bucket_is_away_recordings_take_the_space_that_is_free_and_publishers_learn_when_it_ends()
+     {
+        let store = ports::free(1)[0];
+        let disk = Disk::memory();
+        let moving = Moving::start(Some(store), disk.path(), "keep_free = '64MiB'");
+        let mut publisher = NetStream::connect(moving.rtmp);
+        publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
+        publisher.until("Record.Start");
+        let configuration =
+            b"\x17\0\0\0\0\x01\x42\xc0\x1f\xff\xe1\0\x04\x67\x42\xc0\x1f\x01\0\x02\x68\xce";
+        let stream = publisher.stream;
+        let send = |raw: &mut Raw, time, body: &[u8]| raw.send(kind::VIDEO, stream, time, body);
+        send(&mut publisher.raw, 0, configuration).unwrap();
+        let picture = [&b"\x17\x01\0\0\0"[..], &[7; 200_000]].concat();
+        let mut time = 0;
+        let mut publish_until = |publisher: &mut NetStream, code: &str| {
+            let began = Instant::now();
+            let quiet = Some(Duration::from_millis(50));
+            publisher.raw.socket().set_read_timeout(quiet).unwrap();
+            loop {
+                assert!(began.elapsed() < PLAYER, "the server does not say {code}");
+                // Faster than real time.
+                time += 500;
+                send(&mut publisher.raw, time, &picture).unwrap();
+                match publisher.raw.next_status() {
+                    Ok(said) if said == format!("NetStream.Record.{code}") => return,
+                    Ok(other) => panic!("{other} instead of {code}"),
+                    Err(error) => assert!(is_timeout(&error), "{error}"),
+                }
+            }
+        };
+        publish_until(&mut publisher, "DiskQuotaExceeded");
+        let recordings = disk.path().join("data/recordings");
+        assert!(pieces(&recordings) > 5);
+        let _store = Store::start_at(store);
+        publish_until(&mut publisher, "Start");
+    }
 }

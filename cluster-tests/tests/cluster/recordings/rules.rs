@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish_once};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish_once_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, until};
 
 /// The files in a folder, whose names sort by time; none if there is no folder.
@@ -56,7 +56,7 @@ fn of_two_recorded_streams_one_gets_files_and_the_other_loses_its_old_parts() {
     let mut cluster = Cluster::start_configured(1, &args, 1, &[]);
     // Files are written in the order in which publishes end.
     for (app, name) in [("live", "cam1"), ("lectures", "one")] {
-        let publisher = publish_once(Fixture::H264, &cluster.url(0, app, name));
+        let publisher = publish_once_fast(Fixture::H264, &cluster.url(0, app, name));
         publisher.wait(PLAYER).well("ffmpeg publishing");
     }
     let lecture = archive.join("lectures/one");

@@ -1,10 +1,9 @@
 //! Players of other vendors seek in a recording, at another edge than the one that took it in.
 
-use std::path::Path;
-
+use selvage_cluster_tests::fixture::encoded;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, ports, tier};
 use tempfile::TempDir;
 
 /// Pictures per second, and from one key frame to the next.
@@ -22,9 +21,12 @@ struct Cinema {
 impl Cinema {
     fn open() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let film = folder.path().join("film.flv");
-        make(&film);
-        let cluster = Cluster::start_with(3, 2, &["--admin", "127.0.0.1:0"]);
+        let film = format!(
+            "-f lavfi -i testsrc2=size=160x90:rate={RATE} -f lavfi -i sine=frequency=440:sample_rate=48000 \
+             -t 60 -c:v libx264 -preset veryfast -g {GROUP} -sc_threshold 0 -c:a aac"
+        );
+        let film = encoded("distinct-60s", &film);
+        let cluster = Cluster::start_with(3, 2, &["--admin", &ports::any()]);
         let Cluster { origins, mut edges } = cluster;
         let admin = edges[0].process.listening("edge-0", "admin").to_string();
         let mut import = selvage();
@@ -61,19 +63,6 @@ impl Cinema {
     }
 }
 
-fn make(film: &Path) {
-    let mut ffmpeg = program("ffmpeg", "ffmpeg");
-    ffmpeg.args(["-v", "error", "-nostdin"]);
-    ffmpeg.args(["-f", "lavfi", "-i", "testsrc2=size=160x90:rate=25"]);
-    ffmpeg.args(["-f", "lavfi", "-i", "sine=frequency=440:sample_rate=48000"]);
-    ffmpeg.args(["-t", "60", "-c:v", "libx264", "-preset", "veryfast"]);
-    ffmpeg.args(["-g", &GROUP.to_string(), "-sc_threshold", "0"]);
-    ffmpeg.args(["-c:a", "aac"]).arg(film);
-    Process::spawn("ffmpeg", &ffmpeg)
-        .wait(PLAYER)
-        .well("ffmpeg");
-}
-
 /// The pictures that FFmpeg shows from this second on. Their times must go on evenly.
 #[track_caller]
 fn seek(ffmpeg: Ffmpeg, url: &str, second: usize) -> Vec<String> {
@@ -100,40 +89,6 @@ fn seek(ffmpeg: Ffmpeg, url: &str, second: usize) -> Vec<String> {
     );
     assert_eq!(pictures.len(), 80, "{url}");
     pictures
-}
-
-#[test]
-fn ffmpeg_and_rtmpdump_begin_where_they_are_told() {
-    let cinema = Cinema::open();
-    for (ffmpeg, url) in [
-        (Ffmpeg::Legacy, cinema.rtmp()),
-        (Ffmpeg::Legacy, cinema.http(".flv")),
-        (Ffmpeg::Legacy, cinema.http(".mp4")),
-        (Ffmpeg::Modern, cinema.http(".mp4")),
-        // Debian's cannot seek in HLS with MP4.
-        (Ffmpeg::Modern, cinema.http("/index.m3u8")),
-    ] {
-        for second in [33, 7] {
-            let seen = seek(ffmpeg, &url, second);
-            let place = cinema.place(&seen);
-            // MP4 counts from the first decoded picture on. It is shown two later, since others are based on it.
-            let expected = second * RATE - 2..=second * RATE;
-            assert!(expected.contains(&place), "{ffmpeg:?} {url}: {place}");
-        }
-    }
-
-    let file = cinema.folder.path().join("part.flv");
-    let mut dump = program("rtmpdump", "rtmpdump");
-    dump.args(["--quiet", "-r", &cinema.rtmp(), "-o"])
-        .arg(&file);
-    dump.args(["--start", "33", "--stop", "40"]);
-    // Its exit code says whether it has everything to the end of the stream.
-    let _ = Process::spawn("rtmpdump", &dump).wait(PLAYER);
-    let part = peer::decode_file(Ffmpeg::Legacy, &file).but_the_last(5);
-    let first = cinema.place(&part.video);
-    assert_eq!(first, 33 * RATE / GROUP * GROUP, "the key frame before");
-    let last = first + part.video.len();
-    assert!((39 * RATE..=40 * RATE).contains(&last), "{last}");
 }
 
 /// Seeks with GStreamer's own functions, since its programs cannot, and prints the checksums of the next pictures.
@@ -168,25 +123,64 @@ for _ in range(40):
     print("0x%08x" % zlib.adler32(data.raw[:size], 0))
 "#;
 
-#[test]
-fn gstreamer_seeks_over_rtmp_and_http() {
-    let cinema = Cinema::open();
-    let http = |file| format!("souphttpsrc location={}", cinema.http(file));
-    let decode = "h264parse ! avdec_h264";
-    for source in [
-        format!("{} ! flvdemux ! {decode}", http(".flv")),
-        format!("{} ! qtdemux ! {decode}", http(".mp4")),
-        format!("rtmpsrc location={} ! flvdemux ! {decode}", cinema.rtmp()),
-    ] {
-        let mut python = program("python3", "python3");
-        python.args(["-c", GSTREAMER, &source, "33"]);
-        let said = Process::spawn("gstreamer", &python)
-            .wait(PLAYER)
-            .well("gstreamer");
-        let seen: Vec<String> = said.stdout.lines().map(str::to_owned).collect();
-        let place = cinema.place(&seen);
-        // Some elements show the pictures from the key frame on.
-        let near = 33 * RATE / GROUP * GROUP..=33 * RATE;
-        assert!(near.contains(&place), "{source}: {place}");
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn ffmpeg_and_rtmpdump_begin_where_they_are_told() {
+        let cinema = Cinema::open();
+        for (ffmpeg, url) in [
+            (Ffmpeg::Legacy, cinema.rtmp()),
+            (Ffmpeg::Legacy, cinema.http(".flv")),
+            (Ffmpeg::Legacy, cinema.http(".mp4")),
+            (Ffmpeg::Modern, cinema.http(".mp4")),
+            // Version 5.1 cannot seek in HLS with MP4.
+            (Ffmpeg::Modern, cinema.http("/index.m3u8")),
+        ] {
+            for second in [33, 7] {
+                let seen = seek(ffmpeg, &url, second);
+                let place = cinema.place(&seen);
+                // MP4 counts from the first decoded picture on. It is shown two later, since others are based on it.
+                let expected = second * RATE - 2..=second * RATE;
+                assert!(expected.contains(&place), "{ffmpeg:?} {url}: {place}");
+            }
+        }
+
+        let file = cinema.folder.path().join("part.flv");
+        let mut dump = program("rtmpdump", "rtmpdump");
+        dump.args(["--quiet", "-r", &cinema.rtmp(), "-o"])
+            .arg(&file);
+        dump.args(["--start", "33", "--stop", "40"]);
+        // Its exit code says whether it has everything to the end of the stream.
+        let _ = Process::spawn("rtmpdump", &dump).wait(PLAYER);
+        let part = peer::decode_file(Ffmpeg::Legacy, &file).but_the_last(5);
+        let first = cinema.place(&part.video);
+        assert_eq!(first, 33 * RATE / GROUP * GROUP, "the key frame before");
+        let last = first + part.video.len();
+        assert!((39 * RATE..=40 * RATE).contains(&last), "{last}");
+    }
+
+    #[test]
+    fn gstreamer_seeks_over_rtmp_and_http() {
+        tier::needs_system("the libraries of GStreamer");
+        let cinema = Cinema::open();
+        let http = |file| format!("souphttpsrc location={}", cinema.http(file));
+        let decode = "h264parse ! avdec_h264";
+        for source in [
+            format!("{} ! flvdemux ! {decode}", http(".flv")),
+            format!("{} ! qtdemux ! {decode}", http(".mp4")),
+            format!("rtmpsrc location={} ! flvdemux ! {decode}", cinema.rtmp()),
+        ] {
+            let mut python = program("python3", "python3");
+            python.args(["-c", GSTREAMER, &source, "33"]);
+            let said = Process::spawn("gstreamer", &python)
+                .wait(PLAYER)
+                .well("gstreamer");
+            let seen: Vec<String> = said.stdout.lines().map(str::to_owned).collect();
+            let place = cinema.place(&seen);
+            // Some elements show the pictures from the key frame on.
+            let near = 33 * RATE / GROUP * GROUP..=33 * RATE;
+            assert!(near.contains(&place), "{source}: {place}");
+        }
     }
 }

@@ -1,13 +1,15 @@
 //! Players that go on with something else: from a recording to the live stream, and with `play2` to another rendition.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::feed::{Feed, video_frames};
 use selvage_cluster_tests::lab::netstream::{LivePoint, NetStream, is_picture, status};
 use selvage_cluster_tests::lab::peer::{self, program};
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, until};
+use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, Process, http, tier, until};
 
 /// Everything under `live` is recorded.
 fn start() -> (Cluster, tempfile::TempDir) {
@@ -40,11 +42,16 @@ fn pictures(
     pictures
 }
 
+/// The length of the recording as a file over HTTP.
+fn downloadable(edge: SocketAddr) -> Duration {
+    let file = http::get_bytes(edge, "/recordings/live/a.flv").unwrap();
+    Duration::from_millis(40 * video_frames(&file).len() as u64)
+}
+
 #[test]
 fn a_player_that_has_caught_up_with_a_recording_gets_the_live_stream_and_can_still_seek() {
     let (cluster, _config) = start();
     let edge = cluster.edges[0].addr;
-    let published = Instant::now();
     let mut publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut live = LivePoint::watch(edge, "a");
     until("a part is recorded", PLAYER, || {
@@ -74,9 +81,8 @@ fn a_player_that_has_caught_up_with_a_recording_gets_the_live_stream_and_can_sti
     // Into the past, which is played in real time.
     player.say("seek", &[Amf::Number(1_500.0)]);
     player.until("Seek.Notify");
-    let began = Instant::now();
     let (first, is_key) = player.picture();
-    assert!(is_key && began.elapsed() < Duration::from_secs(1));
+    assert!(is_key);
     let mut earlier = Some(first);
     pictures(&mut player, 50, &mut earlier);
     assert!(earlier.unwrap() < last.unwrap());
@@ -95,20 +101,16 @@ fn a_player_that_has_caught_up_with_a_recording_gets_the_live_stream_and_can_sti
     player.until("Unpause.Notify");
     pictures(&mut player, 50, &mut last);
 
-    // A file has nearly everything, too. Whole parts would lack up to ten seconds.
-    for _ in 0..8 {
+    until("a file has more than the complete parts", PLAYER, || {
         pictures(&mut player, 25, &mut last);
-        let elapsed = published.elapsed();
-        let file = http::get_bytes(edge, "/recordings/live/a.flv").unwrap();
-        let times = file
-            .windows(8)
-            .filter(|it| it[..2] == [0x27, 1] || it[..2] == [0x17, 1]);
-        let recorded = Duration::from_millis(40 * times.count() as u64);
-        assert!(
-            recorded + Duration::from_secs(5) > elapsed,
-            "{recorded:?} {elapsed:?}"
-        );
-    }
+        let file = downloadable(edge);
+        let list = http::get(edge, "/recordings/live/a/index.m3u8").unwrap().1;
+        let parts = list
+            .lines()
+            .filter_map(|line| line.strip_prefix("#EXTINF:"));
+        let parts = parts.map(|it| it.trim_end_matches(',').parse::<f64>().unwrap());
+        file.as_secs_f64() > parts.sum::<f64>() + 1.0
+    });
 
     publisher.terminate();
     let (codes, _) = player.until("Play.Stop");
@@ -189,4 +191,34 @@ fn play2_goes_on_with_another_rendition_at_its_key_frame() {
     player.say("play2", &[switch("none", 0.0)]);
     player.until("Play.StreamNotFound");
     player.picture();
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_file_lacks_only_the_newest_seconds_and_a_seek_is_prompt() {
+        let (cluster, _config) = start();
+        let edge = cluster.edges[0].addr;
+        let mut feed = Feed::publish(edge, "a", &Fixture::H264.path());
+        // One part is complete, and the next one is not.
+        feed.send(225);
+        let sent = Instant::now();
+        let mut downloads = Cadence::every(Duration::from_millis(100));
+        until("a file has eight seconds", PLAYER, || {
+            downloads.tick();
+            let file = http::get_bytes(edge, "/recordings/live/a.flv");
+            file.is_ok_and(|file| video_frames(&file).len() >= 200)
+        });
+        tier::within("the age of a file", Duration::from_secs(4), sent.elapsed());
+
+        let mut player = NetStream::connect(edge);
+        player.say("play", &[Amf::text("a"), Amf::Number(0.0)]);
+        player.picture();
+        let asked = Instant::now();
+        player.say("seek", &[Amf::Number(4_500.0)]);
+        player.until("Seek.Notify");
+        assert_eq!(player.picture(), (4_000, true));
+        tier::within("a seek", Duration::from_secs(1), asked.elapsed());
+    }
 }

@@ -7,6 +7,9 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http};
 
+/// A player with so large a buffer does not get a film in real time.
+const AT_ONCE: [&str; 2] = ["-rtmp_buffer", "3600000"];
+
 /// Makes a film of the fixture, by these arguments of FFmpeg.
 fn film(path: &Path, args: &[&str]) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -70,18 +73,18 @@ fn films_of_all_kinds_are_played_at_every_edge() {
     ] {
         // For librtmp, a name ends with a space.
         let url = format!("rtmp://{edge}/vod/{name}").replace(' ', "%20");
-        let played = peer::decode(Ffmpeg::Legacy, &url, 3600);
+        let played = peer::decode_recording(Ffmpeg::Legacy, &url);
         let expected = peer::decode_file(Ffmpeg::Legacy, &at(file));
         assert!(expected.video.len() > 70, "{name}");
         assert_eq!(played.video, expected.video, "{name}");
     }
-    let played = peer::decode(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/cut.flv"), 3600);
+    let played = peer::decode_recording(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/cut.flv"));
     let expected = peer::decode_file(Ffmpeg::Legacy, &at("old.flv"));
     // The newest pictures may need one that is lost.
     let played = played.but_the_last(3).video;
     assert!(played.len() > 70 && expected.video.starts_with(&played));
     // The file says that it begins between two key frames. Players get the pictures before, too.
-    let played = peer::decode(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/begun"), 3600);
+    let played = peer::decode_recording(Ffmpeg::Legacy, &format!("rtmp://{edge}/vod/begun"));
     let expected = peer::decode_file(Ffmpeg::Legacy, &at("begun.mp4"));
     assert!(played.video.ends_with(&expected.video));
     for (name, why) in [
@@ -96,7 +99,7 @@ fn films_of_all_kinds_are_played_at_every_edge() {
     let whole = peer::decode_file(Ffmpeg::Legacy, &at("film.mp4"));
     for path in ["film.mp4", "film.flv", "film/index.m3u8"] {
         let url = format!("http://{edge}/recordings/vod/{path}");
-        let played = peer::decode(Ffmpeg::Legacy, &url, 3600);
+        let played = peer::decode_recording(Ffmpeg::Legacy, &url);
         assert_eq!(played.video, whole.video, "{path}");
     }
     for hidden in ["../above.flv", "%2e%2e/above.flv", "none.mp4"] {
@@ -109,6 +112,9 @@ fn films_of_all_kinds_are_played_at_every_edge() {
 fn times(url: &str) -> Vec<u64> {
     let mut probe = program("ffprobe", "ffmpeg");
     probe.args(["-v", "error", "-select_streams", "v"]);
+    if url.starts_with("rtmp") {
+        probe.args(AT_ONCE);
+    }
     probe.args(["-show_entries", "packet=pts_time", "-of", "csv=p=0", url]);
     let said = Process::spawn("ffprobe", &probe)
         .wait(PLAYER)
@@ -176,18 +182,18 @@ fn films_of_newer_codecs_fragmented_ones_and_those_with_any_frame_rate_are_playe
         let expected = peer::decode_file(player, &at(&format!("{name}.{ending}")));
         assert!(expected.video.len() > 100, "{name}");
         assert_eq!(
-            peer::decode(player, &url(name), 3600).video,
+            peer::decode_recording(player, &url(name)).video,
             expected.video,
             "{name}"
         );
         let file = format!("http://{edge}/recordings/vod/{name}.mp4");
         assert_eq!(
-            peer::decode(player, &file, 3600).video,
+            peer::decode_recording(player, &file).video,
             expected.video,
             "{name}"
         );
     }
-    let crashed = peer::decode(Ffmpeg::Legacy, &url("crashed"), 3600).but_the_last(3);
+    let crashed = peer::decode_recording(Ffmpeg::Legacy, &url("crashed")).but_the_last(3);
     let expected = peer::decode_file(Ffmpeg::Legacy, &at("obs.mp4"));
     assert!(crashed.video.len() > 100 && expected.video.starts_with(&crashed.video));
     let (played, expected) = (
@@ -242,6 +248,9 @@ fn sound_with_sbr_has_the_right_rate_and_speed() {
             format!("http://{edge}/recordings/vod/{name}/index.m3u8"),
         ] {
             let mut player = program("ffmpeg", "ffmpeg");
+            if url.starts_with("rtmp") {
+                player.args(AT_ONCE);
+            }
             player.args(["-v", "info", "-nostdin", "-i", &url]);
             // As it comes out of the decoder.
             player.args(["-map", "0:a", "-f", "framecrc", "-"]);

@@ -6,9 +6,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish, publish_once};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, until};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_fast, publish_once_fast};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, ports, until};
 use serde_json::Value;
+
+use super::outage::{Show, owner};
 
 /// An HTTP server that takes every request, except for the first, and keeps the bodies.
 struct Server {
@@ -18,7 +20,7 @@ struct Server {
 
 impl Server {
     fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind(ports::any()).unwrap();
         let addr = listener.local_addr().unwrap();
         let taken = Arc::new(Mutex::new(Vec::new()));
         let kept = taken.clone();
@@ -82,7 +84,7 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
         let events = ["begin", "done", "file"];
         events.map(|event| (stream.to_owned(), event.to_owned()))
     };
-    let film = publish_once(Fixture::H264, &cluster.url(0, "live", "a"));
+    let film = publish_once_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     film.wait(PLAYER).well("ffmpeg publishing");
     let whole = all("live/a");
     until("the recording is complete", PLAYER, || {
@@ -108,7 +110,7 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
     let expected = decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
     assert_eq!(decode_file(Ffmpeg::Legacy, path).video, expected);
 
-    let _publisher = publish(Fixture::H264, &cluster.url(0, "live", "b"));
+    let _publisher = publish_fast(Fixture::H264, &cluster.url(0, "live", "b"));
     until("the next one has begun, and has a part", PLAYER, || {
         server.events().len() == 4 && cluster.origins[0].recorded().len() > 2
     });
@@ -131,20 +133,16 @@ fn a_file_is_written_once_though_an_origin_is_killed_meanwhile() {
     std::fs::write(&config, text).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     let mut cluster = Cluster::start_configured(3, &args, 1, &[]);
-    let film = publish_once(Fixture::H264, &cluster.url(0, "live", "a"));
-    let mut writer = 0;
-    until("an origin has a part", PLAYER, || {
-        let mut origins = cluster.origins.iter();
-        let found = origins.position(|origin| !origin.recorded().is_empty());
-        writer = found.unwrap_or_default();
-        found.is_some()
+    let mut show = Show::start(&cluster, &Fixture::H264.path());
+    show.run_to(7);
+    let writer = owner(&mut cluster);
+    until("the origin has a part", PLAYER, || {
+        !writer.recorded().is_empty()
     });
-    cluster.origins[writer].process.kill();
-    film.wait(PLAYER).well("ffmpeg publishing");
-    cluster.origins[writer].start_again();
-    until("the origin is back", PLAYER, || {
-        cluster.origins[writer].is_ready()
-    });
+    show.kill(writer);
+    show.finish();
+    writer.start_again();
+    until("the origin is back", PLAYER, || writer.is_ready());
     let file = files.join("live/a.flv");
     until("there is a file", PLAYER, || file.exists());
     let expected = decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, pace, until, until_some};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, PLAYER, Process, SOON, http, tier, until, until_some,
+};
 
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(250);
@@ -19,12 +21,6 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Audio and video messages that every client must receive from each publisher: about five
 /// seconds.
 const FILM: u64 = 300;
-
-/// The longest delay of a message while an edge is lost.
-const GAP: Duration = Duration::from_secs(2);
-
-/// How soon a client is found at another edge after the loss of its own.
-const FOUND: Duration = Duration::from_secs(5);
 
 /// A participant of a chat.
 struct Person {
@@ -98,9 +94,10 @@ impl Person {
     fn sees(&mut self, other: &Self, at_least: u64) -> u64 {
         let prefix = format!("with {} ", other.id);
         let what = format!("{} sees the film of {}", self.name, other.name);
+        let mut looks = Cadence::every(LOOK);
         until_some(&what, PLAYER, || {
             self.process.say("/who");
-            pace(LOOK);
+            looks.tick();
             let said = self.process.stdout();
             let mut lines = said.lines().filter_map(|line| line.strip_prefix(&prefix));
             let numbers: Vec<u64> = lines
@@ -279,6 +276,12 @@ fn six_peers_exchange_audio_with_at_most_twelve_connections() {
 
 #[test]
 fn peers_continue_when_an_edge_is_killed_and_keep_their_id_at_another() {
+    lose_an_edge();
+}
+
+/// Kills the edge of a peer during a chat. Returns the longest delay of a message, and the time
+/// until the peer was found at another edge.
+fn lose_an_edge() -> (Duration, Duration) {
     let mut cluster = Cluster::start(1, 3);
     let mut room: Vec<Person> = Vec::new();
     for (at, name) in ["amy", "ben", "cat"].into_iter().enumerate() {
@@ -296,7 +299,9 @@ fn peers_continue_when_an_edge_is_killed_and_keep_their_id_at_another() {
     let killed = Instant::now();
     cluster.edges[0].process.kill();
     let (mut longest, mut words) = (Duration::ZERO, 0);
+    let mut talk = Cadence::every(LOOK);
     loop {
+        talk.tick();
         let back = room[0].process.stdout().contains("\nrejoined ");
         words += 1;
         let text = format!("word {words}");
@@ -305,7 +310,7 @@ fn peers_continue_when_an_edge_is_killed_and_keep_their_id_at_another() {
         for (at, person) in room.iter().enumerate() {
             for (_, other) in room.iter().enumerate().filter(|(other, _)| *other != at) {
                 let line = format!("{}: {text}", other.name);
-                until("a word is heard", GAP, || person.was_told(&line));
+                until("a word is heard", SOON, || person.was_told(&line));
             }
         }
         longest = longest.max(said.elapsed());
@@ -313,16 +318,24 @@ fn peers_continue_when_an_edge_is_killed_and_keep_their_id_at_another() {
             break;
         }
         assert!(killed.elapsed() < SOON, "amy finds another edge");
-        pace(LOOK);
     }
-    let back = killed.elapsed();
     dan.process.say(&format!("/connect {}", room[0].id));
     dan.is_with(&room[0]);
     let found = killed.elapsed();
-    println!("back after {back:?}, found after {found:?}; {words} words, the longest {longest:?}");
-    assert!(found < FOUND, "{found:?}");
     // It still introduces the others.
     room.push(dan);
     all_talk(&mut room, "four");
     room.into_iter().for_each(Person::leaves);
+    (longest, found)
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_found_within_five_seconds_after_the_loss_of_its_edge() {
+        let (longest, found) = lose_an_edge();
+        tier::within("a message between peers", Duration::from_secs(2), longest);
+        tier::within("finding the peer", Duration::from_secs(5), found);
+    }
 }

@@ -8,13 +8,13 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Error, Fallback, Item, Options, Player, Publisher, Scheme, Target};
 use rtmp::MessageKind;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::{SOON, ports, until, until_async};
+use selvage_cluster_tests::lab::{SOON, Settings, ports, until, until_async};
 use tokio::task::JoinHandle;
 
 /// Viewers by RTMFP. As many use RTMP.
@@ -28,9 +28,6 @@ const KEY_EVERY: u32 = 10;
 
 /// Bytes of a key frame: enough packets for audio to overtake it.
 const KEY_BYTES: usize = 60_000;
-
-/// How long clients may stay at a draining edge.
-const GRACE: Duration = Duration::from_secs(8);
 
 /// What all clients share.
 struct Stage {
@@ -66,10 +63,9 @@ fn following(options: Options, others: &[Target]) -> Options {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, format!("drain_grace = \"{}s\"\n", GRACE.as_secs())).unwrap();
-    let (origin, mut edges) = nodes(config.to_str().unwrap());
+    // An edge ends in time only if all its clients have left.
+    let settings = Settings::new("drain_grace = '1h'");
+    let (origin, mut edges) = nodes(&settings);
     let at = |edge: &mut Node| {
         let id = edge.id.clone();
         [edge.addr, edge.process.listening(&id, "rtmfp")]
@@ -95,15 +91,12 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
         .await;
     };
     reach("all watch", 1).await;
+    let joined = stage.sent.load(Ordering::Relaxed);
 
     // From the first edge to the second, and back.
     for edge in &mut edges {
-        let asked = Instant::now();
         edge.process.terminate();
-        until_async("it has ended", GRACE * 2, || edge.process.ended().is_some()).await;
-        let took = asked.elapsed();
-        println!("{} ended after {took:?}", edge.id);
-        assert!(took < GRACE, "somebody stayed at {}: {took:?}", edge.id);
+        until_async("it has ended", SOON, || edge.process.ended().is_some()).await;
         let now = stage.sent.load(Ordering::Relaxed);
         reach("all watch elsewhere", now + KEY_EVERY).await;
         edge.start_again();
@@ -111,6 +104,7 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
         until_async("it has its link", SOON, || edge.links() == 1).await;
     }
 
+    reach("all have watched for a while", joined + 110).await;
     stage.over.store(true, Ordering::Relaxed);
     let (sent, scheme) = publisher.await.expect("the publisher does not panic");
     assert_eq!(scheme, Scheme::Rtmfp);
@@ -131,13 +125,13 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
     drop(origin);
 }
 
-fn nodes(config: &str) -> (Node, Vec<Node>) {
+fn nodes(settings: &Settings) -> (Node, Vec<Node>) {
     let addrs = ports::free(1);
     let origin = Node::founding(0, &addrs, &[]);
     until("the origin is ready", SOON, || origin.is_ready());
     let edge = |number: usize| {
         let rtmfp = ports::free(1)[0].to_string();
-        let args = ["--config", config, "--rtmfp", &rtmfp];
+        let args = [settings.args(), ["--rtmfp", &rtmfp]].concat();
         Node::lasting_edge(number, &[origin.addr], &args)
     };
     let edges: Vec<_> = (0..2).map(edge).collect();

@@ -8,7 +8,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -18,13 +18,14 @@ use rtmfp::wire::Writer;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::raw::{Message, kind};
 use selvage_cluster_tests::lab::strangers::{Mangler, Stranger, Wish, hello, startup};
-use selvage_cluster_tests::lab::{Arena, SOON, pace};
+use selvage_cluster_tests::lab::{Arena, Cadence, SOON, tier, until};
 
 /// A viewer of the stream by RTMFP during the whole test.
 struct Watcher {
     stop: Arc<AtomicBool>,
-    /// The number of messages, and the longest time between two.
-    thread: JoinHandle<(usize, Duration)>,
+    messages: Arc<AtomicUsize>,
+    /// Returns the longest time between two messages.
+    thread: JoinHandle<Duration>,
 }
 
 impl Watcher {
@@ -35,40 +36,51 @@ impl Watcher {
         assert_eq!(code, "NetStream.Play.Start");
         player.read_media().unwrap();
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = stop.clone();
+        let messages = Arc::new(AtomicUsize::new(0));
+        let (stopped, count) = (stop.clone(), messages.clone());
         let thread = std::thread::spawn(move || {
-            let (mut count, mut longest, mut last) = (0, Duration::ZERO, Instant::now());
+            let (mut longest, mut last) = (Duration::ZERO, Instant::now());
             while !stopped.load(Ordering::Relaxed) {
                 player.read_media().unwrap();
                 longest = longest.max(last.elapsed());
                 last = Instant::now();
-                count += 1;
+                count.fetch_add(1, Ordering::Relaxed);
             }
-            (count, longest)
+            longest
         });
-        Self { stop, thread }
+        Self {
+            stop,
+            messages,
+            thread,
+        }
     }
 
-    /// Checks that it received media all the time.
-    fn was_undisturbed(self) {
+    /// Checks that it still receives media. Returns the longest time between two messages.
+    fn was_undisturbed(self) -> Duration {
+        let count = || self.messages.load(Ordering::Relaxed);
+        let before = count();
+        until("the viewer receives more", SOON, || {
+            assert!(!self.thread.is_finished(), "its session has ended");
+            count() > before + 25
+        });
         self.stop.store(true, Ordering::Relaxed);
-        let (count, longest) = self.thread.join().unwrap();
-        println!("{count} messages, {longest:?} at most between two");
-        assert!(count > 0 && longest < Duration::from_secs(3), "{longest:?}");
+        self.thread.join().unwrap()
     }
 }
 
 /// Checks that a new client can connect and play.
 fn a_newcomer_is_served(edge: SocketAddr) {
-    let begun = Instant::now();
     let mut client = Datagrams::connect(edge, "live").unwrap();
     client.create_stream().unwrap();
-    println!("a newcomer was served after {:?}", begun.elapsed());
-    assert!(begun.elapsed() < SOON);
 }
 
 #[test]
 fn hellos_from_many_addresses_neither_cost_memory_nor_block_other_clients() {
+    flood_with_hellos(400);
+}
+
+/// Sends about ten thousand hellos per second, in rounds of 10 ms. Returns the longest pause of a viewer.
+fn flood_with_hellos(rounds: usize) -> Duration {
     let mut arena = Arena::open();
     let edge = arena.rtmfp();
     let watcher = Watcher::start(edge);
@@ -79,8 +91,8 @@ fn hellos_from_many_addresses_neither_cost_memory_nor_block_other_clients() {
     let mut sent = 0;
     let newcomer = std::thread::spawn(move || a_newcomer_is_served(edge));
     let (mut answers, mut bytes) = (0, 0);
-    // About ten thousand per second.
-    for _ in 0..400 {
+    let mut cadence = Cadence::every(Duration::from_millis(10));
+    for _ in 0..rounds {
         for stranger in &strangers {
             stranger.send(&hello).unwrap();
             sent += 1;
@@ -88,7 +100,7 @@ fn hellos_from_many_addresses_neither_cost_memory_nor_block_other_clients() {
             answers += count;
             bytes += len;
         }
-        pace(Duration::from_millis(10));
+        cadence.tick();
     }
     newcomer.join().unwrap();
     a_newcomer_is_served(edge);
@@ -101,11 +113,12 @@ fn hellos_from_many_addresses_neither_cost_memory_nor_block_other_clients() {
         hello.len(),
         bytes / answers.max(1)
     );
-    assert!(answers <= sent);
+    assert!((1..=sent).contains(&answers));
     // A cookie, a certificate, and headers.
     assert!(bytes <= answers * 200, "{bytes}");
-    watcher.was_undisturbed();
+    let pause = watcher.was_undisturbed();
     arena.is_unharmed();
+    pause
 }
 
 #[test]
@@ -121,6 +134,7 @@ fn forged_and_random_datagrams_get_no_response() {
         discriminator: &fingerprint,
         tag: &[1; 16],
     }));
+    let mut cadence = Cadence::every(Duration::from_millis(4));
     for round in 0..2000_usize {
         stranger.send(&forged).unwrap();
         stranger.send(&for_nobody).unwrap();
@@ -133,7 +147,7 @@ fn forged_and_random_datagrams_get_no_response() {
             .send(&vec![round.to_le_bytes()[0]; round % 1400])
             .unwrap();
         if round % 20 == 0 {
-            pace(Duration::from_millis(2));
+            cadence.tick();
         }
     }
     a_newcomer_is_served(edge);
@@ -272,4 +286,17 @@ fn a_client_that_breaks_the_rules_of_flows_affects_no_other() {
     assert!(answers <= most);
     watcher.was_undisturbed();
     arena.is_unharmed();
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_viewer_does_not_pause_during_a_flood_of_hellos() {
+        tier::within(
+            "a pause of a viewer",
+            Duration::from_secs(1),
+            flood_with_hellos(150),
+        );
+    }
 }

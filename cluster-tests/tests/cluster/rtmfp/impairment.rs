@@ -2,12 +2,7 @@
 //! arrive in time or not at all, and sessions survive changes of the client's address.
 //!
 //! [`Weather`] simulates the network with a seeded proxy. The comparison with TCP uses links of
-//! a netlab; it needs the permissions for one (see the documentation of `selvage-netlab`), and
-//! fails without them.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
+//! a netlab.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -22,7 +17,7 @@ use selvage_cluster_tests::lab::field::Field;
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::weather::{Stranger, Weather};
-use selvage_cluster_tests::lab::{Dev, SOON, pace};
+use selvage_cluster_tests::lab::{Cadence, Dev, SOON, tier};
 
 /// The longest wait for a client before the next one's turn.
 const TURN: Duration = Duration::from_millis(5);
@@ -145,9 +140,9 @@ fn publish_well(edge: SocketAddr, name: &str, stream: Stream, began: Instant) ->
     assert_eq!(raw.publish(id, name).unwrap(), "NetStream.Publish.Start");
     Publishing(std::thread::spawn(move || {
         let mut sent = Vec::new();
-        let first = Instant::now();
+        let mut cadence = Cadence::every(STEP);
         for number in 0..stream.steps {
-            pace((STEP * number).saturating_sub(first.elapsed()));
+            cadence.tick();
             for message in step(stream, number, began) {
                 if raw
                     .send(message.kind, id, message.time, &message.body)
@@ -204,20 +199,23 @@ fn watch(
 
 /// Receives all messages of a stream, except for abandoned media.
 fn watch_all(player: &mut Datagrams, began: Instant, stream: Stream) -> Vec<(Duration, Message)> {
-    let (mut over, mut sounds) = (None, 0);
+    let (mut over, mut sounds, mut last_picture) = (None, 0, false);
     watch(player, began, SOON * 2, |message| {
         match message {
             Some(message) if is_last(stream, message) => over = Some(Instant::now()),
             Some(message) if message.kind == kind::AUDIO => sounds += 1,
+            Some(message) if is_delta(message) => {
+                last_picture = message.body[5..9] == ((stream.steps - 1) * 2).to_be_bytes();
+            }
             Some(_) | None => {}
         }
         // The last frames count as much as the others.
-        let grace = if sounds > stream.steps * 2 {
-            2500
-        } else {
-            6000
+        let grace = match (sounds > stream.steps * 2, last_picture) {
+            (true, true) => 0,
+            (true, false) => 2500,
+            (false, _) => 6000,
         };
-        over.is_some_and(|over: Instant| over.elapsed() > ms(grace))
+        over.is_some_and(|over: Instant| over.elapsed() >= ms(grace))
     })
 }
 
@@ -354,7 +352,6 @@ fn reliable_in(what: &str, up: &Weather, down: &Weather, clean: SocketAddr, bega
             all.push(message);
         }
     }
-    let took = began.elapsed();
     let got = watched.expect("it began").join().unwrap();
     over.store(true, Ordering::Relaxed);
     let sent = publishing.join().unwrap();
@@ -372,17 +369,29 @@ fn reliable_in(what: &str, up: &Weather, down: &Weather, clean: SocketAddr, bega
             assert!(is_part(&part, &whole), "{what}: kind {kind}");
         }
     }
-    let share = bodies(&got, kind::VIDEO).len() * 100 / bodies(&sent, kind::VIDEO).len();
-    println!(
-        "{what}: all after {} ms, {share} % of the pictures in time; up {:?}, down {:?}",
-        took.as_millis(),
-        up.counted(),
-        down.counted()
-    );
 }
 
 #[test]
 fn audio_is_complete_and_late_video_is_dropped() {
+    play_on_bad_paths(LARGE, |name, sent, got| {
+        let messages = || got.iter().map(|(_, message)| message);
+        assert_eq!(
+            bodies(messages(), kind::AUDIO),
+            bodies(sent, kind::AUDIO),
+            "{name}"
+        );
+        let (part, whole) = (bodies(messages(), kind::VIDEO), bodies(sent, kind::VIDEO));
+        assert!(is_part(&part, &whole), "{name}");
+        match name {
+            "clear" => assert_eq!(part.len(), whole.len()),
+            "narrow" => assert!(part.len() < whole.len(), "nothing was dropped"),
+            _ => {}
+        }
+    });
+}
+
+/// Plays a stream over several paths. `judge` gets the path's name, and what was sent and received.
+fn play_on_bad_paths(stream: Stream, judge: fn(&str, &[Message], &[(Duration, Message)])) {
     let mut dev = Dev::start(1, 2);
     let (clean, far) = (dev.rtmp(0), rtmfp(&mut dev, 1));
     let narrow = Impairment {
@@ -403,10 +412,10 @@ fn audio_is_complete_and_late_video_is_dropped() {
             let weather = Weather::before(far, &rule, seed);
             let player = Datagrams::connect(weather.addr(), "live").unwrap();
             let mut player = play(player, name);
-            let Publishing(sent) = publish_well(clean, name, LARGE, began);
-            let got = watch_all(&mut player, began, LARGE);
+            let Publishing(sent) = publish_well(clean, name, stream, began);
+            let got = watch_all(&mut player, began, stream);
             let (sent, _stays) = sent.join().unwrap();
-            judge_in_time(name, &sent, &got);
+            judge(name, &sent, &got);
         })
     });
     for test in running.collect::<Vec<_>>() {
@@ -414,163 +423,77 @@ fn audio_is_complete_and_late_video_is_dropped() {
     }
 }
 
-/// A category of messages: name, number, and condition.
-type Kind<'a> = (&'a str, u64, &'a dyn Fn(&Message) -> bool);
-
-/// Abandoned messages are not retransmitted, but packets in flight still arrive: after the
-/// queue of the narrow path, and the time to restore their order.
-const UNDER_WAY: Duration = Duration::from_millis(1500);
-
-fn judge_in_time(name: &str, sent: &[Message], got: &[(Duration, Message)]) {
-    let messages = || got.iter().map(|(_, message)| message);
-    assert_eq!(
-        bodies(messages(), kind::AUDIO),
-        bodies(sent, kind::AUDIO),
-        "{name}"
-    );
-    let (part, whole) = (bodies(messages(), kind::VIDEO), bodies(sent, kind::VIDEO));
-    assert!(is_part(&part, &whole), "{name}");
-    let late = |of: &dyn Fn(&Message) -> bool| -> Vec<Duration> {
-        let stamped = got
-            .iter()
-            .filter(|(_, message)| of(message))
-            .filter_map(|(at, message)| Some(at.saturating_sub(stamped(message)?)));
-        let mut late: Vec<Duration> = stamped.collect();
-        late.sort();
-        late
+/// Plays a stream that does not end, behind a path with this delay.
+fn wander(dev: &mut Dev, delay: u64, began: Instant) -> (Weather, Datagrams) {
+    let name = format!("wanderer-{delay}");
+    let weather = Weather::before(rtmfp(dev, 1), &path(delay), delay);
+    let mut player = play(Datagrams::connect(weather.addr(), "live").unwrap(), &name);
+    let endless = Stream {
+        steps: u32::MAX,
+        ..SMALL
     };
-    let kinds: [Kind<'_>; 3] = [
-        ("sound", 3, &|message| message.kind == kind::AUDIO),
-        ("key frames", 5, &is_key),
-        // They expire after two seconds, and wait at the receiver for the key frame that they
-        // depend on.
-        ("other pictures", 5, &is_delta),
-    ];
-    for (what, seconds, of) in kinds {
-        let late = late(of);
-        let wanted = sent.iter().filter(|message| of(message));
-        let wanted = wanted.filter_map(stamped).count();
-        let at = |share: usize| {
-            late.get(late.len() * share / 100)
-                .map_or(0, Duration::as_millis)
-        };
-        let most = late.last().copied().unwrap_or_default();
-        println!(
-            "{name}: {what}: {} of {wanted}; ms late: {} (half), {} (95 %), {} (all)",
-            late.len(),
-            at(50),
-            at(95),
-            most.as_millis()
-        );
-        let life = Duration::from_secs(seconds);
-        assert!(most <= life + UNDER_WAY, "{name}: {what}: {most:?} late");
-        if name == "clear" {
-            assert_eq!(late.len(), wanted, "{name}: {what}");
-        }
-    }
+    publish_well(dev.rtmp(0), &name, endless, began);
+    watch_until_sent(&mut player, began, began.elapsed());
+    (weather, player)
 }
 
-/// The longest time without media after this moment, for a player.
-fn silence_after(moment: Duration, got: &[(Duration, Message)]) -> Duration {
-    let media = got.iter().filter(|(_, message)| message.is_media());
-    let after: Vec<Duration> = media
-        .map(|(at, _)| *at)
-        .filter(|at| *at >= moment)
-        .collect();
-    let first = after.first().map(|first| *first - moment);
-    let steps = after.windows(2).map(|pair| pair[1] - pair[0]);
-    steps.chain(first).max().unwrap_or(Duration::MAX)
+/// Receives until a frame arrives that the publisher has sent after `moment`.
+fn watch_until_sent(player: &mut Datagrams, began: Instant, moment: Duration) {
+    watch(player, began, SOON, |message| {
+        message.and_then(stamped) > Some(moment)
+    });
 }
 
-/// The longest pause of media after a player's address has changed.
-const RESUME: Duration = Duration::from_secs(1);
-
-/// Changes the player's address several times, with a few seconds of media between. Returns the
-/// longest pauses.
-fn silences(player: &mut Datagrams, weather: &Weather, began: Instant) -> Vec<Duration> {
-    let mut silences = Vec::new();
-    for number in 0..6_u64 {
-        // At another moment between two messages each time.
-        let until = began.elapsed() + ms(700 + number * 7);
-        watch(player, began, SOON, |message| {
-            message.is_some_and(Message::is_media) && began.elapsed() >= until
-        });
-        let moment = began.elapsed();
-        weather.rebind();
-        let until = moment + RESUME + ms(500);
-        let got = watch(player, began, SOON, |message| {
-            message.is_some_and(Message::is_media) && began.elapsed() >= until
-        });
-        silences.push(silence_after(moment, &got));
-    }
-    silences
-}
-
-#[test]
-fn media_follow_a_player_to_its_new_address_within_a_second() {
+/// Changes a player's address several times. Returns the longest time until new media arrived.
+fn rebind(times: u64) -> Duration {
     let mut dev = Dev::start(1, 2);
-    let (clean, far) = (dev.rtmp(0), rtmfp(&mut dev, 1));
     let began = Instant::now();
     let running = [10, 50].map(|delay| {
+        let (weather, mut player) = wander(&mut dev, delay, began);
         std::thread::spawn(move || {
-            let name = format!("wanderer-{delay}");
-            let weather = Weather::before(far, &path(delay), delay);
-            let player = Datagrams::connect(weather.addr(), "live").unwrap();
-            let mut player = play(player, &name);
-            let long = Stream {
-                steps: 600,
-                ..SMALL
-            };
-            let _publishing = publish_well(clean, &name, long, began);
-            let silences = silences(&mut player, &weather, began);
-            println!("{delay} ms each way: silent for {silences:?}");
+            let pauses = (0..times).map(|number| {
+                // At another place in the group of pictures each time.
+                watch_until_sent(&mut player, began, began.elapsed() + ms(300 + number * 70));
+                let moment = began.elapsed();
+                weather.rebind();
+                watch_until_sent(&mut player, began, moment);
+                began.elapsed() - moment
+            });
+            let longest = pauses.max().unwrap();
             // For the edge, it is the same client as before.
             player.create_stream().unwrap();
-            let longest = silences.into_iter().max().unwrap();
-            assert!(longest <= RESUME, "{delay} ms: silent for {longest:?}");
+            longest
         })
     });
-    for test in running {
-        test.join().unwrap();
-    }
+    running
+        .map(|it| it.join().unwrap())
+        .into_iter()
+        .max()
+        .unwrap()
+}
+
+/// The timed tier checks the second.
+#[test]
+fn media_follow_a_player_to_its_new_address_within_a_second() {
+    rebind(6);
 }
 
 #[test]
 fn an_attackers_address_does_not_take_over_a_session() {
     let mut dev = Dev::start(1, 2);
-    let (clean, far) = (dev.rtmp(0), rtmfp(&mut dev, 1));
     let began = Instant::now();
-    let weather = Weather::before(far, &path(10), 1);
-    let mut player = play(Datagrams::connect(weather.addr(), "live").unwrap(), "fixed");
-    let long = Stream {
-        steps: 600,
-        ..SMALL
-    };
-    let _publishing = publish_well(clean, "fixed", long, began);
-    watch(&mut player, began, SOON, |message| {
-        message.is_some_and(Message::is_media)
-    });
+    let (weather, mut player) = wander(&mut dev, 10, began);
     for does in [Stranger::Copies, Stranger::Captures] {
         let before = weather.counted();
-        let moment = began.elapsed();
         weather.stranger(does);
-        let until = moment + Duration::from_secs(3);
-        let got = watch(&mut player, began, SOON, |message| {
-            message.is_some_and(Message::is_media) && began.elapsed() >= until
-        });
+        // Media go on during the attack.
+        watch_until_sent(&mut player, began, began.elapsed() + ms(3000));
         weather.stranger(Stranger::Absent);
-        let silence = silence_after(moment, &got);
         let after = weather.counted();
         let (sent, strange) = (
             after.strange_sent - before.strange_sent,
             after.strange_got - before.strange_got,
         );
-        println!(
-            "{does:?}: silent for {silence:?}; the stranger sent {sent} bytes and got {strange}, \
-             {} at most at once",
-            after.strange_longest
-        );
-        assert!(silence < RESUME, "{does:?}: silent for {silence:?}");
         assert!(sent > 0, "{does:?}");
         // One ping at a time, which the attacker cannot decrypt, and no media.
         assert!(after.strange_longest <= 100, "{}", after.strange_longest);
@@ -579,94 +502,115 @@ fn an_attackers_address_does_not_take_over_a_session() {
     player.create_stream().unwrap();
 }
 
-/// The congestion control algorithms of the kernel.
-const CONGESTION_CONTROLS: &str = "/proc/sys/net/ipv4/tcp_available_congestion_control";
+mod timed {
+    use super::*;
 
-/// Bytes sent for the comparison.
-const BULK: usize = 2 << 20;
+    #[test]
+    fn media_resume_within_a_second_at_a_new_address() {
+        tier::within("a pause of media", Duration::from_secs(1), rebind(2));
+    }
 
-/// Sends the same bytes by RTMFP and by RTMP, over links with a loss of 1 % and a round trip of
-/// 100 ms. Compares the time until a player at the edge has them.
-#[test]
-fn throughput_under_loss_and_delay_is_compared_with_tcp() {
-    let field = Field::start(1, 1, 5, false);
-    let (edge, at) = (&field.edges[0].host, field.edges[0].addr);
-    let lossy = Impairment {
-        loss: 0.01,
-        ..path(50)
-    };
-    field.lab.set_between(&field.here, edge, &lossy);
-    let bulk = u32::try_from(BULK / 8192).unwrap();
-    let message = |number: u32| {
-        let mut body = amf::bytes(&[Amf::text("onBulk"), Amf::Number(f64::from(number))]);
-        let rest = "x".repeat(8192 - body.len() - 3);
-        body.extend(amf::bytes(&[Amf::text(&rest)]));
-        body
-    };
-    let watch = |name: &str| {
-        let name = name.to_owned();
-        let player = edge.inside(|| Raw::connect(at, "live")).unwrap();
-        let mut player = player.unwrap();
-        let stream = player.create_stream().unwrap();
-        assert_eq!(player.play(stream, &name).unwrap(), "NetStream.Play.Start");
-        std::thread::spawn(move || {
-            for number in 0..bulk {
-                let next = loop {
-                    let next = player.read_media().unwrap();
-                    if next.body.starts_with(b"\x02\0\x06onBulk") {
-                        break next;
-                    }
-                };
-                assert_eq!(next.body, message(number), "{name}: message {number}");
+    /// Abandoned messages are not retransmitted, but packets in flight still arrive: after the
+    /// queue of the narrow path, and the time to restore their order.
+    const UNDER_WAY: Duration = Duration::from_millis(1500);
+
+    #[test]
+    fn media_arrive_before_they_expire_or_not_at_all() {
+        let stream = Stream {
+            steps: 125,
+            ..LARGE
+        };
+        play_on_bad_paths(stream, |name, _, got| {
+            // Delta frames expire after two seconds, but wait at the receiver for the key frame that
+            // they depend on.
+            for (kind, seconds) in [(kind::AUDIO, 3), (kind::VIDEO, 5)] {
+                let got = got.iter().filter(|(_, message)| message.kind == kind);
+                let late =
+                    got.filter_map(|(at, message)| Some(at.saturating_sub(stamped(message)?)));
+                let limit = Duration::from_secs(seconds) + UNDER_WAY;
+                tier::within(&format!("{name}: type {kind}"), limit, late.max().unwrap());
             }
-            Instant::now()
-        })
-    };
-    let by_datagrams = watch("datagrams");
-    let known = std::fs::read_to_string(CONGESTION_CONTROLS).unwrap();
-    let rivals = known.split_whitespace().map(|name| {
-        let (name, watching) = (name.to_owned(), watch(name));
-        std::thread::spawn(move || {
+        });
+    }
+
+    /// Bytes sent for the comparison.
+    const BULK: usize = 768 << 10;
+
+    /// Sends the same bytes by RTMFP and by RTMP, over links with a loss of 1 % and a round trip of
+    /// 100 ms. Compares the time until a player at the edge has them with that of Reno, the
+    /// congestion control that every kernel has.
+    #[test]
+    fn throughput_under_loss_and_delay_is_compared_with_tcp() {
+        let field = Field::start(1, 1, 5, false);
+        let (edge, at) = (&field.edges[0].host, field.edges[0].addr);
+        let lossy = Impairment {
+            loss: 0.01,
+            ..path(50)
+        };
+        field.lab.set_between(&field.here, edge, &lossy);
+        let bulk = u32::try_from(BULK / 8192).unwrap();
+        let message = |number: u32| {
+            let mut body = amf::bytes(&[Amf::text("onBulk"), Amf::Number(f64::from(number))]);
+            let rest = "x".repeat(8192 - body.len() - 3);
+            body.extend(amf::bytes(&[Amf::text(&rest)]));
+            body
+        };
+        let watch = |name: &str| {
+            let name = name.to_owned();
+            let player = edge.inside(|| Raw::connect(at, "live")).unwrap();
+            let mut player = player.unwrap();
+            let stream = player.create_stream().unwrap();
+            assert_eq!(player.play(stream, &name).unwrap(), "NetStream.Play.Start");
+            std::thread::spawn(move || {
+                for number in 0..bulk {
+                    let next = loop {
+                        let next = player.read_media().unwrap();
+                        if next.body.starts_with(b"\x02\0\x06onBulk") {
+                            break next;
+                        }
+                    };
+                    assert_eq!(next.body, message(number), "{name}: message {number}");
+                }
+                Instant::now()
+            })
+        };
+        let by_datagrams = watch("datagrams");
+        let by_tcp = watch("tcp");
+        let rival = std::thread::spawn(move || {
             let mut raw = Raw::connect(at, "live").unwrap();
-            rustix::net::sockopt::set_tcp_congestion(raw.socket(), &name).unwrap();
+            rustix::net::sockopt::set_tcp_congestion(raw.socket(), "reno").unwrap();
             let stream = raw.create_stream().unwrap();
-            let code = raw.publish(stream, &name).unwrap();
-            assert_eq!(code, "NetStream.Publish.Start");
+            assert_eq!(
+                raw.publish(stream, "tcp").unwrap(),
+                "NetStream.Publish.Start"
+            );
             raw.set_chunk_size(60_000).unwrap();
             let began = Instant::now();
             for number in 0..bulk {
                 raw.send(kind::DATA, stream, number, &message(number))
                     .unwrap();
             }
-            (name, began, watching.join().unwrap())
-        })
-    });
-    let rivals: Vec<_> = rivals.collect();
-    let socket = UdpSocket::bind((field.here.addr(), 0)).unwrap();
-    let identity = Datagrams::identity().unwrap();
-    let habits = session::Config::default();
-    let client = Datagrams::connect_from(socket, habits, identity, at, "live", &[]);
-    let mut client = client.unwrap();
-    let stream = client.create_stream().unwrap();
-    let code = client.ask(stream, "publish", "datagrams").unwrap();
-    assert_eq!(code, "NetStream.Publish.Start");
-    let began = Instant::now();
-    for number in 0..bulk {
-        client
-            .send(kind::DATA, stream, number, &message(number))
-            .unwrap();
-    }
-    while !by_datagrams.is_finished() {
-        client.turn(TURN).unwrap();
-    }
-    let rate = |began: Instant, done: Instant| BULK as f64 / (done - began).as_secs_f64() / 1000.0;
-    let datagrams = rate(began, by_datagrams.join().unwrap());
-    println!("loss of 1 %, 100 ms: RTMFP {datagrams:.0} kB/s");
-    for rival in rivals {
-        let (name, began, done) = rival.join().unwrap();
-        println!(
-            "the same by RTMP over TCP, {name}: {:.0} kB/s",
-            rate(began, done)
-        );
+            by_tcp.join().unwrap() - began
+        });
+        let socket = UdpSocket::bind((field.here.addr(), 0)).unwrap();
+        let identity = Datagrams::identity().unwrap();
+        let habits = session::Config::default();
+        let client = Datagrams::connect_from(socket, habits, identity, at, "live", &[]);
+        let mut client = client.unwrap();
+        let stream = client.create_stream().unwrap();
+        let code = client.ask(stream, "publish", "datagrams").unwrap();
+        assert_eq!(code, "NetStream.Publish.Start");
+        let began = Instant::now();
+        for number in 0..bulk {
+            client
+                .send(kind::DATA, stream, number, &message(number))
+                .unwrap();
+        }
+        while !by_datagrams.is_finished() {
+            client.turn(TURN).unwrap();
+        }
+        let (datagrams, tcp) = (by_datagrams.join().unwrap() - began, rival.join().unwrap());
+        // Which packets are lost is chance, and changes both times.
+        tier::within("RTMFP, at half the rate of TCP", 2 * tcp, datagrams);
     }
 }

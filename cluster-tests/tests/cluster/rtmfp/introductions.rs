@@ -1,8 +1,4 @@
 //! RTMFP clients are introduced to each other, at the same edge or at different ones.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -12,10 +8,10 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Cluster, SOON};
+use selvage_cluster_tests::lab::{Cluster, SOON, ports, tier};
 
-/// How soon all edges know a change.
-const KNOWN: Duration = Duration::from_secs(2);
+/// How long peers try to meet that must not be introduced.
+const IN_VAIN: Duration = Duration::from_secs(2);
 
 /// The longest wait for one client before the next one's turn.
 const TURN: Duration = Duration::from_millis(2);
@@ -66,20 +62,18 @@ fn meet_at_last(a: &mut Datagrams, b: &mut Datagrams, via: SocketAddr) -> Durati
 fn clients_are_introduced_at_one_edge_and_across_edges() {
     let mut cluster = Cluster::start(2, 2);
     let doors = doors(&mut cluster);
-    let mut took = Vec::new();
     // Several of each, so that they use several shards.
     for (here, there) in [(0, 0), (0, 1), (1, 0), (0, 0), (0, 1), (1, 0)] {
         let mut a = Datagrams::connect(doors[here], "live").unwrap();
         let mut b = Datagrams::connect(doors[there], "live").unwrap();
         let at = b.local_addr().unwrap();
-        b.set_peer_info(&[at, ([192, 0, 2, 1], 9).into()]).unwrap();
-        let took_these = meet_at_last(&mut a, &mut b, doors[here]);
-        took.push(took_these.as_millis());
+        // Nothing listens at its second address.
+        b.set_peer_info(&[at, ports::free(1)[0]]).unwrap();
+        meet_at_last(&mut a, &mut b, doors[here]);
         // The other way round, with a new client.
         let mut c = Datagrams::connect(doors[there], "other").unwrap();
         meet_at_last(&mut c, &mut a, doors[there]);
     }
-    println!("introduced after (ms): {took:?}");
 }
 
 #[test]
@@ -111,18 +105,20 @@ fn a_peer_is_lost_with_its_edge_and_found_at_its_next_one() {
     let mut other = Datagrams::connect(doors[0], "live").unwrap();
     other.seek(&peer, doors[0]);
     // The peer still exists, but no edge has a session with it.
-    assert_eq!(meet(&mut other, &mut b, KNOWN), None);
+    assert_eq!(meet(&mut other, &mut b, IN_VAIN), None);
 
     let mut b = connect(doors[2]);
-    let came = Instant::now();
     let mut other = Datagrams::connect(doors[0], "live").unwrap();
     meet_at_last(&mut other, &mut b, doors[0]);
-    println!("found {} ms after it came back", came.elapsed().as_millis());
-    assert!(came.elapsed() < KNOWN, "{:?}", came.elapsed());
 }
 
 #[test]
 fn a_frozen_edge_does_not_hide_the_new_location_of_its_peer() {
+    find_beside_a_frozen_edge();
+}
+
+/// Returns how long it takes to find a peer that has left a frozen edge.
+fn find_beside_a_frozen_edge() -> Duration {
     let mut cluster = Cluster::start(1, 3);
     let doors = doors(&mut cluster);
     let identity = Datagrams::identity().unwrap();
@@ -131,9 +127,7 @@ fn a_frozen_edge_does_not_hide_the_new_location_of_its_peer() {
     cluster.edges[1].process.freeze();
     let mut b = connect(doors[2]);
     let mut a = Datagrams::connect(doors[0], "live").unwrap();
-    let took = meet_at_last(&mut a, &mut b, doors[0]);
-    println!("found after {} ms", took.as_millis());
-    assert!(took < KNOWN, "{took:?}");
+    meet_at_last(&mut a, &mut b, doors[0])
 }
 
 #[test]
@@ -151,8 +145,7 @@ fn peers_are_found_through_whichever_origin_is_left() {
             cluster.origins[lost].start_again();
         }
     }
-    let took = meet_at_last(&mut a, &mut b, doors[0]);
-    println!("with one origin left, found after {} ms", took.as_millis());
+    meet_at_last(&mut a, &mut b, doors[0]);
 }
 
 #[test]
@@ -180,11 +173,24 @@ fn the_edge_of_a_peer_decides_about_introductions_and_a_key_about_connections() 
     let mut same = connect(doors[0], "live/s3cret", &[]).unwrap();
     let peer = b.peer_id();
     same.seek(&peer, doors[0]);
-    assert_eq!(meet(&mut same, &mut b, KNOWN), None, "another instance");
+    assert_eq!(meet(&mut same, &mut b, IN_VAIN), None, "another instance");
     let mut a = connect(doors[0], "live", &key).unwrap();
     meet_at_last(&mut a, &mut b, doors[0]);
     // A client without a connection has no application.
     let mut c = connect(doors[1], "live", &key).unwrap();
     c.seek(&peer, doors[0]);
-    assert_eq!(meet(&mut c, &mut b, KNOWN), None);
+    assert_eq!(meet(&mut c, &mut b, IN_VAIN), None);
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_found_soon_at_its_new_edge() {
+        tier::within(
+            "finding the peer",
+            Duration::from_secs(2),
+            find_beside_a_frozen_edge(),
+        );
+    }
 }

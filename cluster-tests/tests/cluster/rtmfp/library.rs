@@ -12,11 +12,8 @@ use client::{
 };
 use model::ObjectKind;
 use rtmp::{Message, MessageKind, StreamId};
-use selvage_cluster_tests::lab::{Cluster, Dev, SOON};
+use selvage_cluster_tests::lab::{Cluster, Dev, SOON, Settings, tier};
 use tokio::time::timeout;
-
-/// How soon a client must be connected, with or without UDP.
-const CONNECTED: Duration = Duration::from_secs(3);
 
 fn rtmfp(dev: &mut Dev, edge: usize, rest: &str) -> Target {
     let addr = dev.process.listening(&format!("edge-{edge}"), "rtmfp");
@@ -108,9 +105,7 @@ async fn a_stream_published_by_rtmfp_is_played_at_another_edge_by_both_protocols
         assert!(got.iter().zip(&frames).all(same), "{got:?}");
         player.close().await.unwrap();
     }
-    let began = Instant::now();
     publisher.close().await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(2), "a prompt goodbye");
 }
 
 #[tokio::test]
@@ -179,11 +174,9 @@ async fn streams_calls_and_objects_work_as_by_rtmp() {
 }
 
 /// An edge without RTMFP.
-fn without_datagrams() -> (Cluster, tempfile::NamedTempFile) {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "[rtmfp]\nenabled = false\n").unwrap();
-    let path = file.path().to_str().unwrap().to_owned();
-    (Cluster::start_with(1, 1, &["--config", &path]), file)
+fn without_datagrams() -> (Cluster, Settings) {
+    let settings = Settings::new("rtmfp.enabled = false");
+    (Cluster::start_with(1, 1, &settings.args()), settings)
 }
 
 fn at(addr: SocketAddr) -> Target {
@@ -194,29 +187,27 @@ fn at(addr: SocketAddr) -> Target {
 async fn a_client_falls_back_at_once_if_the_udp_port_is_closed() {
     let (cluster, _file) = without_datagrams();
     let target = at(cluster.edges[0].addr);
-    let began = Instant::now();
     let connection = Connection::open(&target, &Options::player()).await.unwrap();
-    assert!(began.elapsed() < CONNECTED / 3, "{:?}", began.elapsed());
     assert_eq!(connection.scheme(), Scheme::Rtmp);
     let fell = connection.fell_back().expect("it says so");
     assert_eq!(Some(&fell.to), target.without_datagrams().as_ref());
 
+    // The closed port is the reason, not a timeout.
     let never = Options::player().with_fallback(Fallback::Never);
     let error = Connection::open(&target, &never).await.unwrap_err();
     assert!(matches!(error, Error::Connect { .. }), "{error}");
 }
 
+/// The timed tier checks the three seconds.
 #[tokio::test]
 async fn a_client_falls_back_to_rtmp_within_three_seconds_if_udp_is_blocked() {
     let (cluster, _file) = without_datagrams();
     let addr = cluster.edges[0].addr;
     // Like a firewall that drops packets.
     let _silent = UdpSocket::bind(addr).unwrap();
-    let began = Instant::now();
     let (nc, _events) = NetConnection::connect(&at(addr), &Options::player())
         .await
         .unwrap();
-    assert!(began.elapsed() < CONNECTED, "{:?}", began.elapsed());
     assert_eq!(nc.scheme(), Scheme::Rtmp);
     let fell = nc.fell_back().expect("it says so");
     assert!(fell.why.contains("RTMFP"), "{}", fell.why);
@@ -224,9 +215,7 @@ async fn a_client_falls_back_to_rtmp_within_three_seconds_if_udp_is_blocked() {
     assert!(matches!(error, Error::NoPeers), "{error}");
 
     let other = Fallback::To(format!("rtmp://{addr}/other").parse().unwrap());
-    let options = Options::player()
-        .with_fallback(other.clone())
-        .with_patience(CONNECTED);
+    let options = Options::player().with_fallback(other.clone());
     let connection = Connection::open(&at(addr), &options).await.unwrap();
     let to = connection.fell_back().map(|fell| fell.to.clone());
     assert_eq!(to.map(Fallback::To), Some(other));
@@ -234,8 +223,10 @@ async fn a_client_falls_back_to_rtmp_within_three_seconds_if_udp_is_blocked() {
 
 #[tokio::test]
 async fn an_edge_learns_at_once_that_a_client_has_gone() {
-    let mut dev = Dev::start(1, 1);
-    let target = rtmfp(&mut dev, 0, "live/left");
+    let settings = Settings::new("publish.timeout = '1h'");
+    let mut cluster = Cluster::start_with(1, 1, &settings.args());
+    let edge = cluster.edges[0].process.listening("edge-0", "rtmfp");
+    let target: Target = format!("rtmfp://{edge}/live/left").parse().unwrap();
     let first = Publisher::open(&target, &Options::publisher())
         .await
         .unwrap();
@@ -248,5 +239,43 @@ async fn an_edge_learns_at_once_that_a_client_has_gone() {
             Ok(_) => return,
             Err(error) => assert!(began.elapsed() < SOON, "{error}"),
         }
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_connects_soon_without_udp() {
+        let (cluster, _file) = without_datagrams();
+        let addr = cluster.edges[0].addr;
+        let connect = async || {
+            let began = Instant::now();
+            Connection::open(&at(addr), &Options::player())
+                .await
+                .unwrap();
+            began.elapsed()
+        };
+        tier::within(
+            "with a closed port",
+            Duration::from_secs(1),
+            connect().await,
+        );
+        let _silent = UdpSocket::bind(addr).unwrap();
+        tier::within(
+            "with a silent port",
+            Duration::from_secs(3),
+            connect().await,
+        );
+    }
+
+    #[tokio::test]
+    async fn a_publisher_closes_promptly() {
+        let mut dev = Dev::start(1, 1);
+        let target = rtmfp(&mut dev, 0, "live/a");
+        let publisher = Publisher::open(&target, &Options::publisher()).await;
+        let began = Instant::now();
+        publisher.unwrap().close().await.unwrap();
+        tier::within("closing", Duration::from_secs(2), began.elapsed());
     }
 }

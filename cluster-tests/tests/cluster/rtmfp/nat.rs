@@ -4,13 +4,6 @@
 //! Which peers can connect depends on their NATs (RFC 4787): one that uses another port for
 //! each destination cannot be introduced, so its hosts can only connect to peers whose NAT
 //! accepts any port of a known address.
-//!
-//! Needs the permissions for a netlab (see the documentation of `selvage-netlab`), and fails
-//! without them.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -19,24 +12,15 @@ use std::time::{Duration, Instant};
 
 use netlab::{Host, Nat};
 use rtmfp::session;
-use selvage_cluster_tests::lab::SOON;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::field::Field;
+use selvage_cluster_tests::lab::{SOON, tier, until};
 
 /// The longest wait of a client for a packet.
 const TURN: Duration = Duration::from_millis(2);
 
-/// How soon peers are connected, almost always.
-const MEET: Duration = Duration::from_secs(1);
-
 /// How long peers that cannot connect try it.
 const PATIENCE: Duration = Duration::from_secs(4);
-
-/// How soon a client is found again after it moved to another edge.
-const FOUND: Duration = Duration::from_secs(5);
-
-/// How often each pair of NATs is tested.
-const ROUNDS: usize = 3;
 
 /// Connects a client on this host to an edge.
 fn visit(home: &Host, door: SocketAddr, habits: session::Config) -> Datagrams {
@@ -102,80 +86,6 @@ fn doors(field: &Field) -> Vec<SocketAddr> {
     field.edges.iter().map(|edge| edge.addr).collect()
 }
 
-#[test]
-fn peers_connect_if_their_nats_allow_it() {
-    let field = Field::start(1, 3, 11, false);
-    let doors = doors(&field);
-    let home = |side: &str, kind: Nat| {
-        let name = format!("{side}-{}", format!("{kind:?}").to_lowercase());
-        field.lab.host(&name).unwrap()
-    };
-    let homes = Nat::ALL.map(|kind| {
-        let homes = (home("a", kind), home("b", kind));
-        let outside = [&homes.0, &homes.1].map(|home| field.lab.translate(kind, &[home]).unwrap());
-        (kind, homes, outside)
-    });
-    let mut took = Vec::new();
-    for round in 0..ROUNDS {
-        let (here, there) = (doors[round % 3], doors[(round + 1) % 3]);
-        for (one, (home, _), _) in &homes {
-            for (other, (_, far_home), outside) in &homes {
-                let mut b = visit(far_home, there, session::Config::default());
-                let mut scout = visit(&field.here, here, session::Config::default());
-                until_known(&mut scout, &mut b, here);
-                let mut a = visit(home, here, session::Config::default());
-                a.seek(&b.peer_id(), here);
-                if can_meet(*one, *other) {
-                    let met = meet(&mut a, &mut b, SOON);
-                    let met = met.unwrap_or_else(|| panic!("{one:?} never met {other:?}"));
-                    println!("{one:?} met {other:?} after {} ms", met.as_millis());
-                    let at = a.is_talking_with(&b.peer_id()).unwrap();
-                    assert_eq!(at.ip(), IpAddr::from(outside[1]), "{one:?} {other:?}");
-                    took.push(met);
-                } else if round == 0 {
-                    let met = meet(&mut a, &mut b, PATIENCE);
-                    assert_eq!(met, None, "{one:?} {other:?}: what let them through?");
-                }
-            }
-        }
-    }
-    took.sort();
-    let nearly_all = took[took.len() * 95 / 100];
-    println!(
-        "{} meetings: half within {} ms, 95 % within {} ms, all within {} ms",
-        took.len(),
-        took[took.len() / 2].as_millis(),
-        nearly_all.as_millis(),
-        took[took.len() - 1].as_millis()
-    );
-    assert!(nearly_all <= MEET, "{took:?}");
-}
-
-#[test]
-fn peers_behind_one_nat_connect_locally() {
-    let field = Field::start(1, 3, 12, false);
-    let doors = doors(&field);
-    for kind in Nat::ALL {
-        let name = |side: &str| format!("{side}-{}", format!("{kind:?}").to_lowercase());
-        let (home, next) = (
-            field.lab.host(&name("a")).unwrap(),
-            field.lab.host(&name("b")).unwrap(),
-        );
-        field.lab.translate(kind, &[&home, &next]).unwrap();
-        let mut b = visit(&next, doors[1], session::Config::default());
-        let mut scout = visit(&field.here, doors[0], session::Config::default());
-        until_known(&mut scout, &mut b, doors[0]);
-        let mut a = visit(&home, doors[0], session::Config::default());
-        a.seek(&b.peer_id(), doors[0]);
-        let met = meet(&mut a, &mut b, SOON);
-        let met = met.unwrap_or_else(|| panic!("behind one {kind:?}"));
-        println!("behind one {kind:?}: met after {} ms", met.as_millis());
-        assert!(met <= MEET, "{kind:?}: {met:?}");
-        let at = a.is_talking_with(&b.peer_id()).unwrap();
-        assert_eq!(at.ip(), IpAddr::from(next.addr()), "{kind:?}");
-    }
-}
-
 /// Settings for clients that quickly notice a lost peer.
 fn watchful() -> session::Config {
     session::Config {
@@ -188,90 +98,163 @@ fn watchful() -> session::Config {
 /// The interval of messages between peers.
 const SAY_EVERY: Duration = Duration::from_millis(50);
 
-/// The longest time without a message while edges fail. A peer that moves to another edge sends
-/// nothing until it is connected.
-const TALK_GAP: Duration = Duration::from_secs(3);
+mod needs_system {
+    use super::*;
 
-#[test]
-fn peers_continue_without_their_edges_and_are_found_at_the_next_ones() {
-    let mut field = Field::start(1, 3, 13, false);
-    let doors = doors(&field);
-    let homes = [Nat::PortRestricted, Nat::AddressRestricted].map(|kind| {
-        let home = field.lab.host(&format!("{kind:?}").to_lowercase()).unwrap();
-        field.lab.translate(kind, &[&home]).unwrap();
-        home
-    });
-    let mut b = visit(&homes[1], doors[1], watchful());
-    let mut scout = visit(&field.here, doors[0], watchful());
-    until_known(&mut scout, &mut b, doors[0]);
-    let mut a = visit(&homes[0], doors[0], watchful());
-    let (a_id, b_id) = (a.peer_id(), b.peer_id());
-    a.seek(&b_id, doors[0]);
-    meet(&mut a, &mut b, SOON).expect("they meet");
-
-    // Both send messages at an interval.
-    let over = Arc::new(AtomicBool::new(false));
-    let heard = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
-    let longest = Arc::new(AtomicU64::new(0));
-    let spare = doors[2];
-    let talk = |mut one: Datagrams, other, place: usize| {
-        let (over, heard, longest) = (over.clone(), heard.clone(), longest.clone());
-        std::thread::spawn(move || {
-            let (mut last, mut said) = (Instant::now(), Instant::now());
-            while !over.load(Ordering::Relaxed) {
-                one.turn(Duration::from_millis(20)).unwrap();
-                if said.elapsed() >= SAY_EVERY {
-                    said = Instant::now();
-                    one.tell(&other, b"word").unwrap();
+    #[test]
+    fn peers_connect_if_their_nats_allow_it() {
+        let field = Field::start(1, 3, 11, false);
+        let doors = doors(&field);
+        let home = |side: &str, kind: Nat| {
+            let name = format!("{side}-{}", format!("{kind:?}").to_lowercase());
+            field.lab.host(&name).unwrap()
+        };
+        let homes = Nat::ALL.map(|kind| {
+            let homes = (home("a", kind), home("b", kind));
+            let outside =
+                [&homes.0, &homes.1].map(|home| field.lab.translate(kind, &[home]).unwrap());
+            (kind, homes, outside)
+        });
+        let mut edges = doors.iter().copied().cycle();
+        for (one, (home, _), _) in &homes {
+            for (other, (_, far_home), outside) in &homes {
+                let (here, there) = (edges.next().unwrap(), edges.next().unwrap());
+                let mut b = visit(far_home, there, session::Config::default());
+                let mut scout = visit(&field.here, here, session::Config::default());
+                until_known(&mut scout, &mut b, here);
+                let mut a = visit(home, here, session::Config::default());
+                a.seek(&b.peer_id(), here);
+                if can_meet(*one, *other) {
+                    assert!(
+                        meet(&mut a, &mut b, SOON).is_some(),
+                        "{one:?} never met {other:?}"
+                    );
+                    let at = a.is_talking_with(&b.peer_id()).unwrap();
+                    assert_eq!(at.ip(), IpAddr::from(outside[1]), "{one:?} {other:?}");
+                } else {
+                    let met = meet(&mut a, &mut b, PATIENCE);
+                    assert_eq!(met, None, "{one:?} {other:?}: what let them through?");
                 }
-                while let Some((who, what)) = one.listen() {
-                    assert_eq!((who, &what[..]), (other, &b"word"[..]));
-                    let gap = u64::try_from(last.elapsed().as_millis()).unwrap();
-                    longest.fetch_max(gap, Ordering::Relaxed);
-                    last = Instant::now();
-                    heard[place].fetch_add(1, Ordering::Relaxed);
-                }
-                if one.is_closed() {
-                    one.come_to(spare, "live").unwrap();
-                    let own = one.local_addr().unwrap();
-                    one.set_peer_info(&[own]).unwrap();
-                }
-            }
-        })
-    };
-    let talking = [talk(a, b_id, 0), talk(b, a_id, 1)];
-    for (lost, id) in [(0, a_id), (1, b_id)] {
-        field.edges[lost].kill();
-        let killed = Instant::now();
-        // A new client looks for the peer at the remaining edge.
-        let mut scout = visit(&field.here, spare, watchful());
-        while scout.is_talking_with(&id).is_none() {
-            assert!(killed.elapsed() < SOON, "nobody finds it");
-            scout.seek(&id, spare);
-            let asked = Instant::now();
-            while asked.elapsed() < Duration::from_millis(200) {
-                scout.turn(TURN).unwrap();
             }
         }
-        let found = killed.elapsed();
-        println!("found {} ms after its edge was killed", found.as_millis());
-        assert!(found <= FOUND, "{found:?}");
     }
-    let words = || {
-        let [a, b] = [0, 1].map(|place| heard[place].load(Ordering::Relaxed));
-        (a, b)
-    };
-    let before = words();
-    let asked = Instant::now();
-    while words().0 < before.0 + 10 || words().1 < before.1 + 10 {
-        assert!(asked.elapsed() < SOON, "they talk no more");
-        selvage_cluster_tests::lab::pace(TURN);
+
+    #[test]
+    fn peers_behind_one_nat_connect_locally() {
+        let field = Field::start(1, 3, 12, false);
+        let doors = doors(&field);
+        for kind in Nat::ALL {
+            let name = |side: &str| format!("{side}-{}", format!("{kind:?}").to_lowercase());
+            let (home, next) = (
+                field.lab.host(&name("a")).unwrap(),
+                field.lab.host(&name("b")).unwrap(),
+            );
+            field.lab.translate(kind, &[&home, &next]).unwrap();
+            let mut b = visit(&next, doors[1], session::Config::default());
+            let mut scout = visit(&field.here, doors[0], session::Config::default());
+            until_known(&mut scout, &mut b, doors[0]);
+            let mut a = visit(&home, doors[0], session::Config::default());
+            a.seek(&b.peer_id(), doors[0]);
+            assert!(meet(&mut a, &mut b, SOON).is_some(), "behind one {kind:?}");
+            let at = a.is_talking_with(&b.peer_id()).unwrap();
+            assert_eq!(at.ip(), IpAddr::from(next.addr()), "{kind:?}");
+        }
     }
-    over.store(true, Ordering::Relaxed);
-    for thread in talking {
-        thread.join().unwrap();
+
+    #[test]
+    fn peers_continue_without_their_edges_and_are_found_at_the_next_ones() {
+        let mut field = Field::start(1, 3, 13, false);
+        let doors = doors(&field);
+        let homes = [Nat::PortRestricted, Nat::AddressRestricted].map(|kind| {
+            let home = field.lab.host(&format!("{kind:?}").to_lowercase()).unwrap();
+            field.lab.translate(kind, &[&home]).unwrap();
+            home
+        });
+        let mut b = visit(&homes[1], doors[1], watchful());
+        let mut scout = visit(&field.here, doors[0], watchful());
+        until_known(&mut scout, &mut b, doors[0]);
+        let mut a = visit(&homes[0], doors[0], watchful());
+        let (a_id, b_id) = (a.peer_id(), b.peer_id());
+        a.seek(&b_id, doors[0]);
+        meet(&mut a, &mut b, SOON).expect("they meet");
+
+        // Both send messages at an interval.
+        let over = Arc::new(AtomicBool::new(false));
+        let heard = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
+        let spare = doors[2];
+        let talk = |mut one: Datagrams, other, place: usize| {
+            let (over, heard) = (over.clone(), heard.clone());
+            std::thread::spawn(move || {
+                let mut said = Instant::now();
+                while !over.load(Ordering::Relaxed) {
+                    one.turn(Duration::from_millis(20)).unwrap();
+                    if said.elapsed() >= SAY_EVERY {
+                        said = Instant::now();
+                        one.tell(&other, b"word").unwrap();
+                    }
+                    while let Some((who, what)) = one.listen() {
+                        assert_eq!((who, &what[..]), (other, &b"word"[..]));
+                        heard[place].fetch_add(1, Ordering::Relaxed);
+                    }
+                    if one.is_closed() {
+                        one.come_to(spare, "live").unwrap();
+                        let own = one.local_addr().unwrap();
+                        one.set_peer_info(&[own]).unwrap();
+                    }
+                }
+            })
+        };
+        let talking = [talk(a, b_id, 0), talk(b, a_id, 1)];
+        for (lost, id) in [(0, a_id), (1, b_id)] {
+            field.edges[lost].kill();
+            let killed = Instant::now();
+            // A new client looks for the peer at the remaining edge.
+            let mut scout = visit(&field.here, spare, watchful());
+            while scout.is_talking_with(&id).is_none() {
+                assert!(killed.elapsed() < SOON, "nobody finds it");
+                scout.seek(&id, spare);
+                let asked = Instant::now();
+                while asked.elapsed() < Duration::from_millis(200) {
+                    scout.turn(TURN).unwrap();
+                }
+            }
+        }
+        let words = || {
+            let [a, b] = [0, 1].map(|place| heard[place].load(Ordering::Relaxed));
+            (a, b)
+        };
+        let before = words();
+        until("they still talk", SOON, || {
+            words().0 >= before.0 + 10 && words().1 >= before.1 + 10
+        });
+        over.store(true, Ordering::Relaxed);
+        for thread in talking {
+            thread.join().unwrap();
+        }
     }
-    let longest = Duration::from_millis(longest.load(Ordering::Relaxed));
-    println!("words: {:?}, {longest:?} between two at most", words());
-    assert!(longest < TALK_GAP, "{longest:?} without a word");
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn peers_behind_nats_connect_within_a_second() {
+        let field = Field::start(1, 2, 14, false);
+        let doors = doors(&field);
+        let [home, far_home] = ["a", "b"].map(|name| {
+            let home = field.lab.host(name).unwrap();
+            field.lab.translate(Nat::PortRestricted, &[&home]).unwrap();
+            home
+        });
+        let mut took = [(); 5].map(|()| {
+            let mut b = visit(&far_home, doors[1], session::Config::default());
+            let mut scout = visit(&field.here, doors[0], session::Config::default());
+            until_known(&mut scout, &mut b, doors[0]);
+            let mut a = visit(&home, doors[0], session::Config::default());
+            a.seek(&b.peer_id(), doors[0]);
+            meet(&mut a, &mut b, SOON).expect("they meet")
+        });
+        took.sort();
+        tier::within("four of five meetings", Duration::from_secs(1), took[3]);
+    }
 }

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, TryRecvError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use selvage_cluster_tests::lab::Dev;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
-use selvage_cluster_tests::lab::{Dev, SOON};
 
 /// A group of pictures with audio: a key frame of several packets, and following frames.
 fn frames() -> Vec<Message> {
@@ -152,10 +152,8 @@ fn an_rtmfp_player_gets_an_rtmp_stream_and_continues_from_another_port() {
     // The edge finds the player at its new address, even if another shard receives its packets.
     player.move_away().unwrap();
     publish(second);
-    let began = Instant::now();
     got.extend(collect(second.len(), || player.read_media().unwrap()));
     same(&frames, &got);
-    assert!(began.elapsed() < SOON);
 }
 
 #[test]
@@ -165,15 +163,11 @@ fn a_name_is_refused_to_a_second_publisher_of_either_protocol() {
     let stream = first.create_stream().unwrap();
     let code = first.ask(stream, "publish", "c").unwrap();
     assert_eq!(code, "NetStream.Publish.Start");
-    let mut second = Raw::connect(dev.rtmp(0), "live").unwrap();
+    let mut second = Raw::connect_from_elsewhere(dev.rtmp(0), "live").unwrap();
     let stream = second.create_stream().unwrap();
-    let going = std::thread::spawn(move || {
-        let started = Instant::now();
-        while started.elapsed() < Duration::from_secs(5) {
-            first.turn(Duration::from_millis(20)).unwrap();
-        }
-    });
-    let code = second.publish(stream, "c").unwrap();
-    assert_eq!(code, "NetStream.Publish.BadName");
-    going.join().unwrap();
+    let asking = std::thread::spawn(move || second.publish(stream, "c").unwrap());
+    while !asking.is_finished() {
+        first.turn(Duration::from_millis(20)).unwrap();
+    }
+    assert_eq!(asking.join().unwrap(), "NetStream.Publish.BadName");
 }

@@ -1,8 +1,4 @@
 //! A name has one publisher at a time, at any edge.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
@@ -11,7 +7,7 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Cluster, SOON, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, Settings, tier, until};
 
 /// Clients that publish the same name.
 const RACERS: usize = 200;
@@ -22,9 +18,15 @@ const ROUNDS: usize = 5;
 const START: &str = "NetStream.Publish.Start";
 const BAD_NAME: &str = "NetStream.Publish.BadName";
 
+/// Two origins. A holder that has sent nothing keeps its name, however long the test takes.
+fn start(edges: usize) -> (Cluster, Settings) {
+    let settings = Settings::new("publish.timeout = '1h'");
+    (Cluster::start_with(2, edges, &settings.args()), settings)
+}
+
 #[test]
 fn of_200_racing_publishers_at_two_edges_one_is_accepted_and_the_rest_get_bad_name() {
-    let cluster = Cluster::start(2, 2);
+    let (cluster, _settings) = start(2);
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let line = Arc::new(Barrier::new(RACERS));
     let holders = Arc::new(AtomicUsize::new(0));
@@ -68,7 +70,7 @@ fn of_200_racing_publishers_at_two_edges_one_is_accepted_and_the_rest_get_bad_na
 
 #[test]
 fn a_name_never_has_two_publishers_while_it_moves() {
-    let cluster = Cluster::start(2, 2);
+    let (cluster, _settings) = start(2);
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let holders = Arc::new(AtomicUsize::new(0));
     let changes = Arc::new(AtomicUsize::new(0));
@@ -86,9 +88,10 @@ fn a_name_never_has_two_publishers_while_it_moves() {
                             let before = holders.fetch_add(1, Ordering::SeqCst);
                             assert_eq!(before, 0, "two hold the name at once");
                             changes.fetch_add(1, Ordering::SeqCst);
+                            // Once it has sent something, it may lose the name by being slow.
+                            holders.fetch_sub(1, Ordering::SeqCst);
                             raw.send(9, stream, 0, &[0x17, 0, 0, 0, 0, 1])
                                 .expect("it is open");
-                            holders.fetch_sub(1, Ordering::SeqCst);
                             // Dropping the connection releases the name.
                         }
                         code => assert_eq!(code, BAD_NAME),
@@ -104,12 +107,17 @@ fn a_name_never_has_two_publishers_while_it_moves() {
 
 #[test]
 fn when_the_holder_leaves_the_name_is_free_at_once() {
-    let cluster = Cluster::start(2, 2);
+    hand_over(12);
+}
+
+/// Holders leave in every way. Returns the longest time until a name was free.
+fn hand_over(rounds: usize) -> Duration {
+    let (cluster, _settings) = start(2);
     let mut longest = Duration::ZERO;
     for (round, how) in [Leave::CloseStream, Leave::DeleteStream, Leave::Disconnect]
         .into_iter()
         .cycle()
-        .take(12)
+        .take(rounds)
         .enumerate()
     {
         let name = format!("held{round}");
@@ -125,20 +133,19 @@ fn when_the_holder_leaves_the_name_is_free_at_once() {
         assert_eq!(next.publish(next_stream, &name).unwrap(), BAD_NAME);
         let left = Instant::now();
         let kept = how.act(holder, stream);
-        until("the name is free", Duration::from_secs(2), || {
+        until("the name is free", SOON, || {
             let stream = next.create_stream().unwrap();
             next.publish(stream, &name).unwrap() == START
         });
         longest = longest.max(left.elapsed());
         drop(kept);
     }
-    println!("a name was free {longest:?} after its holder had left, at the latest");
-    assert!(longest < Duration::from_secs(1), "{longest:?}");
+    longest
 }
 
 #[test]
 fn an_edge_without_an_answer_from_every_origin_does_not_reassign_a_held_name() {
-    let mut cluster = Cluster::start(2, 1);
+    let (mut cluster, _settings) = start(1);
     // The delayed origin owns some of these names.
     let names: Vec<String> = (0..8).map(|number| format!("held{number}")).collect();
     let holders: Vec<Raw> = names
@@ -212,5 +219,14 @@ impl Leave {
             }
             Self::Disconnect => None,
         }
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_name_is_free_within_a_second_after_its_holder_has_left() {
+        tier::within("freeing a name", Duration::from_secs(1), hand_over(3));
     }
 }

@@ -3,12 +3,14 @@
 //! message.
 
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::time::Duration;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, header, kind};
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, pace, until};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, Live, Pace, SOON, Settings, Viewer, ports, until,
+};
 
 /// The size of the largest supported message.
 const MESSAGE_MAX: usize = 8 << 20;
@@ -92,7 +94,7 @@ fn the_largest_key_frames_reach_viewers_who_read_slowly() {
     let paces = [
         None,
         Some(Drip::of(16 << 10, Duration::from_millis(1))),
-        Some(Drip::of(64 << 10, Duration::from_millis(10))),
+        Some(Drip::of(64 << 10, Duration::from_millis(4))),
     ];
     let viewers: Vec<Viewer> = paces
         .iter()
@@ -173,7 +175,8 @@ fn two_large_messages_that_end_in_one_segment_are_both_complete() {
 
 #[test]
 fn a_name_published_again_on_the_same_connection_goes_on_for_its_viewers() {
-    let cluster = Cluster::start(2, 2);
+    let settings = Settings::new("play.republish_wait = '1h'");
+    let cluster = Cluster::start_with(2, 2, &settings.args());
     for name in ["a", "b", "c", "d"] {
         let edge = |number: usize| cluster.edges[number].addr;
         let stay = [0, 1].map(|number| Viewer::play(edge(number), "live", name));
@@ -213,7 +216,8 @@ fn a_name_published_again_on_the_same_connection_goes_on_for_its_viewers() {
 
 #[test]
 fn a_viewer_that_joins_after_the_end_gets_nothing_of_the_ended_publish() {
-    let cluster = Cluster::start(2, 2);
+    let settings = Settings::new("play.republish_wait = '500ms'");
+    let cluster = Cluster::start_with(2, 2, &settings.args());
     for name in ["a", "b", "c", "d"] {
         let edge = |number: usize| cluster.edges[number].addr;
         let stay = [0, 1].map(|number| Viewer::play(edge(number), "live", name));
@@ -353,6 +357,9 @@ struct Drip {
     pause: Duration,
 }
 
+/// A relay does not make up for the time in which it had nothing to forward for longer than this.
+const IDLE: Duration = Duration::from_millis(20);
+
 impl Drip {
     fn of(piece: usize, pause: Duration) -> Self {
         Self { piece, pause }
@@ -360,13 +367,18 @@ impl Drip {
 
     fn pass_on(self, from: &mut TcpStream, to: &mut TcpStream) -> io::Result<()> {
         let mut bytes = vec![0; self.piece];
+        let mut cadence = Cadence::every(self.pause);
         loop {
+            let asked = Instant::now();
             let count = from.read(&mut bytes)?;
+            if asked.elapsed() > IDLE {
+                cadence = Cadence::every(self.pause);
+            }
             if count == 0 {
                 return to.shutdown(Shutdown::Write);
             }
             to.write_all(&bytes[..count])?;
-            pace(self.pause);
+            cadence.tick();
         }
     }
 }
@@ -375,7 +387,7 @@ impl Drip {
 /// directions. For a client that reads slowly, its socket has small buffers.
 #[track_caller]
 fn relay(edge: SocketAddr, upward: Option<Drip>, downward: Option<Drip>) -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("the system gives a port");
+    let listener = TcpListener::bind(ports::any()).expect("the system gives a port");
     let addr = listener.local_addr().expect("it has an address");
     let server = narrow(edge).expect("the edge takes connections");
     let at_once = Drip::of(65_536, Duration::ZERO);

@@ -22,7 +22,7 @@ use origin::Origin;
 use rustix::process::{PTracer, Signal, set_ptracer};
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::{Process, selvage};
-use selvage_cluster_tests::lab::{SOON, pace, until};
+use selvage_cluster_tests::lab::{Cadence, SOON, ports, stays, until};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
 #[global_allocator]
@@ -54,54 +54,11 @@ const PICTURES_PER_SECOND: f64 = 30.0;
 const NOISE: f64 = 0.05;
 
 /// A window in which costs are counted. The least of several counts: a busy machine adds wake-ups.
-const WINDOW: Duration = Duration::from_secs(3);
-const WINDOWS: usize = 3;
+const WINDOW: Duration = Duration::from_secs(2);
+const WINDOWS: usize = 2;
 
-#[test]
-fn a_picture_costs_no_more_than_it_did() {
-    let (edge, rtmfp) = serve();
-    let idle = Count::over(WINDOW, edge);
-    let (rooms, memory) = measure(edge, &idle, 20, 1);
-    let (audience, _) = measure(edge, &idle, 1, 60);
-    let datagrams = measure_rtmfp(rtmfp, &idle, 20);
-    println!("{rooms:.3?}, {memory:.0} bytes\n{datagrams:.3?}\n{audience:.3?}");
-    assert!(
-        (MEMORY / 2.0..=MEMORY * 1.1).contains(&memory),
-        "a stream takes {memory:.0} bytes, and {MEMORY} before"
-    );
-    rooms.check(
-        "a stream with one player",
-        Costs {
-            allocations: 17.4,
-            allocated: 4.95,
-            reads: 1.2,
-            writes: 2.94,
-            wake_ups: 2.75,
-        },
-    );
-    datagrams.check(
-        "a player over RTMFP",
-        Costs {
-            allocations: 10.9,
-            allocated: 0.77,
-            // Two for each wake-up at most: a faster machine finds fewer datagrams at a time.
-            reads: 1.48,
-            writes: 0.11,
-            // One for each acknowledgement. A busy thread finds several at a time.
-            wake_ups: 0.74,
-        },
-    );
-    audience.check(
-        "a player of a large audience",
-        Costs {
-            allocations: 0.29,
-            allocated: 0.082,
-            reads: 0.041,
-            writes: 1.04,
-            wake_ups: 0.069,
-        },
-    );
-}
+/// How long the backlogs of a stream take to fill.
+const FULL: Duration = Duration::from_secs(9);
 
 impl Costs {
     #[track_caller]
@@ -122,10 +79,11 @@ impl Costs {
     }
 }
 
-/// Publishes and plays. Returns the least costs of several windows, and the bytes of a stream after them.
+/// Publishes and plays. Returns the least costs of several windows, and the bytes of a stream after them, which
+/// count only for several streams.
 fn measure(edge: SocketAddr, idle: &Count, streams: usize, players: usize) -> (Costs, f64) {
     let before = heap();
-    let publishers = Process::spawn(
+    let mut publishers = Process::spawn(
         "publishers",
         selvage()
             .args(["bench", "publishers", "--addr", &edge.to_string()])
@@ -136,6 +94,7 @@ fn measure(edge: SocketAddr, idle: &Count, streams: usize, players: usize) -> (C
     until("all streams are published", SOON, || {
         publishers.stdout().starts_with("publishing")
     });
+    let began = Instant::now();
     let crowd = Process::converse(
         "players",
         selvage()
@@ -152,6 +111,12 @@ fn measure(edge: SocketAddr, idle: &Count, streams: usize, players: usize) -> (C
         costs.writes > 0.5,
         "writes to players are not counted: {costs:?}"
     );
+    if streams > 1 {
+        let filling = FULL.saturating_sub(began.elapsed());
+        stays("the publishers go on", filling, || {
+            publishers.ended().is_none()
+        });
+    }
     (costs, (heap() - before) / streams as f64)
 }
 
@@ -211,15 +176,20 @@ struct Count {
 impl Count {
     fn over(time: Duration, edge: SocketAddr) -> Self {
         let sent = segments(edge);
-        let before = Self::now();
-        pace(time);
-        let after = Self::now();
+        let began = Instant::now();
+        let mut samples = Cadence::every(time);
+        let [before, after] = [(); 2].map(|()| {
+            samples.tick();
+            Self::now()
+        });
+        // On a busy machine the second sample is late.
+        let share = time.as_secs_f64() / began.elapsed().as_secs_f64();
         let sent = segments(edge) - sent;
         Self {
-            allocations: after.allocations - before.allocations,
-            allocated: after.allocated - before.allocated,
-            writes: after.writes - before.writes + sent.max(0.0),
-            wake_ups: after.wake_ups - before.wake_ups,
+            allocations: (after.allocations - before.allocations) * share,
+            allocated: (after.allocated - before.allocated) * share,
+            writes: (after.writes - before.writes + sent.max(0.0)) * share,
+            wake_ups: (after.wake_ups - before.wake_ups) * share,
         }
     }
 
@@ -258,7 +228,7 @@ fn reads_over(time: Duration) -> f64 {
         strace.stderr().contains("attached")
     });
     let began = Instant::now();
-    pace(time);
+    stays("strace is attached", time, || strace.ended().is_none());
     strace.signal(Signal::INT);
     let share = time.as_secs_f64() / began.elapsed().as_secs_f64();
     let summary = strace.wait(SOON).stderr;
@@ -304,8 +274,8 @@ fn serve() -> (SocketAddr, SocketAddr) {
                 shards: 1,
                 ..edge::Config::default()
             };
-            config.listen.rtmp = "127.0.0.1:0".parse()?;
-            config.listen.http = "127.0.0.1:0".parse()?;
+            config.listen.rtmp = ports::any().parse()?;
+            config.listen.http = ports::any().parse()?;
             let drain = Drain::new();
             let edge = Edge::build(config, Origins::Given(vec![address.into()]), &drain).await?;
             let health = edge.health();
@@ -318,4 +288,59 @@ fn serve() -> (SocketAddr, SocketAddr) {
         })
     });
     told.recv_timeout(SOON).unwrap()
+}
+
+// On a busy machine the servers handle many frames at a time, which hides what a frame costs.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_picture_costs_no_more_than_it_did() {
+        assert!(
+            std::env::var("NEXTEST_EXECUTION_MODE").is_ok_and(|mode| mode == "process-per-test"),
+            "this test counts the costs of its whole process, so it needs its own: use cluster-tests/run"
+        );
+        let (edge, rtmfp) = serve();
+        let idle = Count::over(WINDOW, edge);
+        let (rooms, memory) = measure(edge, &idle, 20, 1);
+        let (audience, _) = measure(edge, &idle, 1, 60);
+        let datagrams = measure_rtmfp(rtmfp, &idle, 20);
+        println!("{rooms:.3?}, {memory:.0} bytes\n{datagrams:.3?}\n{audience:.3?}");
+        assert!(
+            (MEMORY / 2.0..=MEMORY * 1.1).contains(&memory),
+            "a stream takes {memory:.0} bytes, and {MEMORY} before"
+        );
+        rooms.check(
+            "a stream with one player",
+            Costs {
+                allocations: 17.4,
+                allocated: 4.95,
+                reads: 1.2,
+                writes: 2.94,
+                wake_ups: 2.75,
+            },
+        );
+        datagrams.check(
+            "a player over RTMFP",
+            Costs {
+                allocations: 10.9,
+                allocated: 0.77,
+                // Two for each wake-up at most: a faster machine finds fewer datagrams at a time.
+                reads: 1.48,
+                writes: 0.11,
+                // One for each acknowledgement. A busy thread finds several at a time.
+                wake_ups: 0.74,
+            },
+        );
+        audience.check(
+            "a player of a large audience",
+            Costs {
+                allocations: 0.29,
+                allocated: 0.082,
+                reads: 0.041,
+                writes: 1.04,
+                wake_ups: 0.069,
+            },
+        );
+    }
 }

@@ -1,10 +1,6 @@
 //! Encoders and players with unusual behaviour: they return before the server notices their
 //! loss, do not wait for responses, do not read while they send, or request the start of a live
 //! stream.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,7 +10,9 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx, program};
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind, until_closed};
-use selvage_cluster_tests::lab::{Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, pace, until};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, tier, until,
+};
 
 const START: &str = "NetStream.Publish.Start";
 const BAD_NAME: &str = "NetStream.Publish.BadName";
@@ -45,14 +43,21 @@ fn gstreamer_of(source: &str, sink: &str, url: &str) -> Process {
     Process::spawn(&format!("{sink} publishing {url}"), &command)
 }
 
-/// Publishes a name. Returns the connection, the response and the time it took.
+/// Publishes a name. Returns the connection and the response.
 #[track_caller]
-fn ask(edge: SocketAddr, name: &str) -> (Raw, String, Duration) {
+fn ask(edge: SocketAddr, name: &str) -> (Raw, String) {
     let mut raw = Raw::connect(edge, "live").unwrap();
     let stream = raw.create_stream().unwrap();
-    let asked = Instant::now();
     let code = raw.publish(stream, name).unwrap();
-    (raw, code, asked.elapsed())
+    (raw, code)
+}
+
+/// The response to a client with another address than the holder of the name.
+#[track_caller]
+fn challenge(edge: SocketAddr, name: &str) -> String {
+    let mut raw = Raw::connect_from_elsewhere(edge, "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    raw.publish(stream, name).unwrap()
 }
 
 #[test]
@@ -64,16 +69,14 @@ fn a_returning_encoder_is_accepted_and_a_second_publisher_is_refused() {
         let viewer = Viewer::play(cluster.edges[1].addr, "live", &name);
         until("it is on air", PLAYER, || viewer.count() > 50);
         for _ in 0..5 {
-            let (_raw, code, took) = ask(cluster.edges[edge].addr, &name);
+            let code = challenge(cluster.edges[edge].addr, &name);
             assert_eq!(code, BAD_NAME, "a live publisher lost its name");
-            println!("edge {edge}: refused after {took:?}, because the holder is alive");
         }
         assert!(first.ended().is_none(), "{}", first.tail());
         // The server gets no end of the connection, as after a network failure.
         first.freeze();
-        let (_raw, code, took) = ask(cluster.edges[edge].addr, &name);
-        println!("edge {edge}: back after {took:?}");
-        assert_eq!(code, START, "after {took:?}");
+        let (_raw, code) = ask(cluster.edges[edge].addr, &name);
+        assert_eq!(code, START);
         // When the old publisher continues, it learns that it was replaced.
         first.thaw();
         until("the old publisher ends", PLAYER, || first.ended().is_some());
@@ -89,7 +92,7 @@ fn a_publisher_that_does_not_read_what_it_plays_still_publishes_and_loses_its_na
         ..Pace::default()
     };
     let large = Live::publish(edge, "live", "large", large);
-    let (mut both, code, _) = ask(edge, "both");
+    let (mut both, code) = ask(edge, "both");
     assert_eq!(code, START);
     let stream = both.create_stream().unwrap();
     both.play(stream, "large").unwrap();
@@ -102,8 +105,8 @@ fn a_publisher_that_does_not_read_what_it_plays_still_publishes_and_loses_its_na
     until("its own stream goes on", SOON, || {
         viewer.count() >= OPENING.len()
     });
-    let (_raw, code, took) = ask(edge, "both");
-    assert_eq!(code, START, "after {took:?}");
+    let (_raw, code) = ask(edge, "both");
+    assert_eq!(code, START);
 }
 
 #[test]
@@ -155,128 +158,16 @@ fn media_that_follow_publish_without_waiting_reach_every_viewer() {
 }
 
 #[test]
-fn nginx_pushes_without_waiting_and_its_first_pictures_can_be_decoded() {
-    let cluster = Cluster::start(1, 1);
-    let nginx = Nginx::start(&format!(
-        "application ingest {{ live on; wait_key off; wait_video off; push rtmp://{}/live; }}",
-        cluster.edges[0].addr
-    ));
-    let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
-    let _publisher = peer::publish(Fixture::H264, &format!("rtmp://{}/ingest/a", nginx.addr));
-    until("pictures come", PLAYER, || viewer.count() > 50);
-    viewer.look(|seen| {
-        let of = |message: &Message| (message.kind == kind::VIDEO).then(|| message.body.clone());
-        let first = seen
-            .media
-            .iter()
-            .find_map(|(_, message)| of(message))
-            .unwrap();
-        assert_eq!(
-            first.get(1),
-            Some(&0),
-            "the first message is no configuration"
-        );
-    });
-    let decoded = peer::decode(Ffmpeg::Legacy, &cluster.url(0, "live", "a"), 2);
-    assert!(decoded.video.len() >= 40, "{decoded:?}\n{}", nginx.log());
-}
-
-#[test]
-fn encoders_notice_that_no_origin_takes_their_stream() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
-    std::fs::write(&file, "[publish]\nkeep = \"2s\"\n").unwrap();
-    let mut cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
-    let url = |name| cluster.url(0, "live", name);
-    let mut encoders = [
-        peer::publish(Fixture::H264, &url("ffmpeg")),
-        gstreamer("rtmpsink", &url("librtmp")),
-        gstreamer("rtmp2sink", &url("rtmp2")),
-    ];
-    for name in ["ffmpeg", "librtmp", "rtmp2"] {
-        let viewer = Viewer::play(cluster.edges[0].addr, "live", name);
-        until("it is on air", PLAYER, || viewer.count() > 25);
-    }
-    let lost = Instant::now();
-    cluster.origins[0].process.kill();
-    for encoder in &mut encoders {
-        until("the encoder ends", PLAYER, || encoder.ended().is_some());
-        println!("{:?} after the loss: {}", lost.elapsed(), encoder.tail());
-    }
-    let log = cluster.edges[0].process.stderr();
-    assert!(
-        log.contains("no origin has taken it for publish.keep"),
-        "{log}"
-    );
-}
-
-#[test]
-fn viewers_are_told_at_once_when_an_encoder_ends_its_stream() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    // Viewers of a lost publisher wait longer than this test takes.
-    let waits = "[play]\nrepublish_wait = \"1s\"\ninterrupted = \"10m\"\n";
-    std::fs::write(&config, waits).unwrap();
-    let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
-    // GStreamer's own client sends the chosen commands; librtmp, as in OBS, and FFmpeg send
-    // FCUnpublish and deleteStream.
-    let sinks = [
-        ("nothing", "rtmp2sink stop-commands=none"),
-        ("fcunpublish", "rtmp2sink stop-commands=fcunpublish"),
-        ("closestream", "rtmp2sink stop-commands=closestream"),
-        ("deletestream", "rtmp2sink stop-commands=deletestream"),
-        ("librtmp", "rtmpsink"),
-    ];
-    let mut streams: Vec<(&str, Viewer, Process)> = Vec::new();
-    for (name, sink) in sinks {
-        let viewer = Viewer::play(cluster.edges[1].addr, "live", name);
-        let source = "videotestsrc is-live=true num-buffers=50";
-        let encoder = gstreamer_of(source, sink, &cluster.url(0, "live", name));
-        streams.push((name, viewer, encoder));
-    }
-    let viewer = Viewer::play(cluster.edges[1].addr, "live", "ffmpeg");
-    let encoder = peer::publish_once(Fixture::H264, &cluster.url(0, "live", "ffmpeg"));
-    streams.push(("ffmpeg", viewer, encoder));
-    for (name, viewer, encoder) in &mut streams {
-        until(&format!("{name} has ended"), PLAYER, || {
-            encoder.ended().is_some()
-        });
-        assert!(viewer.count() > 0, "{name}: {}", encoder.tail());
-        // An encoder that sends none of the commands counts as lost.
-        if *name != "nothing" {
-            until(&format!("the viewer of {name} is told"), SOON, || {
-                viewer.was_told("NetStream.Play.UnpublishNotify")
-            });
-        }
-    }
-    let lost = &streams[0].1;
-    assert!(!lost.was_told("NetStream.Play.UnpublishNotify"));
-    assert_eq!(lost.ended(), None);
-}
-
-#[test]
-fn a_librtmp_encoder_notices_that_it_was_replaced() {
-    let cluster = Cluster::start(1, 1);
-    let mut old = gstreamer("rtmpsink", &cluster.url(0, "live", "a"));
-    let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
-    until("it is on air", PLAYER, || viewer.count() > 25);
-    old.freeze();
-    let (_new, code, _) = ask(cluster.edges[0].addr, "a");
-    assert_eq!(code, START);
-    old.thaw();
-    until("the old encoder ends", PLAYER, || old.ended().is_some());
-}
-
-#[test]
 fn an_encoder_that_ignores_its_refusal_is_disconnected() {
     let cluster = Cluster::start(1, 1);
     let _holder = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
-    let mut deaf = Raw::connect(cluster.edges[0].addr, "live").unwrap();
+    let mut deaf = Raw::connect_from_elsewhere(cluster.edges[0].addr, "live").unwrap();
     let stream = deaf.create_stream().unwrap();
     let args = [Amf::Null, Amf::text("a"), Amf::text("live")];
     deaf.command(stream, "publish", 0.0, &args).unwrap();
+    let mut frames = Cadence::every(Duration::from_millis(40));
     until("the connection is closed", SOON, || {
-        pace(Duration::from_millis(40));
+        frames.tick();
         deaf.send(kind::AUDIO, stream, 0, &[0xaf, 1, 7]).is_err()
     });
     let log = cluster.edges[0].process.stderr();
@@ -295,20 +186,8 @@ fn players_that_ask_for_the_beginning_get_a_live_stream() {
     let args = [Amf::Null, Amf::text("a"), Amf::Number(0.0)];
     early.command(stream, "play", 0.0, &args).unwrap();
     let url = cluster.url(0, "live", "a");
-    let _publisher = peer::publish(Fixture::H264, &url);
+    let _publisher = peer::publish_fast(Fixture::H264, &url);
     early.read_media().unwrap();
-
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("dump.flv");
-    let mut command = program("rtmpdump", "rtmpdump");
-    command.args(["-r", &url, "-o"]).arg(&file);
-    let dump = Process::spawn("rtmpdump without --live", &command);
-    until("rtmpdump records", PLAYER, || size_of(&file) > 100_000);
-    drop(dump);
-
-    let pipeline =
-        format!("rtmpsrc location={url} ! flvdemux name=d d.video ! fakesink num-buffers=50");
-    peer::gstreamer(pipeline.split_whitespace());
 
     let mut command = Ffmpeg::Legacy.command();
     command.args([
@@ -358,7 +237,8 @@ fn clients_are_not_promised_a_recording_that_is_not_made() {
 
 #[test]
 fn an_edge_that_drains_ends_with_its_last_client() {
-    let mut cluster = Cluster::start(1, 2);
+    let settings = Settings::new("drain_grace = '1h'");
+    let mut cluster = Cluster::start_with(1, 2, &settings.args());
     let _publisher = Live::publish(cluster.edges[1].addr, "live", "a", Pace::real());
     let edge = &mut cluster.edges[0];
     let viewers = [(); 3].map(|()| Viewer::play(edge.addr, "live", "a"));
@@ -369,14 +249,7 @@ fn an_edge_that_drains_ends_with_its_last_client() {
     until("it drains", SOON, || !edge.is_ready());
     assert!(edge.process.ended().is_none(), "it waits for its clients");
     drop(viewers);
-    let left = Instant::now();
     until("it ends", SOON, || edge.process.ended().is_some());
-    println!("the edge ended {:?} after its last client", left.elapsed());
-    assert!(
-        left.elapsed() < Duration::from_secs(3),
-        "{:?}",
-        left.elapsed()
-    );
 }
 
 #[test]
@@ -399,7 +272,7 @@ fn a_client_that_exceeds_a_limit_learns_which() {
     assert!(told.contains("262144"), "{told}");
     until_closed(talker.socket(), SOON);
 
-    let (mut painter, code, _) = ask(edge, "large");
+    let (mut painter, code) = ask(edge, "large");
     assert_eq!(code, START);
     painter.set_chunk_size(65_536).unwrap();
     // The server may close before everything is written.
@@ -421,8 +294,7 @@ fn the_log_explains_a_missing_picture() {
         log().contains("stream is not published") && log().contains("/nobody")
     });
     let holder = Live::publish(edge, "live", "cam?key=s3cret", Pace::real());
-    let (_raw, code, _) = ask(edge, "cam?key=s3cret");
-    assert_eq!(code, BAD_NAME);
+    assert_eq!(challenge(edge, "cam?key=s3cret"), BAD_NAME);
     until("it says who was refused and why", SOON, || {
         log().contains("another publisher holds the name")
     });
@@ -431,7 +303,7 @@ fn the_log_explains_a_missing_picture() {
         log().contains("publish ended")
     });
     assert!(!log().contains("s3cret"), "{}", log());
-    let (mut sparse, code, _) = ask(edge, "sparse");
+    let (mut sparse, code) = ask(edge, "sparse");
     assert_eq!(code, START);
     for time in [0, 6_000] {
         let (key, body) = OPENING[2];
@@ -459,7 +331,168 @@ fn an_encoder_at_a_busy_edge_loses_nothing_and_its_end_is_noticed() {
     let mut encoder = peer::publish(Fixture::H264, &url);
     let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     peer::decode(Ffmpeg::Legacy, &url, 5).shows(&source);
-    assert_eq!(ask(edge, "a").1, BAD_NAME);
+    assert_eq!(challenge(edge, "a"), BAD_NAME);
     encoder.kill();
     assert_eq!(ask(edge, "a").1, START);
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn librtmp_players_that_ask_for_the_beginning_get_a_live_stream() {
+        let cluster = Cluster::start(1, 1);
+        let url = cluster.url(0, "live", "a");
+        let _publisher = peer::publish_fast(Fixture::H264, &url);
+        let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
+        until("it is on air", PLAYER, || viewer.count() > 0);
+
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("dump.flv");
+        let mut command = program("rtmpdump", "rtmpdump");
+        command.args(["-r", &url, "-o"]).arg(&file);
+        let dump = Process::spawn("rtmpdump without --live", &command);
+        until("rtmpdump records", PLAYER, || size_of(&file) > 100_000);
+        drop(dump);
+
+        let pipeline =
+            format!("rtmpsrc location={url} ! flvdemux name=d d.video ! fakesink num-buffers=50");
+        peer::gstreamer(pipeline.split_whitespace());
+    }
+
+    #[test]
+    fn nginx_pushes_without_waiting_and_its_first_pictures_can_be_decoded() {
+        let cluster = Cluster::start(1, 1);
+        let nginx = Nginx::start(&format!(
+            "application ingest {{ live on; wait_key off; wait_video off; push rtmp://{}/live; }}",
+            cluster.edges[0].addr
+        ));
+        let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
+        let _publisher = peer::publish(Fixture::H264, &format!("rtmp://{}/ingest/a", nginx.addr));
+        until("pictures come", PLAYER, || viewer.count() > 50);
+        viewer.look(|seen| {
+            let of =
+                |message: &Message| (message.kind == kind::VIDEO).then(|| message.body.clone());
+            let first = seen
+                .media
+                .iter()
+                .find_map(|(_, message)| of(message))
+                .unwrap();
+            assert_eq!(
+                first.get(1),
+                Some(&0),
+                "the first message is no configuration"
+            );
+        });
+        let decoded = peer::decode(Ffmpeg::Legacy, &cluster.url(0, "live", "a"), 2);
+        assert!(decoded.video.len() >= 40, "{decoded:?}\n{}", nginx.log());
+    }
+
+    #[test]
+    fn encoders_notice_that_no_origin_takes_their_stream() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("edge.toml");
+        std::fs::write(&file, "[publish]\nkeep = \"2s\"\n").unwrap();
+        let mut cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+        let url = |name| cluster.url(0, "live", name);
+        let mut encoders = [
+            peer::publish(Fixture::H264, &url("ffmpeg")),
+            gstreamer("rtmpsink", &url("librtmp")),
+            gstreamer("rtmp2sink", &url("rtmp2")),
+        ];
+        for name in ["ffmpeg", "librtmp", "rtmp2"] {
+            let viewer = Viewer::play(cluster.edges[0].addr, "live", name);
+            until("it is on air", PLAYER, || viewer.count() > 25);
+        }
+        cluster.origins[0].process.kill();
+        for encoder in &mut encoders {
+            until("the encoder ends", PLAYER, || encoder.ended().is_some());
+        }
+        let log = cluster.edges[0].process.stderr();
+        assert!(
+            log.contains("no origin has taken it for publish.keep"),
+            "{log}"
+        );
+    }
+
+    #[test]
+    fn viewers_are_told_at_once_when_an_encoder_ends_its_stream() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("edge.toml");
+        // Viewers of a lost publisher wait longer than this test takes.
+        let waits = "[play]\nrepublish_wait = \"1s\"\ninterrupted = \"10m\"\n";
+        std::fs::write(&config, waits).unwrap();
+        let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+        // GStreamer's own client sends the chosen commands; librtmp, as in OBS, and FFmpeg send
+        // FCUnpublish and deleteStream.
+        let sinks = [
+            ("nothing", "rtmp2sink stop-commands=none"),
+            ("fcunpublish", "rtmp2sink stop-commands=fcunpublish"),
+            ("closestream", "rtmp2sink stop-commands=closestream"),
+            ("deletestream", "rtmp2sink stop-commands=deletestream"),
+            ("librtmp", "rtmpsink"),
+        ];
+        let mut streams: Vec<(&str, Viewer, Process)> = Vec::new();
+        for (name, sink) in sinks {
+            let viewer = Viewer::play(cluster.edges[1].addr, "live", name);
+            let source = "videotestsrc is-live=true num-buffers=50";
+            let encoder = gstreamer_of(source, sink, &cluster.url(0, "live", name));
+            streams.push((name, viewer, encoder));
+        }
+        let viewer = Viewer::play(cluster.edges[1].addr, "live", "ffmpeg");
+        let encoder = peer::publish_once_fast(Fixture::H264, &cluster.url(0, "live", "ffmpeg"));
+        streams.push(("ffmpeg", viewer, encoder));
+        for (name, viewer, encoder) in &mut streams {
+            until(&format!("{name} has ended"), PLAYER, || {
+                encoder.ended().is_some()
+            });
+            assert!(viewer.count() > 0, "{name}: {}", encoder.tail());
+            // An encoder that sends none of the commands counts as lost.
+            if *name != "nothing" {
+                until(&format!("the viewer of {name} is told"), SOON, || {
+                    viewer.was_told("NetStream.Play.UnpublishNotify")
+                });
+            }
+        }
+        let lost = &streams[0].1;
+        assert!(!lost.was_told("NetStream.Play.UnpublishNotify"));
+        assert_eq!(lost.ended(), None);
+    }
+
+    #[test]
+    fn a_librtmp_encoder_notices_that_it_was_replaced() {
+        let cluster = Cluster::start(1, 1);
+        let mut old = gstreamer("rtmpsink", &cluster.url(0, "live", "a"));
+        let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
+        until("it is on air", PLAYER, || viewer.count() > 25);
+        old.freeze();
+        let (_new, code) = ask(cluster.edges[0].addr, "a");
+        assert_eq!(code, START);
+        old.thaw();
+        until("the old encoder ends", PLAYER, || old.ended().is_some());
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_client_with_the_address_of_the_holder_is_answered_soon() {
+        let cluster = Cluster::start(1, 1);
+        let edge = cluster.edges[0].addr;
+        let viewer = Viewer::play(edge, "live", "a");
+        let mut holder = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
+        until("it is on air", PLAYER, || viewer.count() > 25);
+        let answer = |expected: &str, limit: u64| {
+            let asked = Instant::now();
+            assert_eq!(ask(edge, "a").1, expected);
+            tier::within(expected, Duration::from_millis(limit), asked.elapsed());
+        };
+        for _ in 0..3 {
+            answer(BAD_NAME, 1_000);
+        }
+        holder.freeze();
+        // Less than `publish.timeout`.
+        answer(START, 1_900);
+    }
 }

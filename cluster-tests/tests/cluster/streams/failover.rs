@@ -1,20 +1,14 @@
 //! If an origin fails, its streams pause, and no connection is closed.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::Message;
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, Viewer, until, until_some};
+use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, tier, until, until_some};
 
 /// The number of viewers.
 const VIEWERS: usize = 50;
-
-/// The longest permitted pause of the video.
-const LONGEST_GAP: Duration = Duration::from_secs(10);
 
 /// Real time, with small frames, because fifty viewers store everything they receive.
 fn small() -> Pace {
@@ -32,47 +26,25 @@ fn fifty_viewers_play_on_when_the_owning_origin_is_killed() {
     let viewers: Vec<Viewer> = (0..VIEWERS)
         .map(|number| Viewer::play(edges[number % 2], "live", "a"))
         .collect();
-    until("everybody watches", Duration::from_secs(20), || {
+    until("everybody watches", SOON, || {
         viewers.iter().all(|viewer| viewer.count() > 40)
     });
 
     let owner = owner_of(&cluster, "a");
-    let killed = Instant::now();
     cluster.origins[owner].process.kill();
-    println!("killed origin-{owner}");
 
-    // All viewers must receive what is sent long after the failure.
-    let plays_on = |viewer: &Viewer| {
-        viewer.look(|seen| {
-            assert_eq!(seen.ended, None, "a viewer's connection was closed");
-            let Some((at, last)) = seen.media.last() else {
-                return false;
-            };
-            at.duration_since(killed) > LONGEST_GAP / 4 && live.sent_lately(last, 40)
-        })
-    };
-    until("everybody plays on", LONGEST_GAP * 3, || {
-        assert!(!live.is_over(), "the publisher's connection was closed");
-        viewers.iter().all(plays_on)
-    });
+    live.go_on(25);
+    let after = live.newest();
+    viewers.iter().for_each(|viewer| viewer.until_got(&after));
     live.go_on(100);
     let sent = live.leave();
-    let mut longest = Duration::ZERO;
-    let mut missed_most = 0;
     for viewer in &viewers {
         viewer.until_got(sent.last().unwrap());
         assert_eq!(viewer.ended(), None, "a viewer's connection was closed");
-        longest = longest.max(viewer.look(|seen| longest_gap(&seen.media)));
         viewer.look(|seen| is_in_order(&seen.media, &sent));
-        missed_most = missed_most.max(viewer.look(|seen| missed(&seen.media, &sent)));
+        let missed = viewer.look(|seen| missed(&seen.media, &sent));
+        assert_eq!(missed, 0, "the publisher's edge repeats what was lost");
     }
-    println!(
-        "kill -9 of the owning origin with {VIEWERS} viewers: the longest gap was {} ms, \
-         the most messages missed by a viewer were {missed_most}",
-        longest.as_millis()
-    );
-    assert!(longest < LONGEST_GAP, "{longest:?}");
-    assert_eq!(missed_most, 0, "the publisher's edge repeats what was lost");
 }
 
 #[test]
@@ -81,12 +53,12 @@ fn a_draining_origin_hands_its_streams_over() {
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let live = Live::publish(edges[0], "live", "a", small());
     let viewers = edges.map(|edge| Viewer::play(edge, "live", "a"));
-    until("both watch", Duration::from_secs(20), || {
+    until("both watch", SOON, || {
         viewers.iter().all(|viewer| viewer.count() > 40)
     });
     let owner = owner_of(&cluster, "a");
     cluster.origins[owner].process.terminate();
-    until("the origin is gone", Duration::from_secs(60), || {
+    until("the origin is gone", SOON, || {
         cluster.origins[owner].process.ended().is_some()
     });
     assert_eq!(
@@ -98,9 +70,6 @@ fn a_draining_origin_hands_its_streams_over() {
     for viewer in &viewers {
         viewer.until_got(sent.last().unwrap());
         assert_eq!(viewer.ended(), None, "a viewer's connection was closed");
-        let longest = viewer.look(|seen| longest_gap(&seen.media));
-        println!("the longest gap was {} ms", longest.as_millis());
-        assert!(longest < LONGEST_GAP, "{longest:?}");
         viewer.judge(&sent);
     }
 }
@@ -111,17 +80,15 @@ fn viewers_stay_when_no_origin_is_left_and_play_on_when_one_is_back() {
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let live = Live::publish(edges[0], "live", "a", small());
     let viewers = edges.map(|edge| Viewer::play(edge, "live", "a"));
-    until("both watch", Duration::from_secs(20), || {
+    until("both watch", SOON, || {
         viewers.iter().all(|viewer| viewer.count() > 40)
     });
     // Frozen, not killed, because a new process might not get the same port.
     cluster.origins[0].process.freeze();
     let before = live.count();
-    until(
-        "some time passes at the publisher",
-        Duration::from_secs(20),
-        || live.count() > before + 100,
-    );
+    until("some time passes at the publisher", SOON, || {
+        live.count() > before + 100
+    });
     cluster.origins[0].process.thaw();
     live.go_on(100);
     let sent = live.leave();
@@ -138,13 +105,11 @@ fn a_killed_edge_disconnects_only_its_own_clients() {
     let live = Live::publish(edges[0], "live", "a", small());
     let stays = Viewer::play(edges[0], "live", "a");
     let goes = Viewer::play(edges[1], "live", "a");
-    until("both watch", Duration::from_secs(20), || {
+    until("both watch", SOON, || {
         stays.count() > 40 && goes.count() > 40
     });
     cluster.edges[1].process.kill();
-    until("its viewer is gone", Duration::from_secs(20), || {
-        goes.ended().is_some()
-    });
+    until("its viewer is gone", SOON, || goes.ended().is_some());
     live.go_on(100);
     let sent = live.leave();
     stays.until_got(sent.last().unwrap());
@@ -155,17 +120,13 @@ fn a_killed_edge_disconnects_only_its_own_clients() {
 #[track_caller]
 fn owner_of(cluster: &Cluster, name: &str) -> usize {
     let stream = format!("live/_definst_/{name}");
-    until_some(
-        "an origin says that it owns the stream",
-        Duration::from_secs(5),
-        || {
-            cluster.origins.iter().position(|origin| {
-                let log = origin.process.stderr();
-                log.lines()
-                    .any(|line| line.contains("granted") && line.contains(&stream))
-            })
-        },
-    )
+    until_some("an origin says that it owns the stream", SOON, || {
+        cluster.origins.iter().position(|origin| {
+            let log = origin.process.stderr();
+            log.lines()
+                .any(|line| line.contains("granted") && line.contains(&stream))
+        })
+    })
 }
 
 /// The longest time between two messages.
@@ -207,4 +168,34 @@ fn missed(media: &[(Instant, Message)], sent: &[Message]) -> usize {
         .iter()
         .filter(|message| !got.contains(&message.body[..]))
         .count()
+}
+
+mod timed {
+    use super::*;
+
+    /// The longest permitted pause of the video.
+    const LONGEST_GAP: Duration = Duration::from_secs(8);
+
+    #[test]
+    fn viewers_pause_only_briefly_when_the_owning_origin_is_killed_or_drains() {
+        for signal in [Signal::KILL, Signal::TERM] {
+            let mut cluster = Cluster::start(2, 2);
+            let live = Live::publish(cluster.edges[0].addr, "live", "a", small());
+            let viewers = [0, 1].map(|edge| Viewer::play(cluster.edges[edge].addr, "live", "a"));
+            until("both watch", SOON, || {
+                viewers.iter().all(|viewer| viewer.count() > 10)
+            });
+            let owner = owner_of(&cluster, "a");
+            let origin = &mut cluster.origins[owner].process;
+            origin.signal(signal);
+            until("the origin is gone", SOON, || origin.ended().is_some());
+            live.go_on(10);
+            let after = live.newest();
+            for viewer in &viewers {
+                viewer.until_got(&after);
+                let longest = viewer.look(|seen| longest_gap(&seen.media));
+                tier::within(&format!("a pause after {signal:?}"), LONGEST_GAP, longest);
+            }
+        }
+    }
 }

@@ -83,6 +83,9 @@ fn viewers_get_what_is_published(here: SocketAddr, there: SocketAddr, name: &str
     let early = [here, there].map(|edge| Viewer::play(edge, "live", name));
     let live = Live::publish(here, "live", name, Pace::default());
     live.go_on(A_WHILE);
+    // Both edges have more than the first group of pictures.
+    let newest = live.newest();
+    early.iter().for_each(|viewer| viewer.until_got(&newest));
     let late = [here, there].map(|edge| Viewer::play(edge, "live", name));
     live.go_on(A_WHILE);
     let later = [here, there].map(|edge| Viewer::play(edge, "live", name));

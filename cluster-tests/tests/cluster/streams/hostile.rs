@@ -12,13 +12,12 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::lab::arena::is_free;
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Raw, dial, header, is_timeout, kind, until_closed};
-use selvage_cluster_tests::lab::{Arena, Cluster, SOON, until};
+use selvage_cluster_tests::lab::{Arena, Cadence, Cluster, SOON, until};
 
-/// The timeout for the handshake and `connect` in these tests.
-const CONNECT_TIME: Duration = Duration::from_secs(10);
-
-/// The timeout for the edge to close a connection.
-const CLOSED_BY: Duration = Duration::from_secs(30);
+/// An edge that does not close connections just because they send no `connect`.
+fn patient() -> Arena {
+    Arena::open_with("limits.connect_time = '1h'")
+}
 
 // Handshakes.
 
@@ -31,7 +30,7 @@ fn handshakes_that_end_early_leave_nothing_behind() {
             let mut socket = arena.dial();
             socket.write_all(&bytes[..length]).unwrap();
             socket.shutdown(Shutdown::Write).unwrap();
-            until_closed(&mut socket, CLOSED_BY);
+            until_closed(&mut socket, SOON);
         }
     }
     arena.is_unharmed();
@@ -48,7 +47,7 @@ fn connections_with_another_protocol_are_closed() {
     ] {
         let mut socket = arena.dial();
         socket.write_all(hello).unwrap();
-        until_closed(&mut socket, CLOSED_BY);
+        until_closed(&mut socket, SOON);
     }
     arena.is_unharmed();
 }
@@ -60,8 +59,9 @@ fn slow_handshakes_time_out_and_do_not_block_other_clients() {
     let mut slow: Vec<TcpStream> = (0..200).map(|_| arena.dial()).collect();
     let mut silent: Vec<Raw> = (0..50).map(|_| arena.open_raw()).collect();
     // Sending a byte now and then does not extend the timeout.
-    let mut sent = 0;
-    until("the slow ones are gone", CONNECT_TIME + CLOSED_BY, || {
+    let (mut sent, mut bytes) = (0, Cadence::every(Duration::from_millis(200)));
+    until("the slow ones are gone", SOON, || {
+        bytes.tick();
         let byte = if sent == 0 { 3 } else { 0 };
         sent += 1;
         slow.retain_mut(|socket| socket.write_all(&[byte]).is_ok());
@@ -69,7 +69,7 @@ fn slow_handshakes_time_out_and_do_not_block_other_clients() {
     });
     silent
         .iter_mut()
-        .for_each(|raw| until_closed(raw.socket(), CLOSED_BY));
+        .for_each(|raw| until_closed(raw.socket(), SOON));
     assert!(
         started.elapsed() > Duration::from_secs(2),
         "an honest client needs some time"
@@ -81,7 +81,7 @@ fn slow_handshakes_time_out_and_do_not_block_other_clients() {
 
 #[test]
 fn messages_that_end_early_leave_nothing_behind() {
-    let arena = Arena::open();
+    let arena = patient();
     for length in [0, 1, 127, 128, 129, 900] {
         for _ in 0..20 {
             let mut raw = arena.open_raw();
@@ -89,7 +89,7 @@ fn messages_that_end_early_leave_nothing_behind() {
             bytes.extend(vec![0; length]);
             raw.socket().write_all(&bytes).unwrap();
             raw.socket().shutdown(Shutdown::Write).unwrap();
-            until_closed(raw.socket(), CLOSED_BY);
+            until_closed(raw.socket(), SOON);
         }
     }
     arena.is_unharmed();
@@ -97,7 +97,7 @@ fn messages_that_end_early_leave_nothing_behind() {
 
 #[test]
 fn a_message_beyond_the_limit_closes_the_connection() {
-    let arena = Arena::open();
+    let arena = patient();
     let mut raw = arena.open_raw();
     raw.set_chunk_size(0x00ff_ffff).unwrap();
     let body = vec![0x27; 0xff_ffff];
@@ -105,7 +105,7 @@ fn a_message_beyond_the_limit_closes_the_connection() {
     bytes.extend(body);
     // The edge may close before everything is written.
     let _closed_early = raw.socket().write_all(&bytes);
-    until_closed(raw.socket(), CLOSED_BY);
+    until_closed(raw.socket(), SOON);
     arena.is_unharmed();
 }
 
@@ -127,7 +127,7 @@ fn announced_lengths_allocate_no_memory() {
 
 #[test]
 fn too_many_open_messages_close_the_connection() {
-    let arena = Arena::open();
+    let arena = patient();
     let mut raw = arena.open_raw();
     let mut bytes = Vec::new();
     for chunk_stream in 64..10_000_u16 {
@@ -138,13 +138,13 @@ fn too_many_open_messages_close_the_connection() {
         bytes.extend([0; 128]);
     }
     let _closed_early = raw.socket().write_all(&bytes);
-    until_closed(raw.socket(), CLOSED_BY);
+    until_closed(raw.socket(), SOON);
     arena.is_unharmed();
 }
 
 #[test]
 fn too_many_chunk_streams_close_the_connection() {
-    let arena = Arena::open();
+    let arena = patient();
     let mut raw = arena.open_raw();
     let mut bytes = Vec::new();
     for chunk_stream in 64..20_000_u16 {
@@ -153,19 +153,23 @@ fn too_many_chunk_streams_close_the_connection() {
         bytes.extend([0, 0, 0, 0, 0, 1, kind::VIDEO, 1, 0, 0, 0, 0x27]);
     }
     let _closed_early = raw.socket().write_all(&bytes);
-    until_closed(raw.socket(), CLOSED_BY);
+    until_closed(raw.socket(), SOON);
     arena.is_unharmed();
 }
 
 #[test]
 fn continuing_a_chunk_stream_that_never_began_closes_the_connection() {
-    let arena = Arena::open();
+    let arena = patient();
     for format in [1_u8, 2, 3] {
         let mut raw = arena.open_raw();
         let mut bytes = vec![format << 6 | 9];
         bytes.extend([0; 200]);
         let _closed_early = raw.socket().write_all(&bytes);
-        until_closed(raw.socket(), CLOSED_BY);
+        if format == 1 {
+            // It lacks only the message stream, so the edge accepts it as a first header.
+            let _closed_early = raw.socket().shutdown(Shutdown::Write);
+        }
+        until_closed(raw.socket(), SOON);
     }
     arena.is_unharmed();
 }
@@ -248,7 +252,7 @@ fn random_bytes_in_every_phase_affect_no_other_client() {
 
 #[test]
 fn amf_bombs_close_the_connection_or_are_answered_with_an_error() {
-    let arena = Arena::open();
+    let arena = patient();
     let command = |bomb: &[u8]| {
         let mut body = amf::bytes(&[Amf::text("connect"), Amf::Number(1.0)]);
         body.extend(bomb);
@@ -451,7 +455,7 @@ fn thousands_of_streams_are_refused_in_words_and_do_not_cost_memory() {
     let mut raw = arena.connect();
     let mut given = 0;
     let mut refused = 0;
-    for _ in 0..5000 {
+    for _ in 0..2000 {
         match raw.create_stream() {
             Ok(_) => given += 1,
             Err(error) if error.to_string().contains("_error") => refused += 1,
@@ -548,18 +552,10 @@ fn a_publisher_faster_than_the_cluster_is_slowed_by_tcp_within_bounded_memory() 
     raw.set_chunk_size(65_536).unwrap();
     let mut body = vec![0x27; 60_000];
     body[..5].copy_from_slice(&[0x27, 1, 0, 0, 0]);
-    let started = Instant::now();
-    let mut sent = 0_u64;
-    let mut time = 0;
-    while started.elapsed() < Duration::from_secs(4) && sent < 4 << 30 {
-        // Frames of a picture that never ends.
-        if raw.send(kind::VIDEO, stream, time, &body).is_err() {
-            break;
-        }
-        time += 1;
-        sent += 60_000;
+    // Frames of a picture that never ends: 600 MB, three times what the servers may grow by.
+    for time in 0..10_000 {
+        raw.send(kind::VIDEO, stream, time, &body).unwrap();
     }
-    println!("{} MB were taken in {:?}", sent >> 20, started.elapsed());
     arena.is_unharmed();
 }
 

@@ -1,14 +1,7 @@
 //! What viewers receive when they join a running stream, and the memory that streams need.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
@@ -17,13 +10,13 @@ use selvage_cluster_tests::lab::players::{Kind, Player};
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::weight::{Audience, Streams};
-use selvage_cluster_tests::lab::{Cluster, Dev, PLAYER, Process, pace, until};
+use selvage_cluster_tests::lab::{Cadence, Cluster, Dev, PLAYER, Process, SOON, Viewer, until};
 
 #[test]
 fn ffmpeg_records_a_running_stream_in_every_form() {
     let mut dev = Dev::start(1, 1);
     let url = dev.url(0, "live", "a");
-    let _publisher = peer::publish(Fixture::H264, &url);
+    let _publisher = peer::publish_fast(Fixture::H264, &url);
     joined_in_mid_stream(dev.rtmp(0));
     let folder = tempfile::tempdir().unwrap();
     for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
@@ -44,30 +37,6 @@ fn ffmpeg_records_a_running_stream_in_every_form() {
 }
 
 #[test]
-fn players_show_a_running_stream_soon() {
-    let mut dev = Dev::start(1, 1);
-    let url = dev.url(0, "live", "a");
-    let _publisher = peer::publish(Fixture::H264, &url);
-    joined_in_mid_stream(dev.rtmp(0));
-    for player in [
-        Kind::Ffplay,
-        Kind::Mpv,
-        Kind::Vlc,
-        Kind::GStreamer,
-        Kind::GStreamer2,
-    ] {
-        let started = Instant::now();
-        let mut player = Player::play(player, &url);
-        player.until_shown(50, PLAYER);
-        println!(
-            "{:?}: 50 pictures after {:?}",
-            player.kind(),
-            started.elapsed()
-        );
-    }
-}
-
-#[test]
 fn a_published_file_has_no_end_for_its_viewers() {
     let mut dev = Dev::start(1, 1);
     let url = dev.url(0, "live", "a");
@@ -85,7 +54,7 @@ fn a_published_file_has_no_end_for_its_viewers() {
         .wait(PLAYER)
         .well("ffmpeg");
     let film = film.display().to_string();
-    let _publisher = Process::selvage("selvage publish", ["publish", &film, &url]);
+    let _publisher = Process::selvage("selvage publish", ["publish", "--loop", &film, &url]);
     let (mut viewer, _) = play(dev.rtmp(0), "a");
     let properties = next_of(&mut viewer, kind::DATA);
     let values = amf::values(&properties.body).unwrap();
@@ -98,12 +67,11 @@ fn a_published_file_has_no_end_for_its_viewers() {
 
 #[test]
 fn audio_starts_at_once_without_a_key_frame() {
-    let cluster = Cluster::start(1, 2);
-    let studio = Studio::open(cluster.edges[0].addr, "a");
+    let mut studio = Studio::open();
     studio.sound(2_000);
     for edge in [0, 1, 1] {
-        let (mut viewer, from) = play_from(&cluster, edge, &studio);
-        let got = until_sound(&mut viewer);
+        let (mut viewer, from) = studio.play(edge);
+        let got = studio.until_sound(&mut viewer);
         assert!(got.time >= from, "{} is older than {from}", got.time);
         studio.picture(DELTA);
         studio.picture(CONFIG);
@@ -114,8 +82,8 @@ fn audio_starts_at_once_without_a_key_frame() {
             "a picture came without its key frame"
         );
     }
-    let (mut viewer, _) = play_from(&cluster, 1, &studio);
-    until_sound(&mut viewer);
+    let (mut viewer, _) = studio.play(1);
+    studio.until_sound(&mut viewer);
     studio.picture(DELTA);
     studio.picture(KEY);
     studio.picture(DELTA);
@@ -125,17 +93,16 @@ fn audio_starts_at_once_without_a_key_frame() {
 
 #[test]
 fn viewers_do_not_join_at_an_old_key_frame() {
-    let cluster = Cluster::start(1, 2);
-    let studio = Studio::open(cluster.edges[0].addr, "a");
+    let mut studio = Studio::open();
     studio.picture(KEY);
     studio.sound(3_000);
     // This viewer is close enough to start with a key frame; the others start with audio.
-    let (mut early, _) = play_from(&cluster, 1, &studio);
+    let (mut early, _) = studio.play(1);
     assert_eq!(next_picture(&mut early).body[..2], KEY);
     studio.sound(14_000);
     for edge in [0, 1] {
-        let (mut viewer, from) = play_from(&cluster, edge, &studio);
-        let got = until_sound(&mut viewer);
+        let (mut viewer, from) = studio.play(edge);
+        let got = studio.until_sound(&mut viewer);
         assert!(got.time >= from, "{} is older than {from}", got.time);
         studio.picture(KEY);
         let key = next_picture(&mut viewer);
@@ -146,21 +113,23 @@ fn viewers_do_not_join_at_an_old_key_frame() {
 
 #[test]
 fn a_stream_without_key_frames_is_played_from_the_head() {
-    let cluster = Cluster::start(1, 2);
-    let studio = Studio::open(cluster.edges[0].addr, "a");
+    let mut studio = Studio::open();
     studio.picture(KEY);
-    let film = |seconds: u32| {
-        for _ in 0..seconds * 10 {
-            studio.sound(100);
-            studio.picture(DELTA);
+    let film = |studio: &mut Studio, seconds: u32| {
+        for _ in 0..seconds {
+            for _ in 0..10 {
+                studio.send_sound(100);
+                studio.picture(DELTA);
+            }
+            studio.until_delivered();
         }
     };
-    film(12);
+    film(&mut studio, 12);
     for edge in [0, 1, 1] {
-        let (mut viewer, from) = play_from(&cluster, edge, &studio);
-        until_sound(&mut viewer);
+        let (mut viewer, from) = studio.play(edge);
+        studio.until_sound(&mut viewer);
         // An edge waits for a few seconds when it starts to receive the stream.
-        film(6);
+        film(&mut studio, 6);
         let picture = next_picture(&mut viewer);
         assert!(
             picture.body[..2] == DELTA && picture.time >= from,
@@ -177,27 +146,25 @@ fn memory_per_stream_follows_its_media() {
     let processes = || cluster.edges.iter().chain(&cluster.origins);
     let mut streams = Streams::publish(cluster.edges[0].addr, STREAMS, BITS).unwrap();
     let audience = Audience::watch(cluster.edges[1].addr, STREAMS).unwrap();
-    streams.go_on(1, 2).unwrap();
+    let mut sent = 0;
+    let mut go_on = || {
+        streams.go_on(1, 4).unwrap();
+        sent += STREAMS as u64 * BITS / 8;
+        until("the viewers have nearly everything", PLAYER, || {
+            audience.received() > sent * 9 / 10
+        });
+    };
+    go_on();
     let before: Vec<u64> = processes().map(|node| node.process.resident()).collect();
-    streams.go_on(12, 2).unwrap();
-    let sent = STREAMS as u64 * BITS / 8 * 13;
-    until("the viewers have nearly everything", PLAYER, || {
-        audience.received() > sent * 9 / 10
-    });
-    // Buffers in use are freed, and returned to the system.
-    let mut received = 0;
-    while received != audience.received() {
-        received = audience.received();
-        pace(Duration::from_secs(1));
-    }
+    (0..12).for_each(|_| go_on());
     // Eight seconds are kept, of which one was there before.
     let payload = STREAMS as u64 * BITS / 8 * 7;
     for (node, before) in processes().zip(before) {
-        let grown = node.process.resident().saturating_sub(before);
-        let share = grown as f64 / payload as f64;
-        println!("{}: {share:.2} of the payload it keeps", node.id);
-        // Includes buffers in use and the allocator's overhead.
-        assert!(share < 2.0, "{}: {grown} bytes for {payload}", node.id);
+        // Buffers in use are freed, and returned to the system. The allocator's overhead remains.
+        let what = format!("{} has grown by less than twice {payload} bytes", node.id);
+        until(&what, SOON, || {
+            node.process.resident().saturating_sub(before) < 2 * payload
+        });
     }
 }
 
@@ -206,27 +173,25 @@ const CONFIG: [u8; 2] = [0x17, 0];
 const KEY: [u8; 2] = [0x17, 1];
 const DELTA: [u8; 2] = [0x27, 1];
 
-/// A publisher with continuous audio: 20 ms of audio every 2 ms. Video frames are sent on
+/// A cluster with a publisher whose clock advances as it sends audio. Video frames are sent on
 /// request.
 struct Studio {
-    say: Sender<Say>,
-    time: Arc<AtomicU32>,
-}
-
-enum Say {
-    Picture([u8; 2]),
-    /// This many milliseconds of audio at once.
-    Sound(u32),
+    raw: Raw,
+    stream: u32,
+    time: u32,
+    /// They show what has arrived at the origin, and at the edges that have viewers.
+    witnesses: Vec<Viewer>,
+    cluster: Cluster,
 }
 
 impl Studio {
-    fn open(edge: SocketAddr, name: &str) -> Self {
-        let mut raw = Raw::connect(edge, "live").unwrap();
+    /// Publishes at edge 0. Neither that nor edge 1 has a viewer yet.
+    fn open() -> Self {
+        let cluster = Cluster::start(1, 3);
+        let witnesses = vec![Viewer::play(cluster.edges[2].addr, "live", "a")];
+        let mut raw = Raw::connect(cluster.edges[0].addr, "live").unwrap();
         let stream = raw.create_stream().unwrap();
-        assert_eq!(
-            raw.publish(stream, name).unwrap(),
-            "NetStream.Publish.Start"
-        );
+        assert_eq!(raw.publish(stream, "a").unwrap(), "NetStream.Publish.Start");
         // Properties of a file.
         let properties = ["width", "duration"].map(|name| (name.into(), Amf::Number(320.0)));
         let properties = Amf::Object(properties.into());
@@ -238,59 +203,78 @@ impl Studio {
         raw.send(kind::DATA, stream, 0, &properties).unwrap();
         raw.send(kind::VIDEO, stream, 0, &picture(CONFIG)).unwrap();
         raw.send(kind::AUDIO, stream, 0, b"\xaf\0\x12\x10").unwrap();
-        let (say, asked) = mpsc::channel();
-        let time = Arc::new(AtomicU32::new(0));
-        let clock = Arc::clone(&time);
-        std::thread::spawn(move || {
-            loop {
-                let sound = match asked.recv_timeout(Duration::from_millis(2)) {
-                    Ok(Say::Picture(head)) => {
-                        let now = clock.load(Ordering::SeqCst);
-                        raw.send(kind::VIDEO, stream, now, &picture(head)).unwrap();
-                        continue;
-                    }
-                    Ok(Say::Sound(ms)) => ms,
-                    Err(mpsc::RecvTimeoutError::Timeout) => 20,
-                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
-                };
-                for _ in 0..sound / 20 {
-                    let now = clock.fetch_add(20, Ordering::SeqCst);
-                    if raw
-                        .send(kind::AUDIO, stream, now, b"\xaf\x01sound")
-                        .is_err()
-                    {
-                        return;
-                    }
-                }
-            }
-        });
-        Self { say, time }
-    }
-
-    fn picture(&self, head: [u8; 2]) {
-        self.say.send(Say::Picture(head)).unwrap();
-    }
-
-    fn sound(&self, ms: u32) {
-        let until = self.time.load(Ordering::SeqCst) + ms;
-        self.say.send(Say::Sound(ms)).unwrap();
-        while self.time.load(Ordering::SeqCst) < until {
-            pace(Duration::from_millis(1));
+        Self {
+            raw,
+            stream,
+            time: 0,
+            witnesses,
+            cluster,
         }
+    }
+
+    fn picture(&mut self, head: [u8; 2]) {
+        self.raw
+            .send(kind::VIDEO, self.stream, self.time, &picture(head))
+            .unwrap();
+    }
+
+    /// Sends this many milliseconds of audio, no faster than the cluster delivers it.
+    fn sound(&mut self, ms: u32) {
+        for _ in 0..ms / 1_000 {
+            self.send_sound(1_000);
+            self.until_delivered();
+        }
+    }
+
+    fn send_sound(&mut self, ms: u32) {
+        (0..ms / 20).for_each(|_| self.send_frame(20));
+    }
+
+    fn send_frame(&mut self, ms: u32) {
+        self.raw
+            .send(kind::AUDIO, self.stream, self.time, b"\xaf\x01sound")
+            .unwrap();
+        self.time += ms;
+    }
+
+    /// Waits until the witnesses have everything. A new witness needs new audio, which is very
+    /// short, so that the wait hardly advances the clock.
+    fn until_delivered(&mut self) {
+        let time = self.time;
+        until("the audio is delivered", SOON, || {
+            self.send_frame(1);
+            self.witnesses.iter().all(|witness| {
+                witness.look(|seen| seen.media.last().is_some_and(|(_, it)| it.time >= time))
+            })
+        });
+    }
+
+    /// Plays the stream at an edge that has received everything sent before. Returns a time one
+    /// second before the newest audio.
+    fn play(&mut self, edge: usize) -> (Raw, u32) {
+        self.until_delivered();
+        let edge = self.cluster.edges[edge].addr;
+        let (viewer, _) = play(edge, "a");
+        self.witnesses.push(Viewer::play(edge, "live", "a"));
+        (viewer, self.time.saturating_sub(1_000))
+    }
+
+    /// Sends audio until the viewer has some: see [`until_sound`].
+    fn until_sound(&mut self, viewer: &mut Raw) -> Message {
+        std::thread::scope(|scope| {
+            let reading = scope.spawn(|| until_sound(viewer));
+            let mut frames = Cadence::every(Duration::from_millis(20));
+            while !reading.is_finished() {
+                frames.tick();
+                self.send_frame(20);
+            }
+            reading.join().unwrap()
+        })
     }
 }
 
 fn picture(head: [u8; 2]) -> Vec<u8> {
     [&head[..], b"\0\0\0picture"].concat()
-}
-
-/// Plays the stream at an edge that has received everything sent before. Returns a time one
-/// second before the newest audio.
-fn play_from(cluster: &Cluster, edge: usize, studio: &Studio) -> (Raw, u32) {
-    // Messages need a moment to arrive.
-    pace(Duration::from_millis(100));
-    let from = studio.time.load(Ordering::SeqCst).saturating_sub(1_000);
-    (play(cluster.edges[edge].addr, "a").0, from)
 }
 
 fn play(edge: SocketAddr, name: &str) -> (Raw, u32) {
@@ -386,4 +370,25 @@ fn tracks(url: &str) -> Vec<String> {
         tracks.dedup();
     }
     tracks
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn players_show_a_running_stream_soon() {
+        let mut dev = Dev::start(1, 1);
+        let url = dev.url(0, "live", "a");
+        let _publisher = peer::publish(Fixture::H264, &url);
+        joined_in_mid_stream(dev.rtmp(0));
+        for player in [
+            Kind::Ffplay,
+            Kind::Mpv,
+            Kind::Vlc,
+            Kind::GStreamer,
+            Kind::GStreamer2,
+        ] {
+            Player::play(player, &url).until_shown(50, PLAYER);
+        }
+    }
 }

@@ -25,32 +25,36 @@ fn says(obs: &Obs, text: &str) {
     });
 }
 
-#[test]
-fn obs_publishes_with_a_stream_key_or_a_password_until_that_is_revoked() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, RULES).unwrap();
-    let cluster = Cluster::start_with(1, 1, &["--config", config.to_str().unwrap()]);
-    let edge = cluster.edges[0].addr;
+mod needs_system {
+    use super::*;
 
-    let viewer = Viewer::play(edge, "live", "amy");
-    let obs = Obs::publish(edge, "live", "k-7Qm4vT", None);
-    until("the stream key is accepted", PLAYER, || viewer.count() > 20);
-    let refused = Obs::publish(edge, "live", "amy", None);
-    says(&refused, "The key is not valid");
-    says(&refused, "Streaming Stop");
-    drop(refused);
+    #[test]
+    fn obs_publishes_with_a_stream_key_or_a_password_until_that_is_revoked() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("edge.toml");
+        std::fs::write(&config, RULES).unwrap();
+        let cluster = Cluster::start_with(1, 1, &["--config", config.to_str().unwrap()]);
+        let edge = cluster.edges[0].addr;
 
-    let studio = Viewer::play(edge, "studio", "a");
-    let login = Some(("amy", "Sesam-7"));
-    let with_login = Obs::publish(edge, "studio", "a", login);
-    until("the password is accepted", PLAYER, || studio.count() > 20);
-    drop(with_login);
-    let refused = Obs::publish(edge, "studio", "a", Some(("amy", "other")));
-    says(&refused, "Authentication failed: wrong password");
-    drop(refused);
+        let viewer = Viewer::play(edge, "live", "amy");
+        let obs = Obs::publish(edge, "live", "k-7Qm4vT", None);
+        until("the stream key is accepted", PLAYER, || viewer.count() > 20);
+        let refused = Obs::publish(edge, "live", "amy", None);
+        says(&refused, "The key is not valid");
+        says(&refused, "Streaming Stop");
+        drop(refused);
 
-    let other = RULES.replace("k-7Qm4vT", "k-other");
-    std::fs::write(&config, other).unwrap();
-    says(&obs, "Streaming Stop");
+        let studio = Viewer::play(edge, "studio", "a");
+        let login = Some(("amy", "Sesam-7"));
+        let with_login = Obs::publish(edge, "studio", "a", login);
+        until("the password is accepted", PLAYER, || studio.count() > 20);
+        drop(with_login);
+        let refused = Obs::publish(edge, "studio", "a", Some(("amy", "other")));
+        says(&refused, "Authentication failed: wrong password");
+        drop(refused);
+
+        let other = RULES.replace("k-7Qm4vT", "k-other");
+        std::fs::write(&config, other).unwrap();
+        says(&obs, "Streaming Stop");
+    }
 }

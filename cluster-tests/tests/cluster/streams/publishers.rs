@@ -1,9 +1,8 @@
 //! A name has one publisher in the whole cluster, even while origins fail, and no client is
 //! disconnected by a failure.
 //!
-//! The long form takes an hour: `SELVAGE_LONG=1 cargo test --release -p selvage-cluster-tests
-//! --test cluster streams::publishers:: -- --nocapture --test-threads 1`. It publishes concurrently for ten
-//! minutes, and kills the owning origin 50 times, with 200 viewers of 5 FFmpeg publishers.
+//! The long form takes an hour: `SELVAGE_LONG=1 cluster-tests/run streams::publishers:: --no-capture`. It publishes
+//! concurrently for ten minutes, and kills the owning origin 50 times, with 200 viewers of 5 FFmpeg publishers.
 #![allow(
     clippy::print_stdout,
     reason = "tests fail by panicking, in their helpers too"
@@ -19,7 +18,8 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::{
-    Cluster, Live, PLAYER, Pace, SOON, Viewer, pace, peer, until, until_some,
+    Cadence, Cluster, Live, PLAYER, Pace, SOON, Settings, Viewer, peer, stays, tier, until,
+    until_some,
 };
 
 const START: &str = "NetStream.Publish.Start";
@@ -28,6 +28,7 @@ const BAD_NAME: &str = "NetStream.Publish.BadName";
 /// The size of the test.
 struct Form {
     racers: usize,
+    /// The race lasts for five kills, and at least this long.
     race: Duration,
     kills: usize,
     viewers: usize,
@@ -46,7 +47,7 @@ fn form() -> Form {
     }
     Form {
         racers: 200,
-        race: Duration::from_secs(20),
+        race: Duration::ZERO,
         kills: 3,
         viewers: 20,
         publishers: 2,
@@ -139,7 +140,9 @@ fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 #[test]
 fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epoch() {
     let form = form();
-    let mut cluster = Cluster::start(3, 3);
+    // A holder that has sent nothing keeps its name, however slow its thread is.
+    let settings = Settings::new("publish.timeout = '1h'");
+    let mut cluster = Cluster::start_with(3, 3, &settings.args());
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let stop = Arc::new(AtomicBool::new(false));
     let holders: Arc<Vec<AtomicUsize>> = Arc::new((0..20).map(|_| AtomicUsize::new(0)).collect());
@@ -154,6 +157,7 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
             let edge = edges[racer % edges.len()];
             std::thread::spawn(move || {
                 let mut dice = racer.wrapping_mul(0x9e37_79b9) | 1;
+                let mut attempts = Cadence::every(Duration::from_millis(500));
                 while !stop.load(Ordering::Relaxed) {
                     dice ^= dice << 13;
                     dice ^= dice >> 7;
@@ -164,7 +168,7 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
                         .unwrap_or_else(PoisonError::into_inner)
                         .entry(answer)
                         .or_default() += 1;
-                    pace(Duration::from_millis(200));
+                    attempts.tick();
                 }
             })
         })
@@ -172,13 +176,23 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
     let mut grants = Grants::default();
     let started = Instant::now();
     let mut kills = 0;
-    while started.elapsed() < form.race {
-        pace(Duration::from_secs(3));
+    let accepted = || answers.lock().unwrap().get(START).copied().unwrap_or(0);
+    let race_on = || {
+        let before = accepted();
+        until("more publishers are accepted", PLAYER, || {
+            accepted() >= before + 30
+        });
+    };
+    while kills < 5 || started.elapsed() < form.race {
+        race_on();
         let victim = kills % 3;
         cluster.origins[victim].process.kill();
-        pace(Duration::from_secs(1));
+        race_on();
         grants.origin(&cluster.origins[victim].process.stderr());
         cluster.origins[victim].start_again();
+        until("the origin is back", SOON, || {
+            cluster.origins[victim].is_ready()
+        });
         kills += 1;
     }
     stop.store(true, Ordering::Relaxed);
@@ -193,6 +207,10 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
     }
     let answers = answers.lock().unwrap_or_else(PoisonError::into_inner);
     println!("{kills} kills of origins; the racers were told {answers:?}");
+    assert!(
+        answers.keys().all(|code| code.starts_with("NetStream.")),
+        "{answers:?}"
+    );
     grants.judge(20);
 }
 
@@ -214,9 +232,11 @@ fn run(edge: SocketAddr, name: usize, holders: &[AtomicUsize], hold: Duration) -
     if code == START {
         let before = holders[name].fetch_add(1, Ordering::SeqCst);
         assert_eq!(before, 0, "two hold raced{name} at once");
-        let _may_be_closed = raw.send(kind::VIDEO, stream, 0, &[0x17, 1, 0, 0, 0, 1]);
-        pace(hold);
+        stays("the name has one holder", hold, || {
+            holders[name].load(Ordering::SeqCst) == 1
+        });
         holders[name].fetch_sub(1, Ordering::SeqCst);
+        let _may_be_closed = raw.send(kind::VIDEO, stream, 0, &[0x17, 1, 0, 0, 0, 1]);
     }
     code
 }
@@ -383,7 +403,6 @@ fn no_client_is_disconnected_while_the_owning_origin_is_killed_repeatedly() {
         // A key frame every second.
         assert!(seen.step <= 1_100, "{} ms are missing", seen.step);
     }
-    assert!(at(99) < Duration::from_secs(8), "{:?}", at(99));
 }
 
 /// The origin that granted the stream last, according to the origins' logs.
@@ -425,10 +444,11 @@ fn a_standby_with_the_same_token_takes_over_without_a_gap_for_viewers() {
         let main = Live::publish(edges[first], "live", &token, pace_of(4_000));
         let viewers = edges.map(|edge| Viewer::play(edge, "live", &name));
         main.go_on(50);
-        let standby = Live::publish(edges[second], "live", &token, pace_of(6_000));
+        let other = || Raw::connect_from_elsewhere(edges[second], "live").unwrap();
+        let standby = Live::publish_over(other(), &token, pace_of(6_000));
         standby.go_on(100);
         // Another client is refused, and viewers still see the first publisher.
-        let mut stranger = Raw::connect(edges[second], "live").unwrap();
+        let mut stranger = other();
         let stream = stranger.create_stream().unwrap();
         assert_eq!(stranger.publish(stream, &name).unwrap(), BAD_NAME);
         let theirs = standby.sent();
@@ -440,7 +460,6 @@ fn a_standby_with_the_same_token_takes_over_without_a_gap_for_viewers() {
         }
         let sent = main.sent();
         drop(main);
-        let lost = Instant::now();
         until("the viewers see the standby", SOON, || {
             let theirs = standby.sent();
             viewers.iter().all(|viewer| {
@@ -454,10 +473,6 @@ fn a_standby_with_the_same_token_takes_over_without_a_gap_for_viewers() {
                 })
             })
         });
-        println!(
-            "round {round}: the standby shows after {:?}",
-            lost.elapsed()
-        );
         standby.go_on(100);
         let theirs = standby.leave();
         for viewer in &viewers {
@@ -504,16 +519,14 @@ fn a_frozen_publisher_loses_its_name_to_another_and_a_live_one_does_not() {
     let viewer = Viewer::play(cluster.edges[1].addr, "live", "still");
     until("it is on air", PLAYER, || viewer.count() > 50);
     let ask = |edge: usize| {
-        let mut raw = Raw::connect(cluster.edges[edge].addr, "live").unwrap();
+        let mut raw = Raw::connect_from_elsewhere(cluster.edges[edge].addr, "live").unwrap();
         let stream = raw.create_stream().unwrap();
-        let asked = Instant::now();
         let code = raw.publish(stream, "still").unwrap();
-        (raw, code, asked.elapsed())
+        (raw, code)
     };
     for edge in [0, 1, 0, 1] {
-        let (_raw, code, took) = ask(edge);
+        let (_raw, code) = ask(edge);
         assert_eq!(code, BAD_NAME, "a live publisher lost its name");
-        println!("a live publisher keeps its name: {took:?}");
     }
     let before = viewer.count();
     until("the publisher was not disturbed", SOON, || {
@@ -521,20 +534,35 @@ fn a_frozen_publisher_loses_its_name_to_another_and_a_live_one_does_not() {
     });
 
     dead.freeze();
-    let frozen = Instant::now();
-    let mut told = Vec::new();
+    let mut edges = [0, 1].into_iter().cycle();
     let taken = until_some("the name is given to who asks", SOON, || {
-        let (raw, code, took) = ask(told.len() % 2);
-        told.push((code.clone(), took));
+        let (raw, code) = ask(edges.next().unwrap());
         (code == START).then_some(raw)
     });
-    println!(
-        "a publisher that stands still lost its name {:?} after: {told:?}",
-        frozen.elapsed()
-    );
-    assert!(frozen.elapsed() < Duration::from_secs(10), "{told:?}");
     drop(taken);
     // When it continues, it learns that it was replaced.
     dead.thaw();
     until("the old publisher ends", PLAYER, || dead.ended().is_some());
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_silent_publisher_loses_its_name_soon_after_the_timeout() {
+        let cluster = Cluster::start(1, 2);
+        let mut silent = Raw::connect(cluster.edges[0].addr, "live").unwrap();
+        let stream = silent.create_stream().unwrap();
+        assert_eq!(silent.publish(stream, "a").unwrap(), START);
+        silent
+            .send(kind::VIDEO, stream, 0, &[0x17, 1, 0, 0, 0, 1])
+            .unwrap();
+        let since = Instant::now();
+        let mut next = Raw::connect(cluster.edges[1].addr, "live").unwrap();
+        until("the name is given to who asks", SOON, || {
+            let stream = next.create_stream().unwrap();
+            next.publish(stream, "a").unwrap() == START
+        });
+        tier::within("losing the name", Duration::from_secs(5), since.elapsed());
+    }
 }

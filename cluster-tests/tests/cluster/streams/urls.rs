@@ -1,14 +1,9 @@
 //! An address is one stream, wherever a client splits it into application and name. An edge's
 //! name belongs to one edge.
-#![allow(
-    clippy::print_stdout,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
@@ -16,7 +11,7 @@ use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{
-    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, until, until_some,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, ports, until, until_some,
 };
 
 /// A recording of this size contains video.
@@ -190,40 +185,6 @@ fn published(edge: &Node) -> Vec<String> {
 }
 
 #[test]
-fn every_player_finds_the_stream_of_every_encoder_at_the_same_address() {
-    let cluster = Cluster::start(1, 2);
-    let folder = tempfile::tempdir().unwrap();
-    for publisher in PUBLISHERS {
-        let room = format!("{publisher:?}").to_lowercase();
-        let _publishes = publisher.publish(cluster.edges[0].addr, &room);
-        let key = format!("live/{room}/a");
-        until(&format!("{key} is published"), PLAYER, || {
-            published(&cluster.edges[0]).contains(&key)
-        });
-        let plays: Vec<_> = PLAYERS
-            .into_iter()
-            .map(|player| {
-                let file = folder.path().join(format!("{room}-{player:?}.flv"));
-                let process = player.play(cluster.edges[1].addr, &room, &file);
-                (player, file, process)
-            })
-            .collect();
-        for (player, file, mut process) in plays {
-            let what = format!("{player:?} has what {publisher:?} publishes");
-            until(&what, PLAYER, || {
-                let size = std::fs::metadata(&file).map_or(0, |file| file.len());
-                if size < ENOUGH
-                    && let Some(status) = process.ended()
-                {
-                    panic!("{player:?} ended ({status}): {}", process.tail());
-                }
-                size >= ENOUGH
-            });
-        }
-    }
-}
-
-#[test]
 fn untidy_addresses_are_the_same_stream() {
     let cluster = Cluster::start(1, 2);
     let (here, there) = (cluster.edges[0].addr, cluster.edges[1].addr);
@@ -260,11 +221,9 @@ fn untidy_addresses_are_the_same_stream() {
 /// Starts an edge without a configured name, and returns the one that it uses.
 fn nameless(origin: SocketAddr) -> (Process, String) {
     let known = origin.to_string();
-    let args = ["edge", "--origins", &known, "--rtmp", "127.0.0.1:0"];
-    let edge = Process::selvage(
-        "an edge without a name",
-        args.into_iter().chain(["--http", "127.0.0.1:0"]),
-    );
+    let any = ports::any();
+    let args = ["edge", "--origins", &known, "--rtmp", &any, "--http", &any];
+    let edge = Process::selvage("an edge without a name", args);
     let name = until_some("the edge says its name", SOON, || {
         let said = edge.stdout();
         let name = said.split_once("node=")?.1.split_whitespace().next()?;
@@ -313,10 +272,8 @@ fn a_second_edge_of_a_name_waits_and_a_restarted_one_does_not() {
     drop(second);
 
     // After a crash, the edge can use its name again at once.
-    let started = Instant::now();
     first.restart();
     until("the restarted edge is ready", SOON, || first.is_ready());
-    println!("ready {:?} after kill -9", started.elapsed());
     assert!(
         !first.process.stderr().contains("another running edge"),
         "it was kept waiting"
@@ -330,4 +287,42 @@ fn a_second_edge_of_a_name_waits_and_a_restarted_one_does_not() {
     });
     first.process.kill();
     until("it serves", SOON, || waits.is_ready());
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn every_player_finds_the_stream_of_every_encoder_at_the_same_address() {
+        let cluster = Cluster::start(1, 2);
+        let folder = tempfile::tempdir().unwrap();
+        for publisher in PUBLISHERS {
+            let room = format!("{publisher:?}").to_lowercase();
+            let _publishes = publisher.publish(cluster.edges[0].addr, &room);
+            let key = format!("live/{room}/a");
+            until(&format!("{key} is published"), PLAYER, || {
+                published(&cluster.edges[0]).contains(&key)
+            });
+            let plays: Vec<_> = PLAYERS
+                .into_iter()
+                .map(|player| {
+                    let file = folder.path().join(format!("{room}-{player:?}.flv"));
+                    let process = player.play(cluster.edges[1].addr, &room, &file);
+                    (player, file, process)
+                })
+                .collect();
+            for (player, file, mut process) in plays {
+                let what = format!("{player:?} has what {publisher:?} publishes");
+                until(&what, PLAYER, || {
+                    let size = std::fs::metadata(&file).map_or(0, |file| file.len());
+                    if size < ENOUGH
+                        && let Some(status) = process.ended()
+                    {
+                        panic!("{player:?} ended ({status}): {}", process.tail());
+                    }
+                    size >= ENOUGH
+                });
+            }
+        }
+    }
 }

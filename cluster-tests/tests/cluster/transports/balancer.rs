@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish};
 use selvage_cluster_tests::lab::raw::{Raw, is_timeout};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, pace, ports, until};
+use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, Process, SOON, ports, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -38,33 +38,6 @@ fn balancer(folder: &Path, edges: &[Node]) -> (Process, SocketAddr) {
     (process, addr)
 }
 
-#[test]
-fn players_and_publishers_of_rtmpt_may_reach_another_edge_with_each_request() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(3, 3);
-    let (_haproxy, at) = balancer(folder.path(), &cluster.edges);
-    let _publisher = publish(Fixture::H264, &format!("rtmpt://{at}/live/a"));
-    let direct = format!("rtmp://{}/live/a", cluster.edges[0].addr);
-    assert!(peer::packets(Ffmpeg::Legacy, &direct, 3)[0] >= 70);
-    let file = folder.path().join("dump.flv");
-    let mut recorder = peer::rtmpdump(&format!("rtmpt://{at}/live/a"), &file);
-    let records = |more: u64| {
-        let size = || file.metadata().map_or(0, |file| file.len());
-        let target = size() + more;
-        until("rtmpdump has recorded more", PLAYER, || size() >= target);
-    };
-    records(100_000);
-    // Requests that were on their way are repeated through the next origin.
-    for origin in &mut cluster.origins[..2] {
-        origin.restart();
-        until("the origin is back", SOON, || origin.is_ready());
-        records(100_000);
-    }
-    assert_eq!(recorder.ended(), None);
-    let packets = peer::packets(Ffmpeg::Modern, &format!("rtmpt://{at}/live/a"), 3);
-    assert!(packets[0] >= 70, "{packets:?}");
-}
-
 /// Carries RTMP inside HTTP, for clients that do not know how.
 struct Bridge {
     addr: SocketAddr,
@@ -78,7 +51,7 @@ impl Bridge {
             .enable_all()
             .build()
             .unwrap();
-        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let listener = runtime.block_on(TcpListener::bind(ports::any())).unwrap();
         let addr = listener.local_addr().unwrap();
         runtime.spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -150,47 +123,78 @@ async fn post(http: &mut TcpStream, path: &str, body: &[u8]) -> io::Result<Vec<u
     }
 }
 
-/// `SELVAGE_PLAYERS` sets another number: a build that is not optimised is slow.
+/// `SELVAGE_PLAYERS` sets another number.
 fn players() -> usize {
     let given = std::env::var("SELVAGE_PLAYERS").ok();
     given.map_or(200, |given| given.parse().unwrap())
 }
 
-#[test]
-fn many_players_of_rtmpt_share_three_edges() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(1, 3);
-    let (_haproxy, at) = balancer(folder.path(), &cluster.edges);
-    let _publisher = publish(
-        Fixture::AudioOnly,
-        &format!("rtmp://{}/live/a", cluster.edges[0].addr),
-    );
-    let bridge = Bridge::to(at);
-    let play = || {
-        let mut raw = Raw::connect(bridge.addr, "live")?;
-        let stream = raw.create_stream()?;
-        raw.play(stream, "a")?;
-        raw.socket().set_nonblocking(true)?;
-        Ok::<_, io::Error>(raw)
-    };
-    let mut players: Vec<Raw> = std::thread::scope(|scope| {
-        let joining: Vec<_> = (0..players()).map(|_| scope.spawn(play)).collect();
-        let joined = joining.into_iter().map(|player| player.join().unwrap());
-        joined.collect::<io::Result<_>>().unwrap()
-    });
-    // Everybody gets the sound of some seconds, 8 kB each, while all play.
-    let (mut sink, start) = (vec![0; 1 << 16], Instant::now());
-    let mut bytes = vec![0; players.len()];
-    until("everybody has heard some seconds", PLAYER, || {
-        for (raw, bytes) in players.iter_mut().zip(&mut bytes) {
-            match raw.socket().read(&mut sink) {
-                Ok(0) => panic!("a player has lost its connection"),
-                Ok(read) => *bytes += read,
-                Err(error) => assert!(is_timeout(&error), "{error}"),
-            }
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn players_and_publishers_of_rtmpt_may_reach_another_edge_with_each_request() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut cluster = Cluster::start(3, 3);
+        let (_haproxy, at) = balancer(folder.path(), &cluster.edges);
+        let _publisher = publish(Fixture::H264, &format!("rtmpt://{at}/live/a"));
+        let direct = format!("rtmp://{}/live/a", cluster.edges[0].addr);
+        assert!(peer::packets(Ffmpeg::Legacy, &direct, 3)[0] >= 70);
+        let file = folder.path().join("dump.flv");
+        let mut recorder = peer::rtmpdump(&format!("rtmpt://{at}/live/a"), &file);
+        let records = |more: u64| {
+            let size = || file.metadata().map_or(0, |file| file.len());
+            let target = size() + more;
+            until("rtmpdump has recorded more", PLAYER, || size() >= target);
+        };
+        records(100_000);
+        // Requests that were on their way are repeated through the next origin.
+        for origin in &mut cluster.origins[..2] {
+            origin.restart();
+            until("the origin is back", SOON, || origin.is_ready());
+            records(100_000);
         }
-        pace(Duration::from_millis(5));
-        bytes.iter().all(|bytes| *bytes > 40_000)
-    });
-    println!("{} players after {:?}", players.len(), start.elapsed());
+        assert_eq!(recorder.ended(), None);
+        let packets = peer::packets(Ffmpeg::Modern, &format!("rtmpt://{at}/live/a"), 3);
+        assert!(packets[0] >= 70, "{packets:?}");
+    }
+
+    #[test]
+    fn many_players_of_rtmpt_share_three_edges() {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = Cluster::start(1, 3);
+        let (_haproxy, at) = balancer(folder.path(), &cluster.edges);
+        let _publisher = publish(
+            Fixture::AudioOnly,
+            &format!("rtmp://{}/live/a", cluster.edges[0].addr),
+        );
+        let bridge = Bridge::to(at);
+        let play = || {
+            let mut raw = Raw::connect(bridge.addr, "live")?;
+            let stream = raw.create_stream()?;
+            raw.play(stream, "a")?;
+            raw.socket().set_nonblocking(true)?;
+            Ok::<_, io::Error>(raw)
+        };
+        let mut players: Vec<Raw> = std::thread::scope(|scope| {
+            let joining: Vec<_> = (0..players()).map(|_| scope.spawn(play)).collect();
+            let joined = joining.into_iter().map(|player| player.join().unwrap());
+            joined.collect::<io::Result<_>>().unwrap()
+        });
+        // Everybody gets the sound of some seconds, 8 kB each, while all play.
+        let mut sink = vec![0; 1 << 16];
+        let mut reads = Cadence::every(Duration::from_millis(50));
+        let mut bytes = vec![0; players.len()];
+        until("everybody has heard some seconds", PLAYER, || {
+            for (raw, bytes) in players.iter_mut().zip(&mut bytes) {
+                match raw.socket().read(&mut sink) {
+                    Ok(0) => panic!("a player has lost its connection"),
+                    Ok(read) => *bytes += read,
+                    Err(error) => assert!(is_timeout(&error), "{error}"),
+                }
+            }
+            reads.tick();
+            bytes.iter().all(|bytes| *bytes > 40_000)
+        });
+    }
 }

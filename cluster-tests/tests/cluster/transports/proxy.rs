@@ -4,8 +4,8 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
+use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::raw::{Raw, dial, until_closed};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until, until_some};
 
@@ -23,7 +23,7 @@ fn cluster(config: &str) -> Cluster {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(config.as_bytes()).unwrap();
     let path = file.path().display().to_string();
-    Cluster::start_with(1, 1, &["--config", &path, "--rtmps", "127.0.0.1:0"])
+    Cluster::start_with(1, 1, &["--config", &path, "--rtmps", &ports::any()])
 }
 
 fn refused(cluster: &Cluster) -> u64 {
@@ -46,7 +46,7 @@ fn until_seen(cluster: &Cluster, client: &str) {
 fn haproxy(folder: &Path, rtmp: SocketAddr, rtmps: SocketAddr) -> (Process, Vec<SocketAddr>) {
     let ports = ports::free(4);
     let mut text = "global\n  maxconn 200\ndefaults\n  mode tcp\n  timeout connect 5s\n  \
-                    timeout client 60s\n  timeout server 60s\n"
+                    timeout client 60s\n  timeout server 60s\n  timeout check 60s\n"
         .to_owned();
     // Health checks have headers of their own, and TLVs follow the addresses.
     let two = "send-proxy-v2 proxy-v2-options crc32c,unique-id check check-send-proxy inter 200ms";
@@ -63,68 +63,9 @@ fn haproxy(folder: &Path, rtmp: SocketAddr, rtmps: SocketAddr) -> (Process, Vec<
     }
     let config = folder.join("haproxy.cfg");
     std::fs::write(&config, text).unwrap();
-    let program = match Path::new("/usr/sbin/haproxy") {
-        path if path.exists() => path,
-        _ => Path::new("haproxy"),
-    };
-    let mut command = Command::new(program);
+    let mut command = program("haproxy", "haproxy");
     command.arg("-db").arg("-f").arg(&config);
     (Process::spawn("haproxy", &command), ports)
-}
-
-#[test]
-fn haproxy_passes_the_clients_address_in_both_versions_and_before_tls() {
-    let mut cluster = cluster(CONFIG);
-    let folder = tempfile::tempdir().unwrap();
-    let rtmp = cluster.edges[0].addr;
-    let rtmps = cluster.edges[0].process.listening("edge-0", "rtmps");
-    let (mut haproxy, ports) = haproxy(folder.path(), rtmp, rtmps);
-    for (version, port) in ports[..2].iter().enumerate() {
-        let mut raw = until_some("HAProxy lets a client in", SOON, || {
-            assert!(haproxy.ended().is_none(), "{}", haproxy.stderr());
-            Raw::connect(*port, "live").ok()
-        });
-        // The client's port identifies it, because HAProxy uses another one.
-        let client = raw.socket().local_addr().unwrap().to_string();
-        until_seen(&cluster, &client);
-        assert!(raw.create_stream().unwrap() > 0, "version {}", version + 1);
-    }
-    // The client commands over TLS.
-    let film = selvage_cluster_tests::fixture::Fixture::H264.path();
-    for (port, other) in [(ports[2], ports[3]), (ports[3], ports[2])] {
-        let out = folder
-            .path()
-            .join(format!("{}.flv", port.port()))
-            .display()
-            .to_string();
-        let url = |at: SocketAddr| format!("rtmps://{at}/live/a{}", port.port());
-        let film = film.display().to_string();
-        let play = [
-            "play",
-            "--insecure",
-            "--linger",
-            "1",
-            "-o",
-            &out,
-            &url(other),
-        ];
-        let player = Process::selvage("play", play);
-        // The player is there before the first picture.
-        until("the player has opened its file", SOON, || {
-            Path::new(&out).is_file()
-        });
-        let publish = ["publish", "--insecure", &film, &url(port)];
-        let published = Process::selvage("publish", publish).wait(PLAYER);
-        assert!(published.status.success(), "{}", published.stderr);
-        let played = player.wait(PLAYER);
-        assert!(played.status.success(), "{}", played.stderr);
-        assert!(
-            std::fs::metadata(&out).unwrap().len() > 10_000,
-            "{}",
-            played.stderr
-        );
-    }
-    assert_eq!(refused(&cluster), 0, "what HAProxy sends is well");
 }
 
 #[test]
@@ -172,4 +113,63 @@ fn proxy_headers_are_only_accepted_from_configured_load_balancers() {
     let header = b"PROXY TCP4 203.0.113.7 127.0.0.1 1 1935\r\n";
     assert!(Raw::open_behind(cluster.edges[0].addr, header).is_err());
     until("it is counted", SOON, || refused(&cluster) == 1);
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn haproxy_passes_the_clients_address_in_both_versions_and_before_tls() {
+        let mut cluster = cluster(CONFIG);
+        let folder = tempfile::tempdir().unwrap();
+        let rtmp = cluster.edges[0].addr;
+        let rtmps = cluster.edges[0].process.listening("edge-0", "rtmps");
+        let (mut haproxy, ports) = haproxy(folder.path(), rtmp, rtmps);
+        for (version, port) in ports[..2].iter().enumerate() {
+            let mut raw = until_some("HAProxy lets a client in", SOON, || {
+                assert!(haproxy.ended().is_none(), "{}", haproxy.stderr());
+                Raw::connect(*port, "live").ok()
+            });
+            // The client's port identifies it, because HAProxy uses another one.
+            let client = raw.socket().local_addr().unwrap().to_string();
+            until_seen(&cluster, &client);
+            assert!(raw.create_stream().unwrap() > 0, "version {}", version + 1);
+        }
+        // The client commands over TLS.
+        let film = selvage_cluster_tests::fixture::Fixture::H264.path();
+        for (port, other) in [(ports[2], ports[3]), (ports[3], ports[2])] {
+            let out = folder
+                .path()
+                .join(format!("{}.flv", port.port()))
+                .display()
+                .to_string();
+            let url = |at: SocketAddr| format!("rtmps://{at}/live/a{}", port.port());
+            let film = film.display().to_string();
+            let play = [
+                "play",
+                "--insecure",
+                "--linger",
+                "1",
+                "-o",
+                &out,
+                &url(other),
+            ];
+            let player = Process::selvage("play", play);
+            // The player is there before the first picture.
+            until("the player has opened its file", SOON, || {
+                Path::new(&out).is_file()
+            });
+            let publish = ["publish", "--insecure", "--loop", &film, &url(port)];
+            let mut publisher = Process::selvage("publish", publish);
+            until("the player has video", PLAYER, || {
+                std::fs::metadata(&out).unwrap().len() > 10_000
+            });
+            publisher.terminate();
+            let published = publisher.wait(PLAYER);
+            assert!(published.status.success(), "{}", published.stderr);
+            let played = player.wait(PLAYER);
+            assert!(played.status.success(), "{}", played.stderr);
+        }
+        assert_eq!(refused(&cluster), 0, "what HAProxy sends is well");
+    }
 }

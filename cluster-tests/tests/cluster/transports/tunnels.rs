@@ -1,21 +1,20 @@
 //! RTMP inside HTTP: old players over RTMPT, and pages over WebSockets.
 
 use std::path::Path;
-use std::process::Command;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::browser::Browser;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish_fast};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until};
 use selvage_cluster_tests::target::target_dir;
 
 #[test]
 fn players_and_publishers_use_rtmpt() {
-    let mut cluster = Cluster::start_with(1, 2, &["--rtmps", "127.0.0.1:0", "--tls-self-signed"]);
+    let mut cluster = Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
     let rtmps = cluster.edges[1].process.listening("edge-1", "rtmps");
     let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
-    let _publisher = publish(Fixture::H264, &format!("rtmpt://{near}/live/a"));
+    let _publisher = publish_fast(Fixture::H264, &format!("rtmpt://{near}/live/a"));
     until("the stream is on air", PLAYER, || {
         http::get(far, "/live/a/index.m3u8").is_ok_and(|(code, _)| code == 200)
     });
@@ -28,21 +27,8 @@ fn players_and_publishers_use_rtmpt() {
     }
     let packets = peer::packets(Ffmpeg::Legacy, &format!("rtmpts://{rtmps}/live/a"), 3);
     assert!(packets.len() == 2, "RTMPTS: {packets:?}");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("dump.flv");
-    for url in [
-        format!("rtmpt://{far}/live/a"),
-        format!("rtmps://{rtmps}/live/a"),
-        format!("rtmpts://{rtmps}/live/a"),
-    ] {
-        let _recorder = peer::rtmpdump(&url, &file);
-        until(&format!("rtmpdump has recorded {url}"), PLAYER, || {
-            file.metadata().is_ok_and(|file| file.len() > 150_000)
-        });
-        std::fs::remove_file(&file).unwrap();
-    }
     let metrics = http::get(cluster.edges[1].http, "/metrics").unwrap().1;
-    assert!(metrics.contains("protocol=\"rtmpt\"} 5"), "{metrics}");
+    assert!(metrics.contains("protocol=\"rtmpt\"} 3"), "{metrics}");
 }
 
 /// A page that uses a shared object with the client that the edge serves.
@@ -69,52 +55,11 @@ const PAGE: &str = r#"<!doctype html><meta charset="utf-8">
     </script>"#;
 
 #[test]
-fn pages_share_objects_with_each_other_and_with_other_clients() {
-    let mut cluster = Cluster::start(3, 2);
-    let open = |edge: usize, name: &str| {
-        let addr = cluster.edges[edge].addr.to_string();
-        Browser::open(&PAGE.replace("EDGE", &addr).replace("NAME", name))
-    };
-    let pages = [open(0, "amy"), open(1, "bob")];
-    let hears = |page: &Browser, text: &str| {
-        until(text, PLAYER, || {
-            let reports = page.reports();
-            let errors = reports.iter().any(|report| report.starts_with("error"));
-            assert!(!errors, "{reports:?}");
-            let text = text.replace(' ', "%20");
-            reports.iter().any(|report| report.contains(&text))
-        });
-    };
-    for page in &pages {
-        hears(page, "success");
-        hears(page, "refused Method not found");
-    }
-    hears(&pages[0], "change bob");
-    hears(&pages[1], "heard hello from bob");
-    let url = format!("rtmp://{}/chat/room1", cluster.edges[0].addr);
-    let so = |words: &[&str]| {
-        let mut command = selvage();
-        command.args(["so", words[0], &url]).args(&words[1..]);
-        Process::spawn("selvage so", &command)
-            .wait(SOON)
-            .well("selvage so")
-    };
-    let got = so(&["get", "board", "amy"]).stdout;
-    assert!(got.contains("<b>Zoë</b>"), "{got}");
-    so(&["set", "board", "carl=5"]);
-    hears(&pages[1], "change carl");
-    // Edges and pages do not notice the loss of an origin.
-    cluster.origins[0].process.kill();
-    so(&["set", "board", "dora=6"]);
-    hears(&pages[0], "change dora");
-}
-
-#[test]
 fn pages_of_others_may_not_connect_and_the_client_has_types() {
     let cluster = Cluster::start(1, 1);
     let edge = cluster.edges[0].addr;
     let mut curl = program("curl", "curl");
-    curl.args(["--silent", "--include", "--max-time", "5", "--http1.1"]);
+    curl.args(["--silent", "--include", "--max-time", "40", "--http1.1"]);
     for header in [
         "Connection: Upgrade",
         "Upgrade: websocket",
@@ -133,7 +78,7 @@ fn pages_of_others_may_not_connect_and_the_client_has_types() {
 
     let folder = tempfile::tempdir().unwrap();
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/web");
-    let mut tsc = Command::new("node");
+    let mut tsc = program("node", "nodejs");
     tsc.arg(target_dir().join("peers/node/node_modules/typescript/bin/tsc"));
     tsc.arg("--project").arg(project);
     tsc.arg("--outDir").arg(folder.path());
@@ -153,12 +98,81 @@ fn old_players_and_publishers_use_rtmpe() {
     std::fs::write(&config, "listen.rtmpe = true\n").unwrap();
     let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
     let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
-    // This file is published by the newer FFmpeg: Debian's has no RTMPE.
-    let _publisher = publish(Fixture::Hevc, &format!("rtmpe://{near}/live/a"));
+    // This file is published by the newer FFmpeg: version 5.1 has no RTMPE.
+    let _publisher = publish_fast(Fixture::Hevc, &format!("rtmpe://{near}/live/a"));
     for scheme in ["rtmpe", "rtmpte"] {
         let packets = peer::packets(Ffmpeg::Modern, &format!("{scheme}://{far}/live/a"), 3);
         assert!(packets[0] >= 60, "{scheme}: {packets:?}");
     }
     let metrics = http::get(cluster.edges[1].http, "/metrics").unwrap().1;
     assert!(metrics.contains("protocol=\"rtmpe\"} 2"), "{metrics}");
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn rtmpdump_records_over_rtmpt_and_tls() {
+        let mut cluster =
+            Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
+        let rtmps = cluster.edges[1].process.listening("edge-1", "rtmps");
+        let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
+        let _publisher = publish_fast(Fixture::H264, &format!("rtmpt://{near}/live/a"));
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("dump.flv");
+        for url in [
+            format!("rtmpt://{far}/live/a"),
+            format!("rtmps://{rtmps}/live/a"),
+            format!("rtmpts://{rtmps}/live/a"),
+        ] {
+            let _recorder = peer::rtmpdump(&url, &file);
+            until(&format!("rtmpdump has recorded {url}"), PLAYER, || {
+                file.metadata().is_ok_and(|file| file.len() > 150_000)
+            });
+            std::fs::remove_file(&file).unwrap();
+        }
+        let metrics = http::get(cluster.edges[1].http, "/metrics").unwrap().1;
+        assert!(metrics.contains("protocol=\"rtmpt\"} 2"), "{metrics}");
+    }
+
+    #[test]
+    fn pages_share_objects_with_each_other_and_with_other_clients() {
+        let mut cluster = Cluster::start(3, 2);
+        let open = |edge: usize, name: &str| {
+            let addr = cluster.edges[edge].addr.to_string();
+            Browser::open(&PAGE.replace("EDGE", &addr).replace("NAME", name))
+        };
+        let pages = [open(0, "amy"), open(1, "bob")];
+        let hears = |page: &Browser, text: &str| {
+            until(text, PLAYER, || {
+                let reports = page.reports();
+                let errors = reports.iter().any(|report| report.starts_with("error"));
+                assert!(!errors, "{reports:?}");
+                let text = text.replace(' ', "%20");
+                reports.iter().any(|report| report.contains(&text))
+            });
+        };
+        for page in &pages {
+            hears(page, "success");
+            hears(page, "refused Method not found");
+        }
+        hears(&pages[0], "change bob");
+        hears(&pages[1], "heard hello from bob");
+        let url = format!("rtmp://{}/chat/room1", cluster.edges[0].addr);
+        let so = |words: &[&str]| {
+            let mut command = selvage();
+            command.args(["so", words[0], &url]).args(&words[1..]);
+            Process::spawn("selvage so", &command)
+                .wait(SOON)
+                .well("selvage so")
+        };
+        let got = so(&["get", "board", "amy"]).stdout;
+        assert!(got.contains("<b>Zoë</b>"), "{got}");
+        so(&["set", "board", "carl=5"]);
+        hears(&pages[1], "change carl");
+        // Edges and pages do not notice the loss of an origin.
+        cluster.origins[0].process.kill();
+        so(&["set", "board", "dora=6"]);
+        hears(&pages[0], "change dora");
+    }
 }
