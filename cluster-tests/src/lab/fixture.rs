@@ -56,7 +56,29 @@ impl Fixture {
     /// FFmpeg is missing or fails.
     #[track_caller]
     pub fn path(self) -> PathBuf {
-        cached(&format!("{self:?}").to_lowercase(), |path| self.make(path))
+        cached(&format!("{self:?}.flv").to_lowercase(), |path| {
+            self.make(path)
+        })
+    }
+
+    /// Returns a file of the stream that FFmpeg can repeat with `-stream_loop`. It cannot seek in an FLV file with AV1, so that
+    /// one is a Matroska file.
+    ///
+    /// # Panics
+    /// FFmpeg is missing or fails.
+    #[track_caller]
+    pub fn repeatable(self) -> PathBuf {
+        if self != Self::Av1 {
+            return self.path();
+        }
+        cached("av1.mkv", |path| {
+            let mut command = self.ffmpeg().command();
+            command
+                .args(["-v", "error", "-nostdin", "-y", "-i"])
+                .arg(self.path());
+            command.args(["-map", "0", "-c", "copy", "-f", "matroska"]);
+            run(command, path);
+        })
     }
 
     /// Returns a file that repeats the stream for this many seconds.
@@ -65,7 +87,7 @@ impl Fixture {
     /// FFmpeg is missing or fails.
     #[track_caller]
     pub fn lasting(self, seconds: u32) -> PathBuf {
-        cached(&format!("{self:?}-{seconds}s").to_lowercase(), |path| {
+        cached(&format!("{self:?}-{seconds}s.flv").to_lowercase(), |path| {
             let mut command = self.ffmpeg().command();
             command.args(["-v", "error", "-nostdin", "-y", "-stream_loop"]);
             command.arg((seconds.div_ceil(10) - 1).to_string());
@@ -135,7 +157,7 @@ impl Fixture {
 /// FFmpeg is missing or fails.
 #[track_caller]
 pub fn encoded(name: &str, args: &str) -> PathBuf {
-    cached(name, |path| {
+    cached(&format!("{name}.flv"), |path| {
         let mut command = Ffmpeg::Legacy.command();
         command.args(["-v", "error", "-nostdin", "-y"]);
         command.args(args.split_whitespace());
@@ -143,16 +165,16 @@ pub fn encoded(name: &str, args: &str) -> PathBuf {
     })
 }
 
-/// The file `NAME.flv`, which `make` creates unless another test has done so.
+/// The file with this name, which `make` creates unless another test has done so.
 #[track_caller]
 fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
     let folder = target_dir().join("fixtures");
     std::fs::create_dir_all(&folder).expect("the target folder takes folders");
-    let path = folder.join(format!("{name}.flv"));
-    let lock = File::create(path.with_extension("lock")).expect("the folder takes files");
+    let path = folder.join(name);
+    let lock = File::create(folder.join(format!("{name}.lock"))).expect("the folder takes files");
     lock.lock().expect("a file can be locked");
     if !path.is_file() {
-        let unfinished = path.with_extension("unfinished");
+        let unfinished = folder.join(format!("{name}.unfinished"));
         make(&unfinished);
         std::fs::rename(&unfinished, &path).expect("a file can be renamed in its folder");
     }
@@ -163,6 +185,11 @@ fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
 #[track_caller]
 fn write(mut ffmpeg: Command, path: &Path) {
     ffmpeg.args(["-f", "flv", "-flvflags", "no_duration_filesize"]);
+    run(ffmpeg, path);
+}
+
+#[track_caller]
+fn run(mut ffmpeg: Command, path: &Path) {
     let made = ffmpeg.arg(path).output().expect("ffmpeg starts");
     assert!(
         made.status.success(),

@@ -7,7 +7,7 @@
 
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -34,6 +34,8 @@ const SET_DATA_FRAME: &str = "@setDataFrame";
 pub struct Live {
     sent: Arc<Mutex<Vec<(Instant, Message)>>>,
     leave: Arc<AtomicBool>,
+    /// The publisher waits when it has sent this many messages.
+    allowed: Arc<AtomicUsize>,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
 
@@ -46,6 +48,8 @@ pub struct Pace {
     pub from: u32,
     /// The approximate size of a key frame in bytes. Other frames have a tenth.
     pub key_bytes: u32,
+    /// Whether it sends only during [`Live::go_on`], so that a test can let its viewers catch up.
+    pub on_request: bool,
 }
 
 impl Default for Pace {
@@ -55,6 +59,7 @@ impl Default for Pace {
             every: Duration::from_millis(10),
             from: 0,
             key_bytes: 40_000,
+            on_request: false,
         }
     }
 }
@@ -94,11 +99,17 @@ impl Live {
         raw.set_chunk_size(4096).expect("the edge reads");
         let sent = Arc::new(Mutex::new(Vec::new()));
         let leave = Arc::new(AtomicBool::new(false));
-        let (kept, told) = (Arc::clone(&sent), Arc::clone(&leave));
-        let thread = std::thread::spawn(move || publish(raw, stream, pace, &kept, &told));
+        let allowed = Arc::new(AtomicUsize::new(if pace.on_request {
+            0
+        } else {
+            usize::MAX
+        }));
+        let (kept, told, limit) = (Arc::clone(&sent), Arc::clone(&leave), Arc::clone(&allowed));
+        let thread = std::thread::spawn(move || publish(raw, stream, pace, &kept, &told, &limit));
         Self {
             sent,
             leave,
+            allowed,
             thread: Some(thread),
         }
     }
@@ -141,6 +152,7 @@ impl Live {
     #[track_caller]
     pub fn go_on(&self, messages: usize) {
         let goal = self.count() + messages;
+        self.allowed.fetch_max(goal, Ordering::Relaxed);
         until("the publisher has sent more", SOON, || {
             self.count() >= goal || self.is_over()
         });
@@ -391,6 +403,7 @@ fn publish(
     pace: Pace,
     sent: &Mutex<Vec<(Instant, Message)>>,
     leave: &AtomicBool,
+    allowed: &AtomicUsize,
 ) -> io::Result<()> {
     let mut dice = 0x9e37_79b9_7f4a_7c15_u64;
     let send = |raw: &mut Raw, message: Message, as_sent: &[u8]| {
@@ -404,6 +417,10 @@ fn publish(
     let mut cadence = Cadence::every(pace.every);
     for picture in 0_u32.. {
         cadence.tick();
+        let count = || sent.lock().unwrap_or_else(PoisonError::into_inner).len();
+        while count() >= allowed.load(Ordering::Relaxed) && !leave.load(Ordering::Relaxed) {
+            cadence.tick();
+        }
         let time = pace.from.wrapping_add(picture * PICTURE_MS);
         let mut out: Vec<Message> = Vec::new();
         if picture % CONFIG_EVERY == 0 {

@@ -133,7 +133,7 @@ pub fn publish_once_fast(fixture: Fixture, url: &str) -> Process {
 fn push(fixture: Fixture, url: &str, reading: &[&str]) -> Process {
     let mut command = fixture.ffmpeg().command();
     command.args(["-v", "warning", "-nostdin"]).args(reading);
-    command.arg("-i").arg(fixture.path());
+    command.arg("-i").arg(fixture.repeatable());
     command.args(["-map", "0", "-c", "copy"]);
     command.args(["-f", "flv", "-flvflags", "no_duration_filesize"]);
     if fixture.ffmpeg() == Ffmpeg::Modern {

@@ -153,6 +153,7 @@ fn command(kind: Kind, url: &str, folder: &Path) -> Command {
             command.env("HOME", folder);
             command.args(["-I", "dummy", "--aout=adummy", "--vout=vdummy"]);
             command.args(["--video-filter=scene", "--scene-format=png"]);
+            command.args(["--scene-width=32", "--scene-height=18"]);
             command.arg(format!("--scene-ratio={VLC_WRITES}"));
             command.arg(format!("--scene-path={}", folder.display()));
             command.arg(url);

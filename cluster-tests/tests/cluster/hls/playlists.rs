@@ -85,10 +85,15 @@ fn watch_usual(edge: SocketAddr, watch: &mut Watch, segments: usize, clock: impl
 }
 
 /// Watches those with parts, as a player that waits for the next part.
-fn watch_parts(edge: SocketAddr, watch: &mut Watch, parts: usize, clock: impl Fn() -> Instant) {
+fn watch_parts(
+    edge: SocketAddr,
+    watch: &mut Watch,
+    is_over: impl Fn() -> bool,
+    clock: impl Fn() -> Instant,
+) {
     let mut list = get(edge, "/live/a/low.m3u8").1;
     watch.see(&list, clock());
-    for _ in 0..parts {
+    while !is_over() {
         let hint = list.rsplit_once("URI=\"").expect("a hint").1;
         let mut numbers = hint.split(['-', '.']).skip(1);
         let segment = numbers.next().unwrap().parse().unwrap();
@@ -117,8 +122,8 @@ fn playlists_follow_the_rules_of_apple() {
     let start = Instant::now();
     let mut watch = |segments| {
         std::thread::scope(|scope| {
-            scope.spawn(|| watch_usual(near, &mut usual, segments, || start));
-            watch_parts(far, &mut low, 2 * segments, || start);
+            let player = scope.spawn(|| watch_usual(near, &mut usual, segments, || start));
+            watch_parts(far, &mut low, || player.is_finished(), || start);
         });
         assert!(usual.broken().is_empty(), "{}", usual.broken().join("\n"));
         assert!(low.broken().is_empty(), "{}", low.broken().join("\n"));
@@ -336,8 +341,8 @@ mod timed {
         let player = Player::open(&format!("http://{edge}/live/a/index.m3u8"));
         let (mut usual, mut low) = (Watch::default(), Watch::default());
         std::thread::scope(|scope| {
-            scope.spawn(|| watch_usual(edge, &mut usual, 3, Instant::now));
-            watch_parts(edge, &mut low, 10, Instant::now);
+            let player = scope.spawn(|| watch_usual(edge, &mut usual, 3, Instant::now));
+            watch_parts(edge, &mut low, || player.is_finished(), Instant::now);
         });
         let broken = [usual.broken(), low.broken()].concat();
         assert!(broken.is_empty(), "{}", broken.join("\n"));

@@ -12,6 +12,24 @@ use selvage_cluster_tests::lab::{Cluster, Live, Pace, Viewer};
 /// The messages of about three seconds.
 const A_WHILE: usize = 240;
 
+/// A publisher that waits for the test. Viewers that are too far behind would skip frames.
+fn stepwise() -> Pace {
+    Pace {
+        on_request: true,
+        ..Pace::default()
+    }
+}
+
+/// Publishes for a while, and waits until these viewers have it.
+#[track_caller]
+fn go_on<'a>(live: &Live, viewers: impl IntoIterator<Item = &'a Viewer>) {
+    live.go_on(A_WHILE);
+    let newest = live.newest();
+    viewers
+        .into_iter()
+        .for_each(|viewer| viewer.until_got(&newest));
+}
+
 #[test]
 fn viewers_at_either_edge_get_what_was_published_wherever_they_join() {
     let cluster = Cluster::start(2, 2);
@@ -32,11 +50,12 @@ fn viewers_play_on_when_the_clock_wraps() {
     let cluster = Cluster::start(1, 2);
     let pace = Pace {
         from: u32::MAX - 2_000,
-        ..Pace::default()
+        ..stepwise()
     };
     let live = Live::publish(cluster.edges[0].addr, "live", "a", pace);
     let viewers = [0, 1].map(|edge| Viewer::play(cluster.edges[edge].addr, "live", "a"));
-    live.go_on(2 * A_WHILE);
+    go_on(&live, &viewers);
+    go_on(&live, &viewers);
     let late = Viewer::play(cluster.edges[1].addr, "live", "a");
     live.go_on(A_WHILE);
     let sent = live.leave();
@@ -52,7 +71,7 @@ fn a_second_publish_of_the_name_reaches_the_same_viewers() {
     let cluster = Cluster::start(2, 2);
     let edge = |number: usize| cluster.edges[number].addr;
     let viewers = [0, 1].map(|number| Viewer::play(edge(number), "live", "a"));
-    let first = Live::publish(edge(0), "live", "a", Pace::default());
+    let first = Live::publish(edge(0), "live", "a", stepwise());
     first.go_on(A_WHILE);
     let sent = first.leave();
     for viewer in &viewers {
@@ -65,7 +84,7 @@ fn a_second_publish_of_the_name_reaches_the_same_viewers() {
         "a",
         Pace {
             key_bytes: 20_000,
-            ..Pace::default()
+            ..stepwise()
         },
     );
     second.go_on(A_WHILE);
@@ -81,13 +100,10 @@ fn a_second_publish_of_the_name_reaches_the_same_viewers() {
 #[track_caller]
 fn viewers_get_what_is_published(here: SocketAddr, there: SocketAddr, name: &str) {
     let early = [here, there].map(|edge| Viewer::play(edge, "live", name));
-    let live = Live::publish(here, "live", name, Pace::default());
-    live.go_on(A_WHILE);
-    // Both edges have more than the first group of pictures.
-    let newest = live.newest();
-    early.iter().for_each(|viewer| viewer.until_got(&newest));
+    let live = Live::publish(here, "live", name, stepwise());
+    go_on(&live, &early);
     let late = [here, there].map(|edge| Viewer::play(edge, "live", name));
-    live.go_on(A_WHILE);
+    go_on(&live, early.iter().chain(&late));
     let later = [here, there].map(|edge| Viewer::play(edge, "live", name));
     live.go_on(A_WHILE);
     let sent = live.leave();
