@@ -366,12 +366,17 @@ mod tests {
     #[test]
     fn threads_that_have_ended_count() {
         let before = cpu(std::process::id()).unwrap();
-        let work = std::thread::spawn(|| {
+        let used = move || cpu(std::process::id()).unwrap().saturating_sub(before);
+        let work = Duration::from_millis(100);
+        std::thread::spawn(move || {
             let began = Instant::now();
-            while began.elapsed() < Duration::from_millis(300) {}
-        });
-        work.join().unwrap();
-        assert!(cpu(std::process::id()).unwrap() > before);
+            while used() < work {
+                assert!(began.elapsed() < Duration::from_secs(60));
+            }
+        })
+        .join()
+        .unwrap();
+        assert!(used() >= work);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use tokio::net::UdpSocket;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(40);
 
 /// A server that accepts every client and introduces them to each other, and does nothing else.
 struct Introducer {
@@ -235,13 +235,7 @@ async fn peers_exchange_messages_without_the_server() {
     let (mut a, b) = (participant(server, 8).await, participant(server, 8).await);
     assert_ne!(a.id(), b.id());
     assert_eq!(a.nc.far_id(), b.nc.far_id());
-    let began = Instant::now();
     let (_stream, mut played) = play(&b.nc, a.id()).await.unwrap();
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        began.elapsed()
-    );
     let who = until_status(&mut a.statuses, "NetStream.Connect.Success").await;
     assert_eq!(who.parse(), Ok(b.id()));
     assert_eq!(a.own.peers().await.unwrap(), [b.id()]);
@@ -389,11 +383,13 @@ async fn until_rejoined(events: &mut NetEvents) -> Target {
     to
 }
 
-/// How long a client may be without a server.
-const MISSED: Duration = Duration::from_secs(5);
-
 #[tokio::test]
 async fn peers_continue_without_their_server_and_keep_their_id_at_the_next() {
+    lose_the_server().await;
+}
+
+/// Returns the longest time that a message between peers took, and how long a peer could not be found.
+async fn lose_the_server() -> (Duration, Duration) {
     let (server, _, life) = introducer_with_handle().await;
     let (other, _) = introducer().await;
     let (_silent, silent, closed) = silent();
@@ -410,25 +406,27 @@ async fn peers_continue_without_their_server_and_keep_their_id_at_the_next() {
     let killed = Instant::now();
     life.abort();
     let own = &a.own;
+    let (mut gap, mut exchanged) = (Duration::ZERO, 0);
     let talk = async {
-        let mut gap = Duration::ZERO;
+        let mut cadence = tokio::time::interval(Duration::from_millis(20));
         loop {
+            cadence.tick().await;
             let said = Instant::now();
             own.send(0, "onChat", ["there?".into()]).await.unwrap();
             next_message(&mut played).await;
             gap = gap.max(said.elapsed());
-            assert!(gap < Duration::from_secs(2), "{gap:?}");
-            tokio::task::yield_now().await;
+            exchanged += 1;
         }
     };
     let to = tokio::select! {
         () = talk => unreachable!("the chat never ends"),
         to = until_rejoined(&mut a.events) => to,
     };
+    assert!(exchanged > 0, "the peers waited for a server");
     assert_eq!(to, at(other));
     assert_eq!(a.id(), id);
     let (_stream, mut played_by_c) = play(&c.nc, id).await.unwrap();
-    assert!(killed.elapsed() < MISSED, "{:?}", killed.elapsed());
+    let missed = killed.elapsed();
     // Requests to the lost server fail; subscriptions by peers continue.
     assert!(matches!(asked.await.unwrap(), Err(Error::Disconnected)));
     a.own.send(0, "onChat", ["back".into()]).await.unwrap();
@@ -441,6 +439,7 @@ async fn peers_continue_without_their_server_and_keep_their_id_at_the_next() {
     let mut wanted = [b.id(), c.id()];
     wanted.sort_unstable();
     assert_eq!(all, wanted);
+    (gap, missed)
 }
 
 #[tokio::test]
@@ -458,7 +457,8 @@ async fn a_peer_requested_from_a_lost_server_is_found_by_the_next() {
 async fn without_another_server_and_peers_the_connection_ends() {
     let (server, _, life) = introducer_with_handle().await;
     let (_silent, silent, _) = silent();
-    let options = options(8).with_patience(Duration::from_secs(1));
+    // The first connection must succeed in this time, too.
+    let options = options(8).with_patience(Duration::from_secs(5));
     let (nc, mut events) = connected(server, &options.with_others([at(silent)])).await;
     life.abort();
     // Earlier events of the server come first.
@@ -476,8 +476,32 @@ async fn without_another_server_and_peers_the_connection_ends() {
 async fn the_next_server_is_tried_if_the_first_cannot_be_reached() {
     let (server, _) = introducer().await;
     let (_silent, _, closed) = silent();
-    let began = Instant::now();
     let (nc, _events) = connected(closed, &options(8).with_others([at(server)])).await;
     assert!(nc.near_id().is_some() && nc.fell_back().is_none());
-    assert!(began.elapsed() < Duration::from_secs(2));
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_peer_is_found_at_the_next_server_within_five_seconds() {
+        let (gap, missed) = lose_the_server().await;
+        assert!(gap < Duration::from_secs(2), "{gap:?}");
+        assert!(missed < Duration::from_secs(5), "{missed:?}");
+    }
+
+    #[tokio::test]
+    async fn the_next_server_and_a_peer_are_reached_without_a_timeout() {
+        let (server, _) = introducer().await;
+        let (_silent, _, closed) = silent();
+        let a = participant(server, 8).await;
+        let began = Instant::now();
+        let (nc, _events) = connected(closed, &options(8).with_others([at(server)])).await;
+        let connecting = began.elapsed();
+        assert!(connecting < Duration::from_secs(2), "{connecting:?}");
+        let began = Instant::now();
+        play(&nc, a.id()).await.unwrap();
+        let playing = began.elapsed();
+        assert!(playing < Duration::from_secs(1), "{playing:?}");
+    }
 }

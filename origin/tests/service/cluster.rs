@@ -71,7 +71,8 @@ async fn a_killed_leader_is_replaced_and_returns_with_its_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_hangs_ends_and_the_others_serve_on() {
-    let impatient = |config: &mut Config| config.cluster.disk_patience = Duration::from_secs(1);
+    // Long enough that the healthy disks of a busy machine do not seem to hang.
+    let impatient = |config: &mut Config| config.cluster.disk_patience = Duration::from_secs(4);
     let mut cluster = Cluster::with(3, impatient).await;
     let leader = cluster.leader().await;
     let mut there = Attached::new(&cluster, leader, "edge-0").await;

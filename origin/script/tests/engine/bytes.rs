@@ -1,10 +1,10 @@
 //! Byte arrays, and what is made of them.
 
 use amf::Value;
-use selvage_script::{Action, Event, Idle, Isolate, Scripts, Setup};
+use selvage_script::{Action, Event, Idle, Isolate, Scripts};
 
 fn start(source: &str) -> Isolate {
-    let setup = Setup::new("a/b", Scripts::single(source));
+    let setup = crate::setup("a/b", Scripts::single(source));
     Isolate::start(setup, Box::new(Idle)).unwrap_or_else(|why| panic!("{why}"))
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use selvage_script::{Action, Event, Idle, Isolate, Scripts, Setup};
+use selvage_script::{Action, Event, Idle, Isolate, Scripts};
 
 #[test]
 fn scripts_of_the_corpus_start() {
@@ -12,7 +12,7 @@ fn scripts_of_the_corpus_start() {
         let path = file.unwrap().path();
         let source = std::fs::read(&path).unwrap();
         let scripts = Scripts::files([("main.asc".to_owned(), source)]);
-        let mut isolate = Isolate::start(Setup::new("a/b", scripts), Box::new(Idle)).unwrap();
+        let mut isolate = Isolate::start(crate::setup("a/b", scripts), Box::new(Idle)).unwrap();
         isolate.handle(Event::Start, 0);
         isolate.handle(Event::Timer, 10_000);
         while let Some(action) = isolate.poll_action() {

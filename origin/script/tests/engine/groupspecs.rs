@@ -1,9 +1,9 @@
 //! Scripts make the groupspecs that they give to players.
 
-use selvage_script::{Action, Idle, Isolate, Scripts, Setup};
+use selvage_script::{Action, Idle, Isolate, Scripts};
 
 fn traces(source: &str) -> Vec<String> {
-    let setup = Setup::new("a/b", Scripts::single(source));
+    let setup = crate::setup("a/b", Scripts::single(source));
     let mut isolate = Isolate::start(setup, Box::new(Idle)).unwrap_or_else(|why| panic!("{why}"));
     let actions = std::iter::from_fn(|| isolate.poll_action());
     let texts = actions.filter_map(|action| {

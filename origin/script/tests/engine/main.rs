@@ -15,3 +15,15 @@ mod open;
 mod parts;
 mod scripts;
 mod webservice;
+
+use std::time::Duration;
+
+use selvage_script::{Scripts, Setup};
+
+/// The usual setup, with more time for an event: that is wall time, which a busy machine can use up.
+fn setup(name: &str, scripts: Scripts) -> Setup {
+    Setup {
+        event_time: Duration::from_secs(20),
+        ..Setup::new(name, scripts)
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use selvage_script::{Action, Idle, Isolate, Scripts, Setup};
+use selvage_script::{Action, Idle, Isolate, Scripts};
 
 const MANUAL: &str = include_str!("../../../../docs/applications.md");
 
@@ -29,7 +29,7 @@ fn listed(class: &str, with_missing: bool) -> BTreeSet<String> {
 
 /// What a script finds.
 fn traced(source: &str) -> String {
-    let setup = Setup::new("a/b", Scripts::single(source));
+    let setup = crate::setup("a/b", Scripts::single(source));
     let mut isolate = Isolate::start(setup, Box::new(Idle)).unwrap_or_else(|why| panic!("{why}"));
     let traces = std::iter::from_fn(|| isolate.poll_action()).filter_map(|action| {
         if let Action::Trace(text) = action {

@@ -2,10 +2,10 @@
 
 use crate::open::Open;
 use amf::Value;
-use selvage_script::{Action, Event, Isolate, Scripts, Setup};
+use selvage_script::{Action, Event, Isolate, Scripts};
 
 fn start(source: &str) -> Isolate {
-    let setup = Setup::new("hall/room", Scripts::single(source));
+    let setup = crate::setup("hall/room", Scripts::single(source));
     let mut isolate = Isolate::start(setup, Box::new(Open)).unwrap_or_else(|why| panic!("{why}"));
     isolate.handle(Event::Start, 0);
     isolate

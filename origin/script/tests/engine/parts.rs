@@ -5,10 +5,10 @@ use std::sync::Arc;
 use crate::open::Open;
 use amf::Value;
 use amf::value::TypedObject;
-use selvage_script::{Action, Event, Host, Idle, Isolate, Scripts, Setup};
+use selvage_script::{Action, Event, Host, Idle, Isolate, Scripts};
 
 fn start(source: &str, host: Box<dyn Host>) -> Isolate {
-    let setup = Setup::new("a/b", Scripts::single(source));
+    let setup = crate::setup("a/b", Scripts::single(source));
     Isolate::start(setup, host).unwrap_or_else(|why| panic!("{why}"))
 }
 
@@ -377,7 +377,7 @@ fn the_configuration_of_an_application_is_there_for_its_script() {
         }
         let source = "function XML() {} trace(JSON.stringify(application.config));
             application.config.x = 1; trace(application.config.x);";
-        let mut setup = Setup::new("a/b", Scripts::single(source));
+        let mut setup = crate::setup("a/b", Scripts::single(source));
         setup.folder = Some(folder.path().to_owned());
         let mut isolate = Isolate::start(setup, Box::new(Idle)).unwrap();
         traces(&mut isolate).join(" ")

@@ -4,11 +4,12 @@ use amf::Value;
 use selvage_script::{Action, Event, Idle, Isolate, ObjectChange, Scripts, Setup};
 
 fn start(source: &str) -> Isolate {
-    let mut isolate = Isolate::start(
-        Setup::new("chat/room1", Scripts::single(source)),
-        Box::new(Idle),
-    )
-    .unwrap_or_else(|failure| panic!("{failure}"));
+    start_with(crate::setup("chat/room1", Scripts::single(source)))
+}
+
+fn start_with(setup: Setup) -> Isolate {
+    let mut isolate =
+        Isolate::start(setup, Box::new(Idle)).unwrap_or_else(|failure| panic!("{failure}"));
     isolate.handle(Event::Start, 0);
     isolate
 }
@@ -171,7 +172,7 @@ fn clients_call_what_the_script_defines_and_nothing_else() {
 #[test]
 fn failures_name_their_place_and_do_not_end_the_instance() {
     let error = |source: &str| {
-        let setup = Setup::new("a/b", Scripts::single(source));
+        let setup = crate::setup("a/b", Scripts::single(source));
         Isolate::start(setup, Box::new(Idle)).err().unwrap()
     };
     let syntax = error("var a = 1;\nfunction (;\n");
@@ -188,11 +189,11 @@ fn failures_name_their_place_and_do_not_end_the_instance() {
     for xml in ["var a = <b/>;", "var a = b..c;", "var a = b.@c;"] {
         assert!(error(xml).message.contains("E4X"), "{xml}");
     }
-    let mut isolate = start(
-        "application.onStatus = function(info) { trace(info.code + ' ' + info.lineno); }
+    let scripts = Scripts::single( "application.onStatus = function(info) { trace(info.code + ' ' + info.lineno); }
          Client.prototype.loop = function() { while (true) { try { for (;;); } catch (e) {} finally {} } }
-         Client.prototype.fail = function() {\nthrow new Error('oh'); }",
-    );
+         Client.prototype.fail = function() {\nthrow new Error('oh'); }", );
+    // With the usual time for an event, which ends the loop.
+    let mut isolate = start_with(Setup::new("chat/room1", scripts));
     isolate.handle(Event::connect(1, []), 0);
     actions(&mut isolate);
     isolate.handle(Event::call(1, 1, "fail", []), 0);
@@ -231,13 +232,15 @@ fn a_full_heap_is_reported_as_such() {
 
 #[test]
 fn searches_in_long_texts_are_quick_and_right() {
-    let mut isolate = start(
+    let scripts = Scripts::single(
         "var a = new Array(400001).join('a');
          var b = new Array(200001).join('a') + 'b';
          trace(a.indexOf(b), (a + b).indexOf(b), ('\u{e9}' + a + b).lastIndexOf(b), a.includes(b));
          trace((b + b + b).split(b).length, (a + b).replace(b, '').length);
          trace('abcabc'.indexOf('c', 3), 'abcabc'.lastIndexOf('b'), 'a,b'.split(',').length);",
     );
+    // A script that takes ten seconds to start is stopped, which a quadratic search would be.
+    let mut isolate = start_with(Setup::new("chat/room1", scripts));
     assert_eq!(
         traces(&mut isolate),
         ["-1 400000 400001 false", "4 400000", "5 4 2"]

@@ -1,7 +1,7 @@
 //! Scripts call services that speak SOAP.
 
 use crate::open::Open;
-use selvage_script::{Action, Event, Isolate, Scripts, Setup};
+use selvage_script::{Action, Event, Isolate, Scripts};
 
 /// A shop: `price` takes a document, `order` is a procedure.
 const SHOP: &str = r#"<?xml version="1.0"?>
@@ -66,7 +66,7 @@ struct Shop {
 
 impl Shop {
     fn start(calls: &str) -> Self {
-        let setup = Setup::new("a/b", Scripts::single(&format!("{CALLS}{calls}")));
+        let setup = crate::setup("a/b", Scripts::single(&format!("{CALLS}{calls}")));
         let isolate = Isolate::start(setup, Box::new(Open)).unwrap_or_else(|why| panic!("{why}"));
         Self { isolate, now: 0 }
     }
