@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use netlab::{Host, Impairment};
 
 use crate::dice::Dice;
+use crate::lab::Cadence;
 use crate::lab::field::{Field, Post};
-use crate::lab::pace;
 
-/// The interval of checks for ended processes.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The interval of checks for ended processes, and the precision of the plan.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// A process is slowed down by stopping it for this time, and running it for this time, in
 /// turn.
@@ -192,19 +192,20 @@ impl Nemesis {
     /// Waits until a time. Returns false if a process ended unexpectedly meanwhile.
     fn wait(&mut self, field: &mut Field, started: Instant, at: Duration) -> bool {
         let mut stopped = false;
+        let mut looks = Cadence::every(LOOK_EVERY);
         while started.elapsed() < at {
-            let left = at.saturating_sub(started.elapsed());
-            if let Some(id) = self.pulsing.clone() {
-                stopped = !stopped;
-                let post = field.post(&id);
+            looks.tick();
+            let stops = (started.elapsed().as_millis() / PULSE.as_millis()).is_multiple_of(2);
+            if stops != stopped
+                && let Some(id) = &self.pulsing
+            {
+                stopped = stops;
+                let post = field.post(id);
                 if stopped {
                     post.freeze();
                 } else {
                     post.thaw();
                 }
-                pace(PULSE.min(left));
-            } else {
-                pace(LOOK_EVERY.min(left));
             }
             self.look(field);
         }

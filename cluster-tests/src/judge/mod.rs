@@ -47,7 +47,7 @@ pub use verdict::{Verdict, Violation};
 use account::Account;
 
 /// The time limit of one search. A history that takes longer is [`Verdict::undecided`].
-pub const SEARCH_TIME: Duration = Duration::from_secs(10);
+pub const SEARCH_TIME: Duration = Duration::from_secs(60);
 
 /// Operations per search. The search is exponential in the number of concurrent operations; a
 /// thousand sequential ones take milliseconds.
@@ -71,11 +71,11 @@ pub fn judge(history: &History) -> Verdict {
 /// Checks a history, and stores it in a file if it has violations.
 ///
 /// # Panics
-/// It has violations.
+/// It has violations, or a search did not end in its time.
 #[track_caller]
 pub fn demand(history: &History) -> Verdict {
     let verdict = judge(history);
-    if verdict.holds() {
+    if verdict.holds() && verdict.undecided.is_empty() {
         println!("{verdict}");
         return verdict;
     }

@@ -1,17 +1,25 @@
 //! A client that calls the script of its application, and is called by it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use client::{CallId, Connection, Event, Options, Target, Value};
 use tokio::sync::mpsc;
 
+use super::until::SOON;
+
 /// A connected client. It answers every call with its name.
 pub struct Caller {
-    heard: Arc<Mutex<Vec<String>>>,
+    heard: Arc<Heard>,
     calls: Option<mpsc::UnboundedSender<(String, Vec<Value>)>>,
     thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Heard {
+    lines: Mutex<Vec<String>>,
+    grown: Condvar,
 }
 
 impl Caller {
@@ -22,7 +30,7 @@ impl Caller {
     #[track_caller]
     pub fn connect(address: &str, name: &str) -> Self {
         let target = Target::connection(address).expect("an address");
-        let heard = Arc::<Mutex<Vec<String>>>::default();
+        let heard = Arc::<Heard>::default();
         let (calls, orders) = mpsc::unbounded_channel();
         let (said, name) = (heard.clone(), name.to_owned());
         let thread = std::thread::spawn(move || {
@@ -49,8 +57,29 @@ impl Caller {
     /// What has happened, as lines: `connected`, `joined "amy"` for a call, `say = 5` for a result, `say failed: WHY`,
     /// `closed: WHY`.
     pub fn heard(&self) -> Vec<String> {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self
+            .heard
+            .lines
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         heard.clone()
+    }
+
+    /// Waits until this is the newest line. It does not poll, so the wait can be measured.
+    ///
+    /// # Panics
+    /// The line does not come in time.
+    #[track_caller]
+    pub fn until_last(&self, line: &str) {
+        let is_missing = |lines: &mut Vec<String>| lines.last().is_none_or(|last| last != line);
+        let lines = self
+            .heard
+            .lines
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let waited = self.heard.grown.wait_timeout_while(lines, SOON, is_missing);
+        let (lines, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        assert_eq!(lines.last().map(String::as_str), Some(line));
     }
 
     /// Whether a line was heard.
@@ -71,12 +100,13 @@ impl Drop for Caller {
 async fn run(
     target: &Target,
     name: String,
-    heard: &Mutex<Vec<String>>,
+    heard: &Heard,
     mut orders: mpsc::UnboundedReceiver<(String, Vec<Value>)>,
 ) {
     let hear = |line: String| {
-        let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.push(line);
+        let mut lines = heard.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        lines.push(line);
+        heard.grown.notify_all();
     };
     let options = Options::player().with_args([Value::from(name.as_str())]);
     let mut connection = match Connection::open(target, &options).await {

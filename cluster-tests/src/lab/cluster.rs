@@ -369,7 +369,7 @@ pub struct Dev {
 }
 
 impl Dev {
-    /// Starts it on any free ports.
+    /// Starts it on any free ports of the test's address.
     ///
     /// # Panics
     /// It does not start.
@@ -378,7 +378,9 @@ impl Dev {
         let counts = [origins.to_string(), edges.to_string()];
         let args = ["dev", "--origins", &counts[0], "--edges", &counts[1]];
         let ports = ["--rtmp-port", "0", "--rtmps-port", "0", "--http-port", "0"];
-        let mut process = Process::selvage("dev", args.iter().chain(&ports));
+        let host = ports::host().to_string();
+        let place = ["--bind", &host, "--admin-port", "0"];
+        let mut process = Process::selvage("dev", args.iter().chain(&ports).chain(&place));
         for edge in 0..edges {
             process.listening(&format!("edge-{edge}"), "rtmp");
         }

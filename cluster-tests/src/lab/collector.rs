@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::ports;
 use super::process::Process;
-use super::until::{SOON, until, until_some};
+use super::until::{SOON, until, until_costly};
 use crate::target::target_dir;
 
 /// A collector, and a configuration that sends spans to it.
@@ -143,7 +143,7 @@ impl Collector {
     /// It does not arrive in time.
     #[track_caller]
     pub fn until(&self, what: &str, mut wanted: impl FnMut(&Span) -> bool) -> Span {
-        until_some(what, SOON, || {
+        until_costly(what, SOON, || {
             self.spans().into_iter().find(|span| wanted(span))
         })
     }
@@ -159,7 +159,7 @@ impl Collector {
         count: usize,
         mut wanted: impl FnMut(&Span) -> bool,
     ) -> Vec<Span> {
-        until_some(what, SOON, || {
+        until_costly(what, SOON, || {
             let mut found = self.spans();
             found.retain(|span| wanted(span));
             (found.len() >= count).then_some(found)

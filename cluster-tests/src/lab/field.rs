@@ -18,10 +18,11 @@ use std::time::{Duration, Instant};
 use netlab::{Host, Netlab};
 use tempfile::TempDir;
 
+use super::cadence::Cadence;
 use super::disk::Disk;
 use super::http;
 use super::process::{Process, selvage};
-use super::until::pace;
+use super::until::SOON;
 
 /// The port for gRPC.
 const GRPC: u16 = 9350;
@@ -32,15 +33,12 @@ const RTMP: u16 = 1935;
 /// The port for health checks.
 const HTTP: u16 = 8080;
 
-/// The timeout for the start of the whole cluster.
-const START: Duration = Duration::from_secs(30);
-
 /// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// Log entries between two snapshots, if they are frequent: then logs are truncated, and
 /// origins that were away receive snapshots.
-const SAVED_OFTEN: u32 = 4_000;
+const SAVED_OFTEN: u32 = 1_000;
 
 /// Log entries between two snapshots otherwise: more than any test adds.
 const SAVED_NEVER: u32 = 10_000_000;
@@ -97,6 +95,22 @@ pub struct Word {
     pub digest: String,
 }
 
+/// A network without hosts. `seed` determines the random behaviour of its links.
+///
+/// # Panics
+/// Something for a netlab is missing, or the test's tier does not allow root.
+#[must_use]
+#[track_caller]
+pub fn network(seed: u64) -> Netlab {
+    super::tier::needs_system("root, for network namespaces");
+    Netlab::new(seed).unwrap_or_else(|error| {
+        panic!(
+            "no network for this test: {error}; run it as root or with \
+             cluster-tests/netlab/rootless"
+        )
+    })
+}
+
 impl Field {
     /// Starts origins and edges, and waits until they are connected. `seed` determines the
     /// random behaviour of links.
@@ -105,13 +119,7 @@ impl Field {
     /// Something for a netlab is missing, or a process does not start.
     #[track_caller]
     pub fn start(origins: usize, edges: usize, seed: u64, saved_often: bool) -> Self {
-        super::tier::needs_system("root, for network namespaces");
-        let lab = Netlab::new(seed).unwrap_or_else(|error| {
-            panic!(
-                "no network for this test: {error}; run it as root or with \
-                 cluster-tests/netlab/rootless"
-            )
-        });
+        let lab = network(seed);
         let config = tempfile::tempdir().expect("a temporary folder");
         let write = |name: &str, text: &str| {
             let path = config.path().join(name);
@@ -199,16 +207,16 @@ impl Field {
     /// # Errors
     /// The nodes that do not.
     pub fn until_ready(&mut self) -> Result<(), String> {
-        let started = Instant::now();
+        let (started, mut looks) = (Instant::now(), Cadence::every(LOOK_EVERY));
         for post in self.origins.iter_mut().chain(&mut self.edges) {
             while !http::get(post.http, "/readyz").is_ok_and(|(status, _)| status == 200) {
                 if let Some(how) = post.ended_by_itself() {
                     return Err(how);
                 }
-                if started.elapsed() > START {
-                    return Err(format!("{} is not ready after {START:?}", post.id));
+                if started.elapsed() > SOON {
+                    return Err(format!("{} is not ready after {SOON:?}", post.id));
                 }
-                pace(LOOK_EVERY);
+                looks.tick();
             }
         }
         Ok(())
@@ -358,7 +366,7 @@ impl Post {
         let at = self.addr.to_string();
         // A stopped process would not respond.
         let mut command = Command::new("timeout");
-        command.arg("2").arg(selvage.get_program());
+        command.arg("10").arg(selvage.get_program());
         command.args(["cluster", "status", "--origin", &at]);
         for (name, _) in selvage.get_envs() {
             command.env_remove(name);

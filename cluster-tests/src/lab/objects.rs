@@ -32,6 +32,10 @@ use crate::judge::{Answer, Ask, Event, History, Object, Op, Record, Recorder, Sl
 /// The timeout for an answer, longer than edges in tests let a write wait.
 pub const ANSWER: Duration = Duration::from_secs(30);
 
+/// The configuration of edges whose writes wait almost as long as a member does, so that no write
+/// is refused because a busy machine delays an election or a disk.
+pub const PATIENT_EDGE: &str = "[objects]\nwrite_wait = '25s'\n";
+
 /// One client with one object.
 #[derive(Debug)]
 pub struct Member {

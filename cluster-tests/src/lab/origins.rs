@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::cadence::Cadence;
 use super::cluster::Node;
 use super::process::{Finished, Process};
-use super::until::{SOON, until_some};
+use super::until::{SOON, until_costly};
 
 /// The timeout for a command.
 const COMMAND: Duration = Duration::from_secs(40);
@@ -72,7 +73,7 @@ pub fn standing(origin: SocketAddr) -> Option<Standing> {
 /// There is none in time.
 #[track_caller]
 pub fn leader_of(origins: &[Node]) -> usize {
-    until_some("an origin leads", SOON, || {
+    until_costly("an origin leads", SOON, || {
         origins.iter().position(|origin| {
             standing(origin.addr).is_some_and(|s| s.node != 0 && s.leader == s.node)
         })
@@ -87,7 +88,9 @@ pub fn leader_of(origins: &[Node]) -> usize {
 pub fn until_voters(origins: &[Node], voters: usize, patience: Duration) -> Standing {
     let mut last = None;
     let started = std::time::Instant::now();
+    let mut looks = Cadence::every(Duration::from_millis(200));
     loop {
+        looks.tick();
         for origin in origins {
             let Some(standing) = standing(origin.addr) else {
                 continue;

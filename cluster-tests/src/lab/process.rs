@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 
 use super::until::{SOON, until, until_some};
 use crate::target::profile_dir;
@@ -140,6 +140,17 @@ impl Process {
             }
             found
         })
+    }
+
+    /// Waits until `selvage play` reports that it waits for a publisher, so that it misses no frame.
+    ///
+    /// # Panics
+    /// It does not in time.
+    #[track_caller]
+    pub fn until_waiting(&self) {
+        until("the player waits for its stream", SOON, || {
+            self.stderr().contains("waiting: ")
+        });
     }
 
     /// The process id.
@@ -310,6 +321,16 @@ impl Finished {
     }
 }
 
+/// Lets this process open as many files as its hard limit allows. The usual soft limit is 1,024.
+///
+/// # Panics
+/// The system refuses.
+pub fn allow_many_files() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
+}
+
 fn last_lines(text: &str) -> String {
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(60)..].join("\n")
@@ -418,7 +439,7 @@ mod tests {
     #[test]
     fn a_killed_process_is_gone() {
         let mut process = Process::spawn("sleep", Command::new("sleep").arg("1000"));
-        assert!(process.resident() > 0);
+        until("it has memory", SOON, || process.resident() > 0);
         process.kill();
         assert!(process.ended().is_some_and(|status| !status.success()));
     }

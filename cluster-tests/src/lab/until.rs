@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 /// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
+/// The polling interval of [`until_costly`].
+const LOOK_RARELY: Duration = Duration::from_millis(200);
+
 /// The timeout for actions of this project's processes.
 pub const SOON: Duration = Duration::from_secs(40);
 
@@ -19,7 +22,27 @@ pub const PLAYER: Duration = Duration::from_secs(90);
 /// # Panics
 /// It does not within `patience`. The message contains `what`.
 #[track_caller]
-pub fn until_some<T>(what: &str, patience: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn until_some<T>(what: &str, patience: Duration, look: impl FnMut() -> Option<T>) -> T {
+    poll(what, patience, LOOK_EVERY, look)
+}
+
+/// Like [`until_some`], for a look that starts a process or parses much output. It looks less often,
+/// to leave the processor to the processes that it waits for.
+///
+/// # Panics
+/// It does not return a value within `patience`. The message contains `what`.
+#[track_caller]
+pub fn until_costly<T>(what: &str, patience: Duration, look: impl FnMut() -> Option<T>) -> T {
+    poll(what, patience, LOOK_RARELY, look)
+}
+
+#[track_caller]
+fn poll<T>(
+    what: &str,
+    patience: Duration,
+    pause: Duration,
+    mut look: impl FnMut() -> Option<T>,
+) -> T {
     let started = Instant::now();
     loop {
         if let Some(value) = look() {
@@ -29,7 +52,7 @@ pub fn until_some<T>(what: &str, patience: Duration, mut look: impl FnMut() -> O
             started.elapsed() < patience,
             "waited {patience:?} in vain until {what}"
         );
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(pause);
     }
 }
 

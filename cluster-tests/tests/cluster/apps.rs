@@ -11,3 +11,7 @@ mod peers;
 mod samples;
 mod scripts;
 mod speed;
+
+/// The beginning of an origin's table `apps`. The time for an event is wall time, which a busy
+/// machine can use up while a script does next to nothing.
+const APPS: &str = "[apps]\nevent_time = '60s'\n";

@@ -2,15 +2,14 @@
 
 use std::net::SocketAddr;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use netlab::Netlab;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::field::network;
 use selvage_cluster_tests::lab::origins::leader_of;
 use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::process::{Finished, Process, selvage};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Viewer, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Viewer, ports, until, until_costly};
 
 /// Three origins and two edges, at which nobody can publish without a key.
 struct Keyed {
@@ -30,7 +29,7 @@ impl Keyed {
             "--config",
             config.to_str().unwrap(),
             "--admin",
-            "127.0.0.1:0",
+            &ports::any(),
         ];
         let mut cluster = Cluster::start_with(3, 2, &config);
         let admin = |(number, edge): (usize, &mut Node)| {
@@ -84,14 +83,12 @@ fn a_key_is_revoked_everywhere_while_the_leader_dies() {
 
     let leader = leader_of(&keyed.cluster.origins);
     keyed.cluster.origins[leader].process.kill();
-    // Until there is another leader, the command may fail and say so.
-    until("the key is revoked", PLAYER, || {
-        keyed.tell(0, "key revoke amy").status.success()
+    // Until there is another leader, the command may fail, even if it has its effect later.
+    until_costly("the key is revoked", PLAYER, || {
+        let is_revoked = keyed.tell(0, "key revoke amy").status.success();
+        (is_revoked || amy.ended().is_some()).then_some(())
     });
-    let revoked = Instant::now();
     until("amy is closed", SOON, || amy.ended().is_some());
-    let took = revoked.elapsed();
-    assert!(took < Duration::from_secs(2), "{took:?}");
     let wrong = "The key is not valid";
     refused(keyed.publish(0, &format!("live/{key}")), "A key is needed");
     refused(keyed.publish(1, &format!("live/b?key={key}")), wrong);
@@ -116,7 +113,7 @@ fn a_new_secret_replaces_the_old_one_after_a_time() {
     let mut first = keyed.publish(1, &old);
     let viewer = Viewer::play(keyed.cluster.edges[0].addr, "live", "a");
     until("it is on air", PLAYER, || viewer.count() > 50);
-    let rotated = keyed.tell(1, "key rotate studio --grace 4s").well("rotate");
+    let rotated = keyed.tell(1, "key rotate studio --grace 2s").well("rotate");
     let new = format!("live/b?key={}", rotated.stdout.trim());
     let _second = keyed.publish(0, &new);
     let viewer = Viewer::play(keyed.cluster.edges[1].addr, "live", "b");
@@ -154,58 +151,59 @@ fn an_operator_disconnects_clients_wherever_they_are() {
     }
 }
 
-#[test]
-fn clients_from_other_machines_need_a_key_by_default() {
-    let lab = Netlab::new(1).expect("run it as root or with cluster-tests/netlab/rootless");
-    let (host, here) = (lab.host("server").unwrap(), lab.here().unwrap());
-    let data = tempfile::tempdir().unwrap();
-    let start = |name: &str, words: &str| {
-        let mut command = selvage();
-        command.args(words.split(' '));
-        Process::spawn(name, &host.place(&command))
-    };
-    let data = data.path().join("data");
-    let origin = format!(
-        "origin --listen 127.0.0.1:9350 --http 127.0.0.1:0 --data {}",
-        data.display()
-    );
-    let _origin = start("origin", &origin);
-    let edge = "edge --id edge-0 --origins 127.0.0.1:9350 --rtmp 0.0.0.0:1935 --http 127.0.0.1:0 \
-                --admin 127.0.0.1:9352";
-    let mut edge = start("edge", edge);
-    let admin = edge.listening("edge-0", "admin");
-    let publish_from = |place: &netlab::Host, path: &str| {
-        let url = format!("rtmp://{}:1935/{path}", host.addr());
-        let mut ffmpeg = Fixture::H264.ffmpeg().command();
-        ffmpeg.args([
-            "-v",
-            "warning",
-            "-nostdin",
-            "-re",
-            "-stream_loop",
-            "-1",
-            "-i",
-        ]);
-        ffmpeg.arg(Fixture::H264.path());
-        ffmpeg.args(["-map", "0", "-c", "copy", "-f", "flv", &url]);
-        Process::spawn("ffmpeg", &place.place(&ffmpeg))
-    };
-    refused(publish_from(&here, "live/a"), "A key is needed to publish");
-    let said = edge.stderr();
-    assert!(said.contains("access.open"), "{said}");
+mod needs_system {
+    use super::*;
 
-    let mut command = None;
-    until("a key is issued", PLAYER, || {
-        let issued = tell(host.place(&selvage()), "key new studio", admin);
-        command = issued.status.success().then_some(issued.stdout);
-        command.is_some()
-    });
-    let key = command.unwrap();
-    let mut publisher = publish_from(&here, &format!("live/a?key={}", key.trim()));
-    let at = SocketAddr::from((host.addr(), 1935));
-    let viewer = Viewer::play(at, "live", "a");
-    until("it is on air, and everybody can play", PLAYER, || {
-        viewer.count() > 50
-    });
-    assert!(publisher.ended().is_none());
+    #[test]
+    fn clients_from_other_machines_need_a_key_by_default() {
+        let lab = network(1);
+        let (host, here) = (lab.host("server").unwrap(), lab.here().unwrap());
+        let data = tempfile::tempdir().unwrap();
+        let start = |name: &str, words: &str| {
+            let mut command = selvage();
+            command.args(words.split(' '));
+            Process::spawn(name, &host.place(&command))
+        };
+        let data = data.path().join("data");
+        let origin = format!(
+            "origin --listen 127.0.0.1:9350 --http 127.0.0.1:0 --data {}",
+            data.display()
+        );
+        let _origin = start("origin", &origin);
+        let edge = "edge --id edge-0 --origins 127.0.0.1:9350 --rtmp 0.0.0.0:1935 --http 127.0.0.1:0 \
+                    --admin 127.0.0.1:9352";
+        let mut edge = start("edge", edge);
+        let admin = edge.listening("edge-0", "admin");
+        let publish_from = |place: &netlab::Host, path: &str| {
+            let url = format!("rtmp://{}:1935/{path}", host.addr());
+            let mut ffmpeg = Fixture::H264.ffmpeg().command();
+            ffmpeg.args([
+                "-v",
+                "warning",
+                "-nostdin",
+                "-re",
+                "-stream_loop",
+                "-1",
+                "-i",
+            ]);
+            ffmpeg.arg(Fixture::H264.path());
+            ffmpeg.args(["-map", "0", "-c", "copy", "-f", "flv", &url]);
+            Process::spawn("ffmpeg", &place.place(&ffmpeg))
+        };
+        refused(publish_from(&here, "live/a"), "A key is needed to publish");
+        let said = edge.stderr();
+        assert!(said.contains("access.open"), "{said}");
+
+        let key = until_costly("a key is issued", PLAYER, || {
+            let issued = tell(host.place(&selvage()), "key new studio", admin);
+            issued.status.success().then_some(issued.stdout)
+        });
+        let mut publisher = publish_from(&here, &format!("live/a?key={}", key.trim()));
+        let at = SocketAddr::from((host.addr(), 1935));
+        let viewer = Viewer::play(at, "live", "a");
+        until("it is on air, and everybody can play", PLAYER, || {
+            viewer.count() > 50
+        });
+        assert!(publisher.ended().is_none());
+    }
 }

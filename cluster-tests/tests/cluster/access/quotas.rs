@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{program, publish};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, until};
+use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, tier, until};
 
 /// A cluster with these rules at all edges.
 fn guarded(edges: usize, rules: &str) -> (Cluster, tempfile::TempDir) {
@@ -63,10 +64,8 @@ fn a_key_has_one_place_over_all_edges_and_gives_it_to_the_next_client() {
     let mut frozen = play(&rtmp(0));
     plays(&mut frozen);
     frozen.freeze();
-    let since = Instant::now();
     let mut next = play(&rtmp(1));
     plays(&mut next);
-    assert!(since.elapsed() < Duration::from_secs(10));
     frozen.thaw();
     until("the frozen one is closed", PLAYER, || {
         frozen.ended().is_some()
@@ -84,4 +83,27 @@ fn a_publisher_that_sends_more_than_it_may_is_closed_with_the_reason() {
     });
     let said = cluster.edges[0].process.stderr();
     assert!(said.contains("more than 10 kbit/s"), "{said}");
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_client_that_does_not_answer_gives_up_its_place_within_seconds() {
+        let rules = "[[access.allow]]\nmay = ['play']\nkey = 's3cret-club'\nat_once = 1\n";
+        let (cluster, _config) = guarded(2, rules);
+        let join = |edge: usize| {
+            let mut raw = Raw::connect(cluster.edges[edge].addr, "live").unwrap();
+            let stream = raw.create_stream().unwrap();
+            let code = raw.play(stream, "a?key=s3cret-club").unwrap();
+            assert_eq!(code, "NetStream.Play.Start");
+            raw
+        };
+        // It reads nothing any more, so it answers no ping.
+        let _silent = join(0);
+        let asked = Instant::now();
+        let _next = join(1);
+        // The manual says three seconds.
+        tier::within("taking the place", Duration::from_secs(5), asked.elapsed());
+    }
 }

@@ -2,14 +2,17 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
 
 use amf::Value;
 use client::{NetConnection, ObjectEvent, Options, SharedObject, SyncCode, Target};
 use model::ObjectKind;
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{Nginx, program, publish};
+use selvage_cluster_tests::lab::peer::{program, publish};
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Viewer, http, ports, until};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, Viewer, http, ports, until, until_costly,
+};
 use tempfile::TempDir;
 
 /// Two edges with these rules.
@@ -175,51 +178,6 @@ fn only_players_on_the_named_pages_watch() {
     }
 }
 
-/// An encoder logs in over three connections, which a load balancer spreads.
-#[test]
-fn a_login_may_reach_three_edges() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    let rules = "[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = 's3cret'\n";
-    std::fs::write(&config, rules).unwrap();
-    let cluster = Cluster::start_with(1, 3, &["--config", config.to_str().unwrap()]);
-    let port = ports::free(1)[0];
-    let mut text = format!(
-        "defaults\n mode tcp\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n\
-         listen edges\n bind {port}\n balance roundrobin\n"
-    );
-    for edge in &cluster.edges {
-        text += &format!(" server {} {}\n", edge.id, edge.addr);
-    }
-    let file = folder.path().join("haproxy.cfg");
-    std::fs::write(&file, text).unwrap();
-    let mut haproxy = program("haproxy", "haproxy");
-    haproxy.arg("-db").arg("-f").arg(&file);
-    let _haproxy = Process::spawn("haproxy", &haproxy);
-    until("the balancer listens", SOON, || {
-        std::net::TcpStream::connect(port).is_ok()
-    });
-    let _amy = publish(Fixture::H264, &format!("rtmp://amy:s3cret@{port}/live/a"));
-    let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
-    until("amy is on air", PLAYER, || viewer.count() > 50);
-    let mut gstreamer = program("gst-launch-1.0", "gstreamer1.0-tools");
-    let picture =
-        "--quiet videotestsrc is-live=true ! avenc_flv ! flvmux streamable=true ! rtmp2sink";
-    gstreamer.args(picture.split_whitespace());
-    gstreamer.args(["flash-version=FMLE/3.0", "username=amy", "password=s3cret"]);
-    gstreamer.arg(format!("location=rtmp://{port}/live/b"));
-    let _gstreamer = Process::spawn("gst-launch-1.0", &gstreamer);
-    let viewer = Viewer::play(cluster.edges[1].addr, "live", "b");
-    until("GStreamer is on air", PLAYER, || viewer.count() > 50);
-    let reached = cluster.edges.iter().filter(|edge| {
-        let metrics = http::get(edge.http, "/metrics").unwrap().1;
-        let total = "selvage_connections_total";
-        let mut lines = metrics.lines().filter(|line| line.starts_with(total));
-        lines.any(|line| !line.ends_with(" 0"))
-    });
-    assert!(reached.count() > 1, "the connections reached one edge");
-}
-
 #[test]
 fn an_address_is_refused_whatever_the_rules_allow() {
     let guarded = Guarded::start("[access]\nrefuse = ['::ffff:127.0.0.1']\n", &[]);
@@ -256,37 +214,42 @@ fn an_encoder_logs_in_with_user_and_password() {
 
 #[test]
 fn an_operator_disconnects_a_publisher_and_keeps_it_out() {
-    let guarded = Guarded::start("[admin]\nlisten = '127.0.0.1:0'\n", &[]);
+    let guarded = Guarded::start(&format!("[admin]\nlisten = '{}'\n", ports::any()), &[]);
     let mut edge = guarded.cluster.edges.into_iter().next().unwrap();
     let admin = edge.process.listening(&edge.id, "admin").to_string();
-    let kick = |what: &str| {
-        let kick = Process::selvage("kick", ["kick", what, "--admin", &admin, "--for", "5s"]);
+    let kick = |time: &str| {
+        let kick = Process::selvage("kick", ["kick", "live/a", "--admin", &admin, "--for", time]);
         kick.wait(SOON)
     };
-    let said = kick("live/a");
+    let said = kick("1h");
     assert!(!said.status.success());
     assert!(said.stderr.contains("publishes live/a"), "{}", said.stderr);
     let push = || publish(Fixture::H264, &format!("rtmp://{}/live/a", edge.addr));
     let viewer = Viewer::play(edge.addr, "live", "a");
     let mut publisher = push();
     until("the stream is on air", PLAYER, || viewer.count() > 50);
-    let said = kick("live/a");
-    assert_eq!(said.stdout, "disconnected 1 client\n", "{}", said.stderr);
-    until("the publisher is closed", PLAYER, || {
-        publisher.ended().is_some()
-    });
-    let mut again = push();
-    until("it is kept out", PLAYER, || again.ended().is_some());
-    assert!(again.stderr().contains("refused"), "{}", again.stderr());
-    // Until the time is over.
-    until("it may return", PLAYER, || {
+    let disconnect = |publisher: &mut Process, time: &str| {
+        let said = kick(time);
+        assert_eq!(said.stdout, "disconnected 1 client\n", "{}", said.stderr);
+        until("the publisher is closed", PLAYER, || {
+            publisher.ended().is_some()
+        });
+    };
+    let kicked = Instant::now();
+    disconnect(&mut publisher, "2s");
+    let mut publisher = until_costly("it may return", PLAYER, || {
         let mut publisher = push();
         let before = viewer.count();
         until("it publishes or is refused", PLAYER, || {
             viewer.count() > before + 50 || publisher.ended().is_some()
         });
-        publisher.ended().is_none()
+        publisher.ended().is_none().then_some(publisher)
     });
+    assert!(kicked.elapsed() >= Duration::from_secs(2), "too early");
+    disconnect(&mut publisher, "1h");
+    let mut again = push();
+    until("it is kept out", PLAYER, || again.ended().is_some());
+    assert!(again.stderr().contains("refused"), "{}", again.stderr());
 }
 
 /// A token for HS256, made by another program than ours.
@@ -311,18 +274,29 @@ fn a_viewer_with_a_token_watches_until_it_ends() {
         &[("tokens.key", "shared\n")],
     );
     let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    // A minute of leeway for clocks, and some seconds.
-    let end = now.unwrap().as_secs() - 60 + 8;
-    let token = token(&format!("{{\"on\":\"live/a\",\"exp\":{end}}}"));
-    let viewer = Viewer::play(guarded.edge(), "live", &format!("a?token={token}"));
-    until("the viewer has pictures", PLAYER, || viewer.count() > 50);
-    let mut raw = Raw::connect(guarded.edge(), "live").unwrap();
-    let stream = raw.create_stream().unwrap();
-    assert_eq!(raw.play(stream, "a").unwrap(), "NetStream.Play.Failed");
-    until("the viewer is closed", PLAYER, || viewer.ended().is_some());
-    let left = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    assert!(left.unwrap().as_secs() >= end + 60, "too early");
+    let ask = |name: &str| {
+        let mut raw = Raw::connect(guarded.edge(), "live").unwrap();
+        let stream = raw.create_stream().unwrap();
+        (raw.play(stream, name).unwrap(), raw)
+    };
+    assert_eq!(ask("a").0, "NetStream.Play.Failed");
+    let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    // On a slow machine, a short token may end before its viewer has seen enough.
+    let has_watched = [3, 10, 40].into_iter().any(|seconds| {
+        let end = now() + seconds;
+        // The edge allows a minute for clocks that differ.
+        let token = token(&format!("{{\"on\":\"live/a\",\"exp\":{}}}", end - 60));
+        let (code, mut viewer) = ask(&format!("a?token={token}"));
+        let mut frames = 0;
+        while code == "NetStream.Play.Start" && viewer.read_media().is_ok() {
+            frames += 1;
+            assert!(now() < end + SOON.as_secs(), "the viewer is not closed");
+        }
+        assert!(now() >= end, "too early: {code}, {frames} frames");
+        assert!(now() < end + SOON.as_secs(), "the viewer is not closed");
+        frames > 50
+    });
+    assert!(has_watched);
 }
 
 /// A key set in a file and a token, signed by OpenSSL.
@@ -350,11 +324,13 @@ fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
     let folder = tempfile::tempdir().unwrap();
     let token = identity_provider(folder.path(), "{\"on\":\"live\"}");
     let addr = ports::free(1)[0];
-    let root = folder.path().display();
-    let provider = Nginx::start_with(
-        "application live { live on; }",
-        &format!("http {{ access_log off; server {{ listen {addr}; root {root}; }} }}"),
-    );
+    let mut python = program("python3", "python3");
+    python.args(["-m", "http.server", "--bind", &addr.ip().to_string()]);
+    python.arg(addr.port().to_string()).current_dir(&folder);
+    let provider = Process::spawn("the signer's web server", &python);
+    until("the signer publishes its keys", SOON, || {
+        http::get_bytes(addr, "/jwks.json").is_ok()
+    });
     let guarded = Guarded::start(
         &format!("[access.tokens]\nabout = ['play']\nkey_url = 'http://{addr}/jwks.json'\n"),
         &[],
@@ -428,7 +404,8 @@ fn rules_apply_as_soon_as_the_configuration_file_has_them() {
     until("the stream is on air", PLAYER, || viewer.count() > 50);
     let mut ffmpeg = program("ffmpeg", "ffmpeg");
     let url = format!("http://{}/live/a.flv", guarded.cluster.edges[0].http);
-    ffmpeg.args(["-v", "warning", "-nostdin", "-i", &url, "-f", "null", "-"]);
+    ffmpeg.args(["-v", "warning", "-nostdin", "-i", &url]);
+    ffmpeg.args(["-c", "copy", "-f", "null", "-"]);
     let mut over_http = Process::spawn("ffmpeg playing", &ffmpeg);
 
     let config = guarded.file("edge.toml");
@@ -452,4 +429,53 @@ fn rules_apply_as_soon_as_the_configuration_file_has_them() {
     until("the stream with a key is on air", PLAYER, || {
         viewer.count() > 50
     });
+}
+
+mod needs_system {
+    use super::*;
+
+    /// An encoder logs in over three connections, which a load balancer spreads.
+    #[test]
+    fn a_login_may_reach_three_edges() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("edge.toml");
+        let rules = "[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = 's3cret'\n";
+        std::fs::write(&config, rules).unwrap();
+        let cluster = Cluster::start_with(1, 3, &["--config", config.to_str().unwrap()]);
+        let port = ports::free(1)[0];
+        let mut text = format!(
+            "defaults\n mode tcp\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n\
+             listen edges\n bind {port}\n balance roundrobin\n"
+        );
+        for edge in &cluster.edges {
+            text += &format!(" server {} {}\n", edge.id, edge.addr);
+        }
+        let file = folder.path().join("haproxy.cfg");
+        std::fs::write(&file, text).unwrap();
+        let mut haproxy = program("haproxy", "haproxy");
+        haproxy.arg("-db").arg("-f").arg(&file);
+        let _haproxy = Process::spawn("haproxy", &haproxy);
+        until("the balancer listens", SOON, || {
+            std::net::TcpStream::connect(port).is_ok()
+        });
+        let _amy = publish(Fixture::H264, &format!("rtmp://amy:s3cret@{port}/live/a"));
+        let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
+        until("amy is on air", PLAYER, || viewer.count() > 50);
+        let mut gstreamer = program("gst-launch-1.0", "gstreamer1.0-tools");
+        let picture =
+            "--quiet videotestsrc is-live=true ! avenc_flv ! flvmux streamable=true ! rtmp2sink";
+        gstreamer.args(picture.split_whitespace());
+        gstreamer.args(["flash-version=FMLE/3.0", "username=amy", "password=s3cret"]);
+        gstreamer.arg(format!("location=rtmp://{port}/live/b"));
+        let _gstreamer = Process::spawn("gst-launch-1.0", &gstreamer);
+        let viewer = Viewer::play(cluster.edges[1].addr, "live", "b");
+        until("GStreamer is on air", PLAYER, || viewer.count() > 50);
+        let reached = cluster.edges.iter().filter(|edge| {
+            let metrics = http::get(edge.http, "/metrics").unwrap().1;
+            let total = "selvage_connections_total";
+            let mut lines = metrics.lines().filter(|line| line.starts_with(total));
+            lines.any(|line| !line.ends_with(" 0"))
+        });
+        assert!(reached.count() > 1, "the connections reached one edge");
+    }
 }

@@ -3,16 +3,19 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::get;
-use selvage_cluster_tests::lab::peer::{Ffmpeg, Nginx, publish};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, Nginx, program, publish};
+use selvage_cluster_tests::lab::process::allow_many_files;
 use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{
-    Cluster, PLAYER, Process, SOON, Viewer, pace, ports, until, until_some,
+    Cluster, PLAYER, Process, SOON, Settings, Viewer, ports, stays, until, until_some,
 };
 use serde_json::Value;
 
@@ -28,44 +31,55 @@ struct Asked {
 enum Response {
     /// Status, a header or nothing, and body.
     Now(&'static str, &'static str, &'static str),
-    /// The same, after this many milliseconds.
-    After(u64, &'static str, &'static str),
+    /// Status and body, when the test calls [`BackEnd::release`].
+    Held(&'static str, &'static str),
     Never,
 }
 
 const YES: Response = Response::Now("200 OK", "", "");
 
-/// Answers each request by itself, and keeps those that it has answered.
+/// Answers each request by itself, and keeps them in the order of their arrival.
 struct BackEnd {
     addr: SocketAddr,
-    answered: Arc<Mutex<Vec<Asked>>>,
+    received: Arc<Mutex<Vec<Asked>>>,
+    gate: Arc<Gate>,
+}
+
+/// The numbers of responses that were held, and that were released.
+#[derive(Default)]
+struct Gate {
+    held: AtomicUsize,
+    released: AtomicUsize,
 }
 
 impl BackEnd {
     fn start(answer: impl Fn(&Asked) -> Response + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind(ports::any()).unwrap();
         let addr = listener.local_addr().unwrap();
-        let answered = Arc::<Mutex<Vec<Asked>>>::default();
-        let (kept, answer) = (answered.clone(), Arc::new(answer));
+        let received = Arc::<Mutex<Vec<Asked>>>::default();
+        let gate = Arc::<Gate>::default();
+        let shared = (received.clone(), gate.clone(), Arc::new(answer));
         std::thread::spawn(move || {
             for socket in listener.incoming().flatten() {
-                let (kept, answer) = (kept.clone(), answer.clone());
+                let (kept, gate, answer) = shared.clone();
                 std::thread::spawn(move || {
                     let asked = read(&socket);
+                    kept.lock().unwrap().push(asked.clone());
                     let (status, header, body) = match answer(&asked) {
                         Response::Now(status, header, body) => (status, header, body),
-                        Response::After(millis, status, body) => {
-                            pace(Duration::from_millis(millis));
+                        Response::Held(status, body) => {
+                            let number = gate.held.fetch_add(1, Ordering::Relaxed);
+                            until("the response is released", PLAYER, || {
+                                gate.released.load(Ordering::Relaxed) > number
+                            });
                             (status, "", body)
                         }
                         Response::Never => {
-                            kept.lock().unwrap().push(asked);
                             // Until the edge gives up.
                             let _ = (&socket).read(&mut [0]);
                             return;
                         }
                     };
-                    kept.lock().unwrap().push(asked);
                     let len = body.len();
                     let _ = write!(
                         &socket,
@@ -74,15 +88,34 @@ impl BackEnd {
                 });
             }
         });
-        Self { addr, answered }
+        Self {
+            addr,
+            received,
+            gate,
+        }
     }
 
-    fn answered(&self) -> Vec<Asked> {
-        self.answered.lock().unwrap().clone()
+    /// Waits until a response is held.
+    #[track_caller]
+    fn until_held(&self) {
+        until("a response is held", PLAYER, || {
+            self.gate.held.load(Ordering::Relaxed) > self.gate.released.load(Ordering::Relaxed)
+        });
+    }
+
+    /// Sends the oldest response that is held.
+    #[track_caller]
+    fn release(&self) {
+        self.until_held();
+        self.gate.released.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn received(&self) -> Vec<Asked> {
+        self.received.lock().unwrap().clone()
     }
 
     fn forms(&self) -> Vec<String> {
-        self.answered()
+        self.received()
             .into_iter()
             .map(|asked| asked.body)
             .collect()
@@ -134,13 +167,14 @@ fn json(asked: &Asked) -> Value {
     serde_json::from_str(&asked.body).unwrap()
 }
 
-/// An edge that asks this back end about everything.
+/// An edge that asks this back end about everything, and waits for a minute.
 fn guarded(back_end: &BackEnd, rules: &str) -> (Cluster, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("edge.toml");
     let url = format!("http://{}/ask?key=s3cret", back_end.addr);
     let rules = format!(
-        "drain_grace = '1s'\n[access.ask]\nurl = '{url}'\nabout = ['publish', 'play']\ntimeout = '2s'\n{}",
+        "drain_grace = '1s'\n[publish]\nwait = '60s'\n\
+         [access.ask]\nurl = '{url}'\nabout = ['publish', 'play']\ntimeout = '60s'\n{}",
         rules.replace("URL", &url)
     );
     std::fs::write(&config, rules).unwrap();
@@ -149,6 +183,15 @@ fn guarded(back_end: &BackEnd, rules: &str) -> (Cluster, tempfile::TempDir) {
     let [origin, edge] = [&recorded, &config].map(|file| ["--config", file.to_str().unwrap()]);
     let cluster = Cluster::start_configured(1, &origin, 1, &edge);
     (cluster, folder)
+}
+
+/// A second edge with the same rules, but a short timeout, refuses a publish that gets no answer.
+fn refuses_the_silent(cluster: &Cluster, folder: &tempfile::TempDir) {
+    let rules = std::fs::read_to_string(folder.path().join("edge.toml")).unwrap();
+    let config = Settings::new(&rules.replace("timeout = '60s'", "timeout = '500ms'"));
+    let edge = Node::edge(1, &[cluster.origins[0].addr], &config.args());
+    until("the second edge is ready", SOON, || edge.is_ready());
+    says(&mut push(edge.addr, "silent"), "does not answer");
 }
 
 fn push(addr: SocketAddr, name: &str) -> Process {
@@ -164,125 +207,24 @@ fn says(ffmpeg: &mut Process, why: &str) {
     assert!(ffmpeg.stderr().contains(why), "{why}: {}", ffmpeg.stderr());
 }
 
-#[test]
-fn a_back_end_for_nginx_rtmp_decides_and_is_asked_the_same() {
-    let is_over = Arc::new(AtomicBool::new(false));
-    let over = is_over.clone();
-    let back_end = BackEnd::start(move |asked| {
-        let is_again = asked.body.contains("call=update_");
-        match value(&asked.body, "name").unwrap().as_str() {
-            "no" => Response::Now("403 Forbidden", "", ""),
-            "old" if !is_again => Response::Now("302 Found", "Location: new\r\n", ""),
-            "silent" => Response::Never,
-            "down" if is_again => Response::Now("502 Bad Gateway", "", ""),
-            "paid" if is_again && over.load(Ordering::Relaxed) => {
-                Response::Now("403 Forbidden", "", "")
-            }
-            _ => YES,
-        }
-    });
-    let url = format!("http://{}/ask", back_end.addr);
-    let (mut cluster, _folder) = guarded(
-        &back_end,
-        "style = 'nginx-rtmp'\ndone_url = 'URL'\nrecord_done_url = 'URL'\nagain = '1s'\n",
-    );
-    let edge = cluster.edges[0].addr;
-
-    let viewer = Viewer::play(edge, "live", "new");
-    let mut down = push(edge, "down");
-    let mut paid = push(edge, "paid");
-    let renamed = push(edge, "old?token=t");
-    until("the stream is on air under its new name", PLAYER, || {
-        viewer.count() > 50
-    });
-    says(
-        &mut push(edge, "no"),
-        "The server that decides about access does not allow you to publish this",
-    );
-    says(&mut push(edge, "silent"), "does not answer");
-    let mut raw = Raw::connect(edge, "live").unwrap();
-    let stream = raw.create_stream().unwrap();
-    assert_eq!(raw.play(stream, "no").unwrap(), "NetStream.Play.Failed");
-
-    // A "no" to a repeated question ends a publish, a back end that is down does not.
-    for (call, name) in [
-        ("call=update_publish&", "name=old"),
-        ("call=update_play&", "name=new"),
-    ] {
-        until(call, SOON, || back_end.find(0, &[call, name]).is_some());
-    }
-    assert!(paid.ended().is_none());
-    is_over.store(true, Ordering::Relaxed);
-    says(&mut paid, "does not allow you to publish this");
-    assert!(down.ended().is_none());
-
-    drop(renamed);
-    drop(viewer);
-    for call in ["call=publish_done", "call=play_done", "call=record_done"] {
-        until(call, SOON, || back_end.has(0, call));
-    }
-
-    // nginx itself asks the same back end.
-    let recordings = tempfile::tempdir().unwrap();
-    let nginx = Nginx::start(&format!(
-        "application live {{ live on; on_publish {url}; on_publish_done {url}; on_update {url}; \
-         notify_update_timeout 1s; record all; record_path {}; on_record_done {url}; }}",
-        recordings.path().display()
-    ));
-    let before = back_end.forms().len();
-    let mut pushed = Some(push(nginx.addr, "old?token=t"));
-    let keys = |form: &str| -> Vec<String> {
-        let pairs = form.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.map(|(key, _)| key.to_owned()).collect()
-    };
-    for call in [
-        "call=publish&",
-        "call=update_publish&",
-        "call=publish_done&",
-        "call=record_done&",
-    ] {
-        if call == "call=publish_done&" {
-            pushed = None;
-        }
-        let wanted = [call, "name=old"];
-        let ours = back_end.find(0, &wanted).unwrap();
-        let theirs = until_some(call, SOON, || back_end.find(before, &wanted));
-        assert_eq!(keys(&ours), keys(&theirs), "{ours}\n{theirs}");
-        for key in ["app", "name", "type", "call", "token"] {
-            assert_eq!(value(&ours, key), value(&theirs, key), "{key}");
-        }
-    }
-    drop(pushed);
-
-    // An edge that stops has told it about the end of each publish.
-    let _pushed = push(edge, "last");
-    until("the edge asks", SOON, || back_end.has(0, "name=last"));
-    cluster.edges[0].process.terminate();
-    until("the edge tells", SOON, || {
-        back_end.has(0, "call=publish_done&name=last")
-    });
-}
-
 /// What FFmpeg prints if the back end gives no reason.
 const REFUSED: &str = "does not allow you to publish this";
 
-/// Publishes under each name that a back end has an answer for, at the same time: "yes", "late", "no", "silent" and
-/// "rubbish".
-fn decides(edge: SocketAddr, why: &str) {
-    let viewers = ["yes", "late"].map(|name| Viewer::play(edge, "live", name));
+/// Publishes under each name that a back end has an answer for, at the same time: "yes", "late", "no" and
+/// "rubbish". The others are decided while the answer for "late" is held.
+fn decides(back_end: &BackEnd, edge: SocketAddr, why: &str) {
+    let [yes, late] = ["yes", "late"].map(|name| Viewer::play(edge, "live", name));
     let _allowed = ["yes?token=t", "late"].map(|name| push(edge, name));
-    let refused = [
-        ("no", why),
-        ("silent", "does not answer"),
-        ("rubbish", "gives no valid answer"),
-    ];
+    let refused = [("no", why), ("rubbish", "gives no valid answer")];
     let mut pushed = refused.map(|(name, why)| (push(edge, name), why));
     for (ffmpeg, why) in &mut pushed {
         says(ffmpeg, why);
     }
-    until("the streams are on air", PLAYER, || {
-        viewers.iter().all(|viewer| viewer.count() > 50)
-    });
+    until("the allowed stream is on air", PLAYER, || yes.count() > 50);
+    back_end.until_held();
+    assert_eq!(late.count(), 0, "on air before the answer");
+    back_end.release();
+    until("the late stream is on air", PLAYER, || late.count() > 50);
 }
 
 #[test]
@@ -291,19 +233,20 @@ fn a_back_end_for_srs_decides() {
         let said = json(asked);
         match (said["action"].as_str(), said["stream"].as_str()) {
             (Some("on_publish"), Some("no")) => Response::Now("200 OK", "", "{\"code\": 1}"),
-            (Some("on_publish"), Some("late")) => Response::After(1000, "200 OK", "0"),
+            (Some("on_publish"), Some("late")) => Response::Held("200 OK", "0"),
             (Some("on_publish"), Some("silent")) => Response::Never,
             (Some("on_publish"), Some("rubbish")) => Response::Now("200 OK", "", "<html>"),
             (Some(_), Some(_)) => Response::Now("200 OK", "", "{\"code\": 0}"),
             _ => Response::Now("400 Bad Request", "", ""),
         }
     });
-    let (cluster, _folder) = guarded(&back_end, "style = 'srs'\ndone_url = 'URL'\n");
-    decides(cluster.edges[0].addr, REFUSED);
+    let (cluster, folder) = guarded(&back_end, "style = 'srs'\ndone_url = 'URL'\n");
+    decides(&back_end, cluster.edges[0].addr, REFUSED);
+    refuses_the_silent(&cluster, &folder);
     for (action, stream) in [("on_unpublish", "yes"), ("on_stop", "late")] {
         until(action, SOON, || {
-            let answered = back_end.answered();
-            let mut said = answered.iter().map(json);
+            let received = back_end.received();
+            let mut said = received.iter().map(json);
             said.any(|said| said["action"] == action && said["stream"] == stream)
         });
     }
@@ -315,7 +258,7 @@ fn a_back_end_for_mediamtx_decides() {
         let said = json(asked);
         match (said["action"].as_str(), said["path"].as_str()) {
             (Some("publish"), Some("live/no")) => Response::Now("401 Unauthorized", "", ""),
-            (Some("publish"), Some("live/late")) => Response::After(1000, "204 No Content", ""),
+            (Some("publish"), Some("live/late")) => Response::Held("204 No Content", ""),
             (Some("publish"), Some("live/silent")) => Response::Never,
             (Some("publish"), Some("live/rubbish")) => Response::Now("500 Oops", "", "<html>"),
             (Some("publish"), Some("live/yes")) if said["token"] != "t" => {
@@ -325,8 +268,9 @@ fn a_back_end_for_mediamtx_decides() {
             _ => Response::Now("400 Bad Request", "", ""),
         }
     });
-    let (cluster, _folder) = guarded(&back_end, "style = 'mediamtx'\n");
-    decides(cluster.edges[0].addr, REFUSED);
+    let (cluster, folder) = guarded(&back_end, "style = 'mediamtx'\n");
+    decides(&back_end, cluster.edges[0].addr, REFUSED);
+    refuses_the_silent(&cluster, &folder);
 }
 
 #[test]
@@ -352,14 +296,15 @@ fn a_back_end_for_ovenmediaengine_decides() {
                 "",
                 "{\"allowed\": false, \"reason\": \"Not paid.\"}",
             ),
-            "late" => Response::After(1000, "200 OK", "{\"allowed\": true}"),
+            "late" => Response::Held("200 OK", "{\"allowed\": true}"),
             "silent" => Response::Never,
             "rubbish" => Response::Now("200 OK", "", "{\"allow\": true}"),
             "old" => Response::Now(
                 "200 OK",
                 "",
-                "{\"allowed\": true, \"new_url\": \"rtmp://host:1935/live/new\", \"lifetime\": 4000}",
+                "{\"allowed\": true, \"new_url\": \"rtmp://host:1935/live/new\"}",
             ),
+            "brief" => Response::Now("200 OK", "", "{\"allowed\": true, \"lifetime\": 1000}"),
             _ => Response::Now(
                 "200 OK",
                 "",
@@ -368,31 +313,39 @@ fn a_back_end_for_ovenmediaengine_decides() {
         }
     });
     let rules = "style = 'ovenmediaengine'\ndone_url = 'URL'\nsecret = '1234'\n";
-    let (cluster, _folder) = guarded(&back_end, rules);
+    let (cluster, folder) = guarded(&back_end, rules);
     let edge = cluster.edges[0].addr;
     let viewer = Viewer::play(edge, "live", "new");
-    let mut renamed = push(edge, "old?token=t");
-    decides(edge, "Not paid.");
-    assert!(viewer.count() > 50, "it was renamed");
-    says(&mut renamed, "The time for which this was allowed is over");
-    until("the end is told", SOON, || {
-        let answered = back_end.answered();
-        let requests = answered.iter().map(|asked| json(asked)["request"].clone());
-        let mut closed = requests.filter(|request| request["status"] == "closing");
-        closed.any(|request| {
-            request["url"] == format!("rtmp://{edge}/live/old?token=t")
-                && request["new_url"] == format!("rtmp://{edge}/live/new?token=t")
+    let renamed = push(edge, "old?token=t");
+    let mut brief = push(edge, "brief");
+    decides(&back_end, edge, "Not paid.");
+    refuses_the_silent(&cluster, &folder);
+    until("it was renamed", PLAYER, || viewer.count() > 50);
+    says(&mut brief, "The time for which this was allowed is over");
+    drop(renamed);
+    let closing = |path: &str| {
+        until_some("the end is told", SOON, || {
+            let received = back_end.received();
+            let mut requests = received.iter().map(|asked| json(asked)["request"].clone());
+            let url = format!("rtmp://{edge}/live/{path}");
+            requests.find(|request| request["status"] == "closing" && request["url"] == url)
         })
-    });
+    };
+    closing("brief");
+    assert_eq!(
+        closing("old?token=t")["new_url"],
+        format!("rtmp://{edge}/live/new?token=t")
+    );
 }
 
 /// HMAC-SHA1 as OpenSSL computes it, in Base64 for addresses.
 fn signature(secret: &str, body: &str) -> String {
     let script = format!(
-        "openssl dgst -sha1 -hmac {secret} -binary | openssl base64 | tr '+/' '-_' | tr -d '=\n'"
+        "\"$0\" dgst -sha1 -hmac {secret} -binary | \"$0\" base64 | tr '+/' '-_' | tr -d '=\n'"
     );
     let mut openssl = Command::new("sh")
         .args(["-c", &script])
+        .arg(program("openssl", "openssl").get_program())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -406,65 +359,100 @@ fn signature(secret: &str, body: &str) -> String {
 #[test]
 fn the_end_of_a_publish_is_told_before_the_next_question() {
     let back_end = BackEnd::start(|asked| match json(asked).get("ended") {
-        Some(_) => Response::After(700, "200 OK", ""),
+        Some(_) => Response::Held("200 OK", ""),
         None => Response::Now("200 OK", "", "{\"allow\": true}"),
     });
     let (cluster, _folder) = guarded(&back_end, "done_url = 'URL'\n");
     let edge = cluster.edges[0].addr;
     let viewer = Viewer::play(edge, "live", "a");
+    let publishes = || {
+        let received = back_end.received();
+        let said = received.iter().map(json);
+        let said = said.filter(|said| said["ask"] == "publish" || said["ended"] == "publish");
+        said.collect::<Vec<_>>()
+    };
+    let mut pushed = Some(push(edge, "a"));
     for round in 1..=3 {
         let seen = viewer.count();
-        let pushed = push(edge, "a");
         until("the stream is on air", PLAYER, || {
             viewer.count() > seen + 20
         });
-        drop(pushed);
-        let ended = || {
-            let answered = back_end.answered();
-            let said = answered.iter().map(json);
-            let said = said.filter(|said| said["ask"] == "publish" || said["ended"] == "publish");
-            said.collect::<Vec<_>>()
-        };
+        let ended = Instant::now();
+        drop(pushed.take());
+        back_end.until_held();
         if round < 3 {
-            continue;
+            pushed = Some(push(edge, "a"));
+            // An edge does not wait longer than a second for a notice to be taken.
+            stays(
+                "the next question waits",
+                Duration::from_millis(700),
+                || publishes().len() == 2 * round || ended.elapsed() >= Duration::from_secs(1),
+            );
         }
-        until("the last end is told", SOON, || ended().len() == 6);
-        let said = ended();
-        let mut last = 0;
-        for pair in said.chunks(2) {
-            let epoch = pair[0]["epoch"].as_u64().unwrap();
-            assert!(epoch > last, "{said:?}");
-            assert_eq!(pair[1]["ended"], "publish", "{said:?}");
-            assert_eq!(pair[1]["epoch"], pair[0]["epoch"], "{said:?}");
-            last = epoch;
-        }
+        back_end.release();
+        until("the next publish is asked for", SOON, || {
+            round == 3 || publishes().len() > 2 * round
+        });
+    }
+    let said = publishes();
+    assert_eq!(said.len(), 6, "{said:?}");
+    let mut last = 0;
+    for pair in said.chunks(2) {
+        let epoch = pair[0]["epoch"].as_u64().unwrap();
+        assert!(epoch > last, "{said:?}");
+        assert_eq!(pair[1]["ended"], "publish", "{said:?}");
+        assert_eq!(pair[1]["epoch"], pair[0]["epoch"], "{said:?}");
+        last = epoch;
     }
 }
+
+/// A web server with TLS that allows everything. Its arguments are address and port.
+const ALLOWING: &str = "import socketserver, ssl, sys
+from http.server import BaseHTTPRequestHandler
+class Allow(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers['Content-Length']))
+        self.send_response(200)
+        self.send_header('Content-Length', '0')
+        self.end_headers()
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain('x.crt', 'x.key')
+server = socketserver.TCPServer((sys.argv[1], int(sys.argv[2])), Allow)
+server.socket = tls.wrap_socket(server.socket, server_side=True)
+print('listening', flush=True)
+server.serve_forever()";
 
 #[test]
 fn a_back_end_over_https_decides_if_its_certificate_is_trusted() {
     let folder = tempfile::tempdir().unwrap();
-    let request = "req -x509 -newkey rsa:2048 -nodes -keyout x.key -out x.crt -days 2 \
-                   -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1 \
-                   -addext basicConstraints=critical,CA:FALSE";
-    let mut openssl = Command::new("openssl");
+    let addr = ports::free(1)[0];
+    let request = format!(
+        "req -x509 -newkey rsa:2048 -nodes -keyout x.key -out x.crt -days 2 -subj /CN=localhost \
+         -addext subjectAltName=IP:{} -addext basicConstraints=critical,CA:FALSE",
+        addr.ip()
+    );
+    let mut openssl = program("openssl", "openssl");
     openssl
         .args(request.split_whitespace())
         .current_dir(&folder);
-    assert!(openssl.output().unwrap().status.success());
-    let at = |name: &str| folder.path().join(name).display().to_string();
-    let addr = ports::free(1)[0];
-    let (certificate, key) = (at("x.crt"), at("x.key"));
-    let _nginx = Nginx::start_with(
-        "application live { live on; }",
-        &format!(
-            "http {{ access_log off; server {{ listen {addr} ssl; ssl_certificate {certificate}; \
-             ssl_certificate_key {key}; return 200; }} }}"
-        ),
-    );
+    Process::spawn("openssl", &openssl)
+        .wait(SOON)
+        .well("openssl");
+    let certificate = folder.path().join("x.crt").display().to_string();
+    let mut python = program("python3", "python3");
+    python.args([
+        "-c",
+        ALLOWING,
+        &addr.ip().to_string(),
+        &addr.port().to_string(),
+    ]);
+    let server = Process::spawn("the back end", python.current_dir(&folder));
+    until("the back end listens", SOON, || {
+        server.stdout().contains("listening")
+    });
     let config = folder.path().join("edge.toml");
     let rules = format!(
-        "[access.ask]\nurl = 'https://{addr}/'\nstyle = 'nginx-rtmp'\nabout = ['publish']\n"
+        "[access.ask]\nurl = 'https://{addr}/'\nstyle = 'nginx-rtmp'\nabout = ['publish']\ntimeout = '60s'\n"
     );
     std::fs::write(&config, format!("{rules}ca = '{certificate}'\n")).unwrap();
     let cluster = Cluster::start_with(1, 1, &["--config", config.to_str().unwrap()]);
@@ -490,48 +478,43 @@ fn a_back_end_over_https_decides_if_its_certificate_is_trusted() {
 fn a_thousand_viewers_with_the_same_link_are_one_question() {
     const VIEWERS: usize = 1000;
     let back_end = BackEnd::start(|asked| match json(asked)["query"].as_str() {
-        Some("token=right") => Response::After(50, "200 OK", "{\"allow\": true}"),
+        Some("token=right") => Response::Held("200 OK", "{\"allow\": true}"),
         Some("token=wrong") => Response::Now("200 OK", "", "{\"allow\": false}"),
         _ => Response::Now("400 Bad Request", "", ""),
     });
-    let (cluster, _folder) = guarded(&back_end, "remember = '60s'\n");
+    let (cluster, _folder) = guarded(&back_end, "remember = '10m'\n");
     let edge = cluster.edges[0].addr;
-    let joined = |query: &str| {
-        let mut raws: Vec<Raw> = (0..VIEWERS / 4)
-            .map(|_| Raw::connect(edge, "live").unwrap())
-            .collect();
-        let begun = Instant::now();
-        for raw in &mut raws {
-            let stream = raw.create_stream().unwrap();
-            let code = raw.play(stream, &format!("a?{query}")).unwrap();
-            assert_eq!(code, "NetStream.Play.Start");
-        }
-        (begun.elapsed(), raws)
+    allow_many_files();
+    let ask = || {
+        let mut raw = Raw::connect(edge, "live").unwrap();
+        let stream = raw.create_stream().unwrap();
+        let args = [Amf::Null, Amf::text("a?token=right"), Amf::Number(-2000.0)];
+        raw.command(stream, "play", 0.0, &args).unwrap();
+        raw
     };
-    let threads: Vec<_> = std::thread::scope(|scope| {
-        let four: Vec<_> = (0..4)
-            .map(|_| scope.spawn(|| joined("token=right")))
-            .collect();
-        four.into_iter().map(|it| it.join().unwrap()).collect()
-    });
-    for (took, _) in &threads {
-        println!("a quarter of {VIEWERS} viewers joined in {took:?}");
+    // One half joins while the question is open, and the other half after the answer.
+    let mut viewers: Vec<Raw> = (0..VIEWERS / 2).map(|_| ask()).collect();
+    back_end.release();
+    viewers.extend((VIEWERS / 2..VIEWERS).map(|_| ask()));
+    for viewer in &mut viewers {
+        assert_eq!(viewer.next_status().unwrap(), "NetStream.Play.Reset");
+        assert_eq!(viewer.next_status().unwrap(), "NetStream.Play.Start");
     }
-    assert_eq!(back_end.answered().len(), 1);
+    assert_eq!(back_end.received().len(), 1);
     // Another token is another question.
     let mut raw = Raw::connect(edge, "live").unwrap();
     let stream = raw.create_stream().unwrap();
     for count in 2..4 {
         let code = raw.play(stream, "a?token=wrong").unwrap();
         assert_eq!(code, "NetStream.Play.Failed");
-        assert_eq!(back_end.answered().len(), count);
+        assert_eq!(back_end.received().len(), count);
     }
 }
 
 #[test]
 fn viewers_learn_why_they_may_not_watch_any_more() {
     let back_end = BackEnd::start(|asked| match json(asked)["query"].as_str() {
-        Some("short") => Response::Now("200 OK", "", "{\"allow\": true, \"for\": \"4s\"}"),
+        Some("short") => Response::Now("200 OK", "", "{\"allow\": true, \"for\": \"1s\"}"),
         Some("unpaid") => Response::Now("200 OK", "", "{\"allow\": false, \"why\": \"Not paid.\"}"),
         _ => Response::Now("200 OK", "", "{\"allow\": true}"),
     });
@@ -554,6 +537,115 @@ fn viewers_learn_why_they_may_not_watch_any_more() {
     assert_eq!(refused, (403, "Not paid.\n".to_owned()));
     let mut ended = play(format!("http://{http}/live/a.flv?short"), Ffmpeg::Legacy);
     until("the time is over", PLAYER, || ended.ended().is_some());
+    assert!(
+        !ended.stderr().contains("403 Forbidden"),
+        "{}",
+        ended.stderr()
+    );
     let log = cluster.edges[0].process.stderr();
     assert!(log.contains("/ask?***") && !log.contains("s3cret"), "{log}");
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn a_back_end_for_nginx_rtmp_decides_and_is_asked_the_same() {
+        let is_over = Arc::new(AtomicBool::new(false));
+        let over = is_over.clone();
+        let back_end = BackEnd::start(move |asked| {
+            let is_again = asked.body.contains("call=update_");
+            match value(&asked.body, "name").unwrap().as_str() {
+                "no" => Response::Now("403 Forbidden", "", ""),
+                "old" if !is_again => Response::Now("302 Found", "Location: new\r\n", ""),
+                "silent" => Response::Never,
+                "down" if is_again => Response::Now("502 Bad Gateway", "", ""),
+                "paid" if is_again && over.load(Ordering::Relaxed) => {
+                    Response::Now("403 Forbidden", "", "")
+                }
+                _ => YES,
+            }
+        });
+        let url = format!("http://{}/ask", back_end.addr);
+        let (mut cluster, folder) = guarded(
+            &back_end,
+            "style = 'nginx-rtmp'\ndone_url = 'URL'\nrecord_done_url = 'URL'\nagain = '1s'\n",
+        );
+        let edge = cluster.edges[0].addr;
+
+        let viewer = Viewer::play(edge, "live", "new");
+        let mut down = push(edge, "down");
+        let mut paid = push(edge, "paid");
+        let renamed = push(edge, "old?token=t");
+        until("the stream is on air under its new name", PLAYER, || {
+            viewer.count() > 50
+        });
+        says(
+            &mut push(edge, "no"),
+            "The server that decides about access does not allow you to publish this",
+        );
+        refuses_the_silent(&cluster, &folder);
+        let mut raw = Raw::connect(edge, "live").unwrap();
+        let stream = raw.create_stream().unwrap();
+        assert_eq!(raw.play(stream, "no").unwrap(), "NetStream.Play.Failed");
+
+        // A "no" to a repeated question ends a publish, a back end that is down does not.
+        for (call, name) in [
+            ("call=update_publish&", "name=old"),
+            ("call=update_play&", "name=new"),
+        ] {
+            until(call, SOON, || back_end.find(0, &[call, name]).is_some());
+        }
+        assert!(paid.ended().is_none());
+        is_over.store(true, Ordering::Relaxed);
+        says(&mut paid, "does not allow you to publish this");
+        assert!(down.ended().is_none());
+
+        drop(renamed);
+        drop(viewer);
+        for call in ["call=publish_done", "call=play_done", "call=record_done"] {
+            until(call, SOON, || back_end.has(0, call));
+        }
+
+        // nginx itself asks the same back end.
+        let recordings = tempfile::tempdir().unwrap();
+        let nginx = Nginx::start(&format!(
+            "application live {{ live on; on_publish {url}; on_publish_done {url}; on_update {url}; \
+             notify_update_timeout 1s; record all; record_path {}; on_record_done {url}; }}",
+            recordings.path().display()
+        ));
+        let before = back_end.forms().len();
+        let mut pushed = Some(push(nginx.addr, "old?token=t"));
+        let keys = |form: &str| -> Vec<String> {
+            let pairs = form.split('&').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, _)| key.to_owned()).collect()
+        };
+        for call in [
+            "call=publish&",
+            "call=update_publish&",
+            "call=publish_done&",
+            "call=record_done&",
+        ] {
+            if call == "call=publish_done&" {
+                pushed = None;
+            }
+            let wanted = [call, "name=old"];
+            let ours = back_end.find(0, &wanted).unwrap();
+            let theirs = until_some(call, SOON, || back_end.find(before, &wanted));
+            assert_eq!(keys(&ours), keys(&theirs), "{ours}\n{theirs}");
+            for key in ["app", "name", "type", "call", "token"] {
+                assert_eq!(value(&ours, key), value(&theirs, key), "{key}");
+            }
+        }
+        drop(pushed);
+
+        // An edge that stops has told it about the end of each publish.
+        let _pushed = push(edge, "last");
+        let viewer = Viewer::play(edge, "live", "last");
+        until("the stream is on air", PLAYER, || viewer.count() > 0);
+        cluster.edges[0].process.terminate();
+        until("the edge tells", SOON, || {
+            back_end.has(0, "call=publish_done&name=last")
+        });
+    }
 }

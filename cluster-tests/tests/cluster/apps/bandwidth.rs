@@ -6,6 +6,8 @@ use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
 use selvage_cluster_tests::lab::{Cluster, SOON, until};
 
+use super::APPS;
+
 /// Bytes a second.
 const LIMIT: f64 = 100_000.0;
 
@@ -28,7 +30,7 @@ fn clients_are_sent_what_their_application_allows_and_learn_how_fast_that_is() {
     }
     let config = folder.path().join("origin.toml");
     let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     let cluster = Cluster::start_configured(1, &args, 1, &[]);
     let edge = cluster.edges[0].addr;

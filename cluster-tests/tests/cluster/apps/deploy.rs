@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::process::Finished;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Settings, ports, until};
 use tempfile::TempDir;
+
+use super::APPS;
 
 struct Operated {
     cluster: Cluster,
@@ -61,7 +63,8 @@ fn answers(caller: &Caller, version: u32) {
 
 #[test]
 fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
-    let mut cluster = Cluster::start_with(3, 2, &["--admin", "127.0.0.1:0"]);
+    let config = Settings::new(APPS);
+    let mut cluster = Cluster::start_configured(3, &config.args(), 2, &["--admin", &ports::any()]);
     let edge = &mut cluster.edges[0];
     let mut operated = Operated {
         admin: edge.process.listening(&edge.id, "admin"),

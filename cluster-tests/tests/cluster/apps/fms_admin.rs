@@ -1,16 +1,22 @@
 //! Tools that were written for Flash Media Server administer a cluster.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use client::{Connection, Item, Options, PlayRequest, PlayStart, Target, Value};
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::peer::program;
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, Process, SOON, Viewer, until};
+use selvage_cluster_tests::lab::{
+    Cluster, Live, Pace, Process, SOON, Viewer, ports, until, until_costly, until_some,
+};
 use selvage_cluster_tests::target::target_dir;
 use tempfile::TempDir;
+
+use super::APPS;
 
 const CHAT: &str = "
 application.onAppStart = function() {
@@ -27,11 +33,20 @@ Client.prototype.version = function() { trace('version 1'); return 1; }
 /// hashes them.
 const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
 
+/// Runs a script for each line of its input, a JSON list of arguments: starting Python takes longer than a call.
+const AGAIN_AND_AGAIN: &str = "import json, runpy, sys
+script = sys.argv[1]
+for line in sys.stdin:
+    sys.argv[1:] = json.loads(line)
+    runpy.run_path(script)
+    print('END', flush=True)";
+
 struct Administered {
     cluster: Cluster,
     /// The administration port of each origin.
     ports: Vec<SocketAddr>,
     folder: TempDir,
+    collector: RefCell<Process>,
 }
 
 impl Administered {
@@ -42,15 +57,20 @@ impl Administered {
         std::fs::write(apps.join("chat/main.asc"), CHAT).unwrap();
         std::fs::write(&users, USERS).unwrap();
         let config = folder.path().join("origin.toml");
+        let listen = ports::any();
         let text = format!(
-            "[apps]\nfolder = {apps:?}\n[fms_admin]\nlisten = \"127.0.0.1:0\"\nusers_file = {users:?}\n"
+            "{APPS}folder = {apps:?}\n[fms_admin]\nlisten = {listen:?}\nusers_file = {users:?}\n"
         );
         std::fs::write(&config, text).unwrap();
         let args = ["--config", config.to_str().unwrap()];
         let mut cluster = Cluster::start_configured(origins, &args, edges, &[]);
         let ports = cluster.origins.iter_mut();
         let ports = ports.map(|origin| origin.process.listening(&origin.id, "fms_admin"));
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/collector.py");
+        let mut python = program("python3", "python3");
+        python.args(["-c", AGAIN_AND_AGAIN]).arg(script);
         Self {
+            collector: Process::converse("collector", &python).into(),
             ports: ports.collect(),
             cluster,
             folder,
@@ -60,13 +80,14 @@ impl Administered {
     /// What a collector that is not ours makes of an answer: the text of each element, by its path.
     #[track_caller]
     fn ask_as(&self, origin: usize, user: [&str; 2], call: &[&str]) -> BTreeMap<String, String> {
-        let mut collector = program("python3", "python3");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/collector.py");
-        collector.arg(script).arg(self.ports[origin].to_string());
-        collector.args(user).args(call);
-        let said = Process::spawn("collector", &collector).wait(SOON);
-        assert!(said.status.success(), "{call:?}: {}", said.stderr);
-        let pairs = said.stdout.lines().filter_map(|line| line.split_once('='));
+        let mut collector = self.collector.borrow_mut();
+        let (before, port) = (collector.stdout().len(), self.ports[origin].to_string());
+        collector.say(&serde_json::json!([&[port.as_str()], &user[..], call].concat()).to_string());
+        let said = until_some("the collector has an answer", SOON, || {
+            assert_eq!(collector.ended(), None, "{call:?}: {}", collector.stderr());
+            Some(collector.stdout().split_off(before)).filter(|said| said.ends_with("END\n"))
+        });
+        let pairs = said.lines().filter_map(|line| line.split_once('='));
         pairs
             .map(|(path, text)| (path.to_owned(), text.to_owned()))
             .collect()
@@ -109,6 +130,9 @@ fn list(answer: &BTreeMap<String, String>, path: &str) -> Vec<String> {
 
 #[test]
 fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
+    let started = Instant::now();
+    // No time that a server reports can be longer than the test.
+    let seconds = || started.elapsed().as_secs_f64() + 1.0;
     let administered = Administered::start(3, 2);
     let edges = &administered.cluster.edges;
     let live = Live::publish(edges[0].addr, "live", "a", Pace::real());
@@ -133,7 +157,7 @@ fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
         assert!(bytes_in > 0.0 && bytes_out > bytes_in, "{server:?}");
         assert!(number(&server, "data.physical_Mem") > 1e6);
         assert!(number(&server, "data.cpus") >= 1.0);
-        assert!(number(&server, "data.uptime") < 600.0);
+        assert!(number(&server, "data.uptime") < seconds());
         assert_eq!(list(&ask(&["getApps"]), "data"), ["chat", "live"]);
         let active = ["chat/room1", "live/_definst_"];
         assert_eq!(list(&ask(&["getActiveInstances"]), "data"), active);
@@ -167,7 +191,10 @@ fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
         assert!(number(&script, "data.total_processed") >= 2.0, "{script:?}");
         let longest = number(&script, "data.time_high_water_mark");
         let all = number(&script, "data.total_process_time");
-        assert!(0.0 < longest && longest <= all && all < 10.0, "{script:?}");
+        assert!(
+            0.0 < longest && longest <= all && all < seconds(),
+            "{script:?}"
+        );
         let instance = ask(&["getInstanceStats", "appInst=chat/room1"]);
         assert!(number(&instance, "data.script.queue_high_water_mark") >= 1.0);
         let kept = number(&ask(&["getMsgCacheStats"]), "data.size");
@@ -183,9 +210,10 @@ fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
     }
     // A client that leaves is not forgotten.
     drop(callers);
-    until("they have left", SOON, || {
+    until_costly("they have left", SOON, || {
         let app = administered.ask(1, &["getAppStats", "app=chat"]);
-        number(&app, "data.total_disconnects") == 2.0 && number(&app, "data.connected") == 0.0
+        let counts = ["data.total_disconnects", "data.connected"].map(|path| number(&app, path));
+        (counts == [2.0, 0.0]).then_some(())
     });
     live.leave();
 }

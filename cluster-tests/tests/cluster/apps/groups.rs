@@ -7,6 +7,8 @@ use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until};
 
+use super::APPS;
+
 /// Answers what members post, shows a stream of theirs to clients, and shows them a stream of a client.
 const HALL: &str = "
 var spec = 'SPEC';
@@ -47,7 +49,7 @@ fn a_script_talks_to_members_and_exchanges_streams_with_them() {
     std::fs::write(app.join("main.asc"), HALL.replace("SPEC", spec)).unwrap();
     let config = folder.path().join("origin.toml");
     let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     let mut cluster = Cluster::start_configured(1, &args, 2, &[]);
     let edge = &mut cluster.edges[1];

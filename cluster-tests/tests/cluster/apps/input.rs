@@ -6,6 +6,8 @@ use selvage_cluster_tests::lab::raw::{Raw, until_closed};
 use selvage_cluster_tests::lab::{Cluster, SOON, until};
 use tempfile::TempDir;
 
+use super::APPS;
+
 const SCRIPT: &str = "
 application.onAppStart = function() {
     this.first = SharedObject.get('rooms/1', true);
@@ -35,7 +37,7 @@ impl Served {
         std::fs::write(app.join("main.asc"), SCRIPT).unwrap();
         let config = folder.path().join("origin.toml");
         let apps = folder.path().join("apps");
-        std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+        std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
         let config = ["--config", config.to_str().unwrap()];
         Self {
             cluster: Cluster::start_configured(1, &config, 1, &[]),

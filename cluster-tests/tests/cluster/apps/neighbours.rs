@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! SELVAGE_NEIGHBOURS_SECONDS=20 \
-//!   cargo test --release -p selvage-cluster-tests --test cluster apps::neighbours:: -- --nocapture
+//!   cluster-tests/run apps::neighbours:: --no-capture
 //! ```
 //!
-//! * `SELVAGE_NEIGHBOURS_SECONDS`: for how long calls and frames are measured, without and with them (short form: 3).
+//! * `SELVAGE_NEIGHBOURS_SECONDS`: for how long calls and frames are measured, without and with them (short form: for 50 calls).
 #![allow(
     clippy::print_stdout,
     reason = "tests fail by panicking, in their helpers too"
@@ -17,7 +17,9 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
 use selvage_cluster_tests::lab::raw::Message;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, PLAYER, Process, SOON, ports, tier, until, until_some,
+};
 use tempfile::TempDir;
 
 /// The neighbour.
@@ -45,8 +47,9 @@ const WILD: [(&str, &str); 5] = [
     ),
     (
         "timers",
-        "var ran = 0;
-        for (var i = 0; i < 10000; i++) setInterval(function() { ran++; }, 1);",
+        // If the time for an event is too short to make all timers, the next event continues.
+        "var ran = 0, made = 1;
+        setInterval(function() { for (; made < 10000; made++) setInterval(function() { ran++; }, 1); }, 1);",
     ),
     (
         "throws",
@@ -70,9 +73,14 @@ fn start() -> Served {
         std::fs::write(apps.join(name).join("main.asc"), script).unwrap();
     }
     let config = folder.path().join("origin.toml");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    // A greedy script may get only processor time that is left over, so its memory is small.
+    std::fs::write(
+        &config,
+        format!("[apps]\nmemory = '16MiB'\nfolder = {apps:?}\n"),
+    )
+    .unwrap();
     let config = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(1, &config, 2, &["--admin", "127.0.0.1:0"]);
+    let mut cluster = Cluster::start_configured(1, &config, 2, &["--admin", &ports::any()]);
     let edge = &mut cluster.edges[0];
     Served {
         admin: edge.process.listening(&edge.id, "admin").to_string(),
@@ -85,21 +93,30 @@ impl Served {
     #[track_caller]
     fn connect(&self, edge: usize, app: &str) -> Caller {
         let url = format!("rtmp://{}/{app}", self.cluster.edges[edge].addr);
-        let caller = Caller::connect(&url, app);
-        until(app, SOON, || caller.has("connected"));
-        caller
+        // A script that misbehaves may also be too slow to accept its own clients.
+        until_some(app, PLAYER, || {
+            let caller = Caller::connect(&url, app);
+            until(app, SOON, || !caller.heard().is_empty());
+            caller.has("connected").then_some(caller)
+        })
     }
 }
 
 /// How long something took, each time.
 struct Times(Vec<Duration>);
 
-impl std::fmt::Display for Times {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl Times {
+    fn percentile(&self, percent: usize) -> Duration {
         let mut times = self.0.clone();
         times.sort_unstable();
-        let at = |percent: usize| times[(times.len() - 1) * percent / 100];
-        let count = times.len();
+        times[(times.len() - 1) * percent / 100]
+    }
+}
+
+impl std::fmt::Display for Times {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let at = |percent| self.percentile(percent);
+        let count = self.0.len();
         write!(
             f,
             "{count}, p50 {:?}, p99 {:?}, most {:?}",
@@ -110,25 +127,19 @@ impl std::fmt::Display for Times {
     }
 }
 
-/// Calls one after the other.
+/// Makes at least 50 calls, one after the other.
 #[track_caller]
 fn call(calm: &Caller, first: u32, until_when: Instant) -> Times {
     let mut times = Vec::new();
+    let mut cadence = Cadence::every(Duration::from_millis(10));
     for number in first.. {
-        if Instant::now() > until_when {
+        if times.len() >= 50 && Instant::now() > until_when {
             break;
         }
+        cadence.tick();
         let began = Instant::now();
         calm.call("next", [f64::from(number).into()]);
-        let result = format!("next = {}", number + 1);
-        while !calm.heard().ends_with(std::slice::from_ref(&result)) {
-            assert!(
-                began.elapsed() < SOON,
-                "{number}: {:?}",
-                calm.heard().last()
-            );
-            std::thread::yield_now();
-        }
+        calm.until_last(&format!("next = {}", number + 1));
         times.push(began.elapsed());
     }
     Times(times)
@@ -150,11 +161,16 @@ fn delays(live: &Live, viewer: &Viewer, from: Instant, to: Instant) -> Times {
 
 fn duration() -> Duration {
     let set = std::env::var("SELVAGE_NEIGHBOURS_SECONDS").ok();
-    Duration::from_secs(set.map_or(3, |text| text.parse().expect("seconds")))
+    Duration::from_secs(set.map_or(0, |text| text.parse().expect("seconds")))
 }
 
 #[test]
 fn scripts_that_misbehave_disturb_no_others() {
+    beside_wild_scripts();
+}
+
+/// Returns how long calls and frames took while the five scripts misbehaved.
+fn beside_wild_scripts() -> (Times, Times) {
     let served = start();
     let calm = served.connect(0, "calm");
     let live = Live::publish(served.cluster.edges[0].addr, "live", "a", Pace::real());
@@ -166,11 +182,13 @@ fn scripts_that_misbehave_disturb_no_others() {
         let from = Instant::now();
         let calls = call(&calm, first, from + duration());
         first += u32::try_from(calls.0.len()).unwrap();
+        live.go_on(1);
         let to = Instant::now();
         live.go_on(1);
         viewer.until_got(live.sent().last().unwrap());
         let frames = delays(&live, &viewer, from, to);
         println!("{when}: calls {calls}; frames {frames}");
+        (calls, frames)
     };
     measure("alone");
     let lines = |wanted: &str| {
@@ -184,7 +202,7 @@ fn scripts_that_misbehave_disturb_no_others() {
     let starts = |app: &str| lines(&format!("application started instance={app}/"));
     let wild: Vec<Caller> = WILD.iter().map(|(app, _)| served.connect(1, app)).collect();
     let (before, began) = (written(), Instant::now());
-    measure("with five that misbehave");
+    let times = measure("with five that misbehave");
     let seconds = began.elapsed().as_secs_f64();
     let more = written() - before;
     println!("they have written {more} lines to the log in {seconds:.1} s");
@@ -202,4 +220,18 @@ fn scripts_that_misbehave_disturb_no_others() {
     let log = log.wait(PLAYER).well("log");
     assert!(log.stdout.contains("calm began"), "{}", log.stdout);
     assert_eq!(starts("calm"), 1);
+    times
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn scripts_that_misbehave_delay_no_others() {
+        let (calls, frames) = beside_wild_scripts();
+        // Waiting for an endless loop would take `apps.event_time`, a second.
+        let limit = Duration::from_millis(250);
+        tier::within("half of the calls", limit, calls.percentile(50));
+        tier::within("half of the frames", limit, frames.percentile(50));
+    }
 }

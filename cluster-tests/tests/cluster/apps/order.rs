@@ -3,6 +3,8 @@
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::{Cluster, SOON, until};
 
+use super::APPS;
+
 /// Keeps what is said, once each.
 const SCRIPT: &str = "
 application.onAppStart = function() { this.log = SharedObject.get('log', true); }
@@ -34,7 +36,7 @@ fn said(is_killed: bool) -> String {
     std::fs::write(app.join("main.asc"), SCRIPT).unwrap();
     let config = folder.path().join("origin.toml");
     let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
     let config = ["--config", config.to_str().unwrap()];
     let mut cluster = Cluster::start_configured(3, &config, 3, &[]);
     let callers = [0, 1, 2].map(|edge| {

@@ -7,9 +7,11 @@ use std::path::Path;
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::collector::{Collector, Span};
 use selvage_cluster_tests::lab::peer::program;
-use selvage_cluster_tests::lab::{Cluster, Process, SOON, until};
+use selvage_cluster_tests::lab::{Cluster, Process, SOON, ports, until};
 use selvage_cluster_tests::target::target_dir;
 use tempfile::TempDir;
+
+use super::APPS;
 
 struct Served {
     cluster: Cluster,
@@ -28,7 +30,7 @@ fn start_with(script: &str, host: &str, more: &str) -> Served {
     std::fs::create_dir_all(apps.join("chat")).unwrap();
     std::fs::write(apps.join("chat/main.asc"), script).unwrap();
     let config = folder.path().join("origin.toml");
-    let text = format!("{more}\n[apps]\nfolder = {apps:?}\nconnect = [{host:?}]\n");
+    let text = format!("{more}\n{APPS}folder = {apps:?}\nconnect = [{host:?}]\n");
     std::fs::write(&config, text).unwrap();
     let edges = folder.path().join("edge.toml");
     std::fs::write(&edges, more).unwrap();
@@ -122,9 +124,9 @@ Client.prototype.say = function(text) { return application.socket.send('<say>' +
 
 #[test]
 fn a_script_talks_with_a_server_over_an_xml_socket() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind(ports::any()).unwrap();
     let host = listener.local_addr().unwrap();
-    let script = RELAY.replace("HOST", "127.0.0.1");
+    let script = RELAY.replace("HOST", &host.ip().to_string());
     let script = script.replace("PORT", &host.port().to_string());
     let served = start(&script, &host.to_string());
     let url = format!("rtmp://{}/chat", served.cluster.edges[0].addr);

@@ -10,6 +10,8 @@ use selvage_cluster_tests::lab::objects::Member;
 use selvage_cluster_tests::lab::{Cluster, SOON, until, until_async};
 use tempfile::TempDir;
 
+use super::APPS;
+
 const EDGES: usize = 3;
 
 struct Served {
@@ -21,7 +23,7 @@ fn start() -> Served {
     let apps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../apps");
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("origin.toml");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     Served {
         cluster: Cluster::start_configured(3, &args, EDGES, &[]),

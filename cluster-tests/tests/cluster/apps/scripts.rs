@@ -6,9 +6,16 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::caller::Caller;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish_once};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until};
+use selvage_cluster_tests::lab::netstream::is_picture;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::raw::amf::Amf;
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, PLAYER, SOON, Viewer, feed, http, ports, tier, until, until_some,
+};
 use tempfile::TempDir;
+
+use super::APPS;
 
 /// A chat that numbers what is said.
 const CHAT: &str = "
@@ -71,7 +78,7 @@ fn start_connected(origins: usize, edges: usize, apps: &[(&str, &str)], host: &s
     let apps = folder.path().join("apps");
     std::fs::write(
         &config,
-        format!("[apps]\nfolder = {apps:?}\nconnect = [{hosts}]\n"),
+        format!("{APPS}folder = {apps:?}\nconnect = [{hosts}]\n"),
     )
     .unwrap();
     let args = ["--config", config.to_str().unwrap()];
@@ -145,15 +152,13 @@ fn say_again(caller: &Caller) -> u64 {
         let answers: Vec<_> = heard.filter(|line| line.starts_with("say ")).collect();
         answers
     };
-    loop {
+    until_some("a call has a result", SOON, || {
         let before = answers().len();
         caller.call("say", ["again".into()]);
         until("the call is answered", SOON, || answers().len() > before);
         let answer = answers().pop().unwrap_or_default();
-        if let Some(number) = answer.strip_prefix("say = ") {
-            return number.parse().unwrap();
-        }
-    }
+        Some(answer.strip_prefix("say = ")?.parse().unwrap())
+    })
 }
 
 #[test]
@@ -167,11 +172,7 @@ fn clients_stay_when_the_home_of_their_application_is_killed() {
     hears(&callers[1], "said 1 \"amy\" \"before\"");
     let home = home(&served);
     served.cluster.origins[home].process.kill();
-    let killed = Instant::now();
     let first = say_again(&callers[0]);
-    let took = killed.elapsed();
-    assert!(took < Duration::from_secs(2), "{took:?}");
-    eprintln!("{took:?}");
     // The next home has learned of the other client, too, when that is answered.
     let second = say_again(&callers[1]);
     for caller in &callers {
@@ -229,9 +230,43 @@ fn a_script_publishes_what_a_client_publishes_elsewhere() {
     ];
     let viewers =
         urls.map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 3600)));
-    let publisher = publish_once(Fixture::H264, &served.cluster.url(0, "mirror", "cam"));
+    let edge = &served.cluster.edges[1];
+    until("FFmpeg waits for both streams", PLAYER, || {
+        let (_, page) = http::get(edge.http, "/metrics").unwrap();
+        page.lines().any(|line| line == "selvage_viewers 2")
+    });
+    let witnesses = [("mirror", "copy"), ("other", "far")]
+        .map(|(app, name)| Viewer::play(edge.addr, app, name));
+    let mut raw = Raw::connect(served.cluster.edges[0].addr, "mirror").unwrap();
+    let stream = raw.create_stream().unwrap();
+    assert_eq!(
+        raw.publish(stream, "cam").unwrap(),
+        "NetStream.Publish.Start"
+    );
+    let tags = feed::tags(&std::fs::read(Fixture::H264.path()).unwrap());
+    // The rest of the stream is sent when the script has joined it.
+    let (first, rest) = tags.split_at(tags.partition_point(|tag| tag.time < 1500));
+    for part in [first, rest] {
+        let mut cadence = Cadence::every(Duration::from_millis(3));
+        for tag in part {
+            cadence.tick();
+            raw.send(tag.kind, stream, tag.time, &tag.body).unwrap();
+        }
+        let last = &part.iter().rfind(|tag| is_picture(tag)).unwrap().body;
+        until("both copies have what was sent", SOON, || {
+            witnesses.iter().all(|witness| {
+                witness.look(|seen| seen.media.iter().any(|(_, got)| got.body == *last))
+            })
+        });
+    }
     hears(&listener, "copy \"NetStream.Publish.Start\"");
-    publisher.wait(PLAYER).well("ffmpeg publishing");
+    raw.command(
+        0,
+        "deleteStream",
+        0.0,
+        &[Amf::Null, Amf::Number(stream.into())],
+    )
+    .unwrap();
     for viewer in viewers {
         let seen = viewer.join().unwrap().video;
         // The script has joined a moment after the beginning.
@@ -273,7 +308,7 @@ Client.prototype.relay = function(text) {
 
 #[test]
 fn a_script_asks_a_web_server_and_another_application() {
-    let web = TcpListener::bind("127.0.0.1:0").unwrap();
+    let web = TcpListener::bind(ports::any()).unwrap();
     let host = web.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         while let Ok((mut socket, _)) = web.accept() {
@@ -304,4 +339,20 @@ fn a_script_asks_a_web_server_and_another_application() {
     amy.call("relay", ["hello".into()]);
     hears(&ann, "said 1 \"relay\" \"hello\"");
     hears(&amy, "told 1");
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn another_origin_continues_an_application_within_seconds() {
+        let mut served = start(3, 1, &[("chat", CHAT)]);
+        let amy = served.connect(0, "chat/room1", "amy");
+        hears(&amy, "joined \"amy\"");
+        let home = home(&served);
+        served.cluster.origins[home].process.kill();
+        let killed = Instant::now();
+        say_again(&amy);
+        tier::within("the takeover", Duration::from_secs(4), killed.elapsed());
+    }
 }

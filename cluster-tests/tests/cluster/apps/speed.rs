@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! SELVAGE_APP_SECONDS=10 SELVAGE_APP_INSTANCES=1000 \
-//!   cargo test --release -p selvage-cluster-tests --test cluster apps::speed:: -- --nocapture --test-threads 1
+//!   cluster-tests/run apps::speed:: --no-capture
 //! ```
 //!
-//! * `SELVAGE_APP_SECONDS`: for how long calls and connects are made (short form: 1).
+//! * `SELVAGE_APP_SECONDS`: for how long calls and connects are made (short form: a fixed number of them).
 //! * `SELVAGE_APP_INSTANCES`: how many idle instances there are (short form: 50).
 #![allow(
     clippy::print_stdout,
@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 use client::{Connection, Event, Options, Target, Value};
 use selvage_cluster_tests::lab::{Cluster, SOON, http, until};
 use tempfile::TempDir;
+
+use super::APPS;
 
 const SCRIPT: &str = "
 var connected = 0;
@@ -34,6 +36,10 @@ Client.prototype.count = function() { return connected; }
 const CLIENTS: usize = 4;
 const OPEN: usize = 32;
 
+/// The least numbers of calls of each connection, and of connects.
+const CALLS: usize = 500;
+const CONNECTS: usize = 50;
+
 struct Served {
     cluster: Cluster,
     _folder: TempDir,
@@ -45,7 +51,7 @@ fn start(edges: usize) -> Served {
     std::fs::create_dir_all(apps.join("chat")).unwrap();
     std::fs::write(apps.join("chat/main.asc"), SCRIPT).unwrap();
     let config = folder.path().join("origin.toml");
-    std::fs::write(&config, format!("[apps]\nfolder = {apps:?}\n")).unwrap();
+    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     Served {
         cluster: Cluster::start_configured(1, &args, edges, &[]),
@@ -68,7 +74,7 @@ fn setting(name: &str, otherwise: u64) -> u64 {
 }
 
 fn duration() -> Duration {
-    Duration::from_secs(setting("SELVAGE_APP_SECONDS", 1))
+    Duration::from_secs(setting("SELVAGE_APP_SECONDS", 0))
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {
@@ -94,7 +100,7 @@ async fn call(mut connection: Connection, until: Instant) -> Vec<Duration> {
     let (mut times, mut open) = (Vec::new(), VecDeque::new());
     let mut last = 0_u32;
     loop {
-        while open.len() < OPEN && Instant::now() < until {
+        while open.len() < OPEN && (times.len() + open.len() < CALLS || Instant::now() < until) {
             let session = connection.session();
             session.call("next", [f64::from(last).into()]).unwrap();
             open.push_back((last, Instant::now()));
@@ -128,7 +134,7 @@ fn calls_from_two_edges_are_answered_in_order() {
     let rate = times.len() as f64 / took.as_secs_f64();
     let half = median(&mut times);
     println!("one instance: {rate:.0} calls/s from two edges, p50 {half:?}");
-    assert!(times.len() >= 2 * CLIENTS * OPEN);
+    assert!(times.len() >= 2 * CLIENTS * CALLS);
 }
 
 #[test]
@@ -139,7 +145,7 @@ fn a_script_decides_about_every_client() {
         // The instance stays.
         let mut first = served.connect(0, "chat").await;
         let (mut asked, mut plain) = (Vec::new(), Vec::new());
-        while Instant::now() < until {
+        while asked.len() < CONNECTS || Instant::now() < until {
             for (app, times) in [("chat", &mut asked), ("live", &mut plain)] {
                 let began = Instant::now();
                 let connection = served.connect(0, app).await;

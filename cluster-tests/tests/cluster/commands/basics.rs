@@ -1,11 +1,8 @@
 //! The commands `selvage publish` and `selvage play`, as users run them.
 
-use std::net::TcpListener;
-
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Dev, Live, PLAYER, Pace, Process, SOON, until};
+use selvage_cluster_tests::lab::{Dev, Live, PLAYER, Pace, Process, SOON, ports, until};
 
 #[test]
 fn a_file_is_unchanged_after_publish_and_play() {
@@ -72,25 +69,18 @@ fn a_self_signed_certificate_is_refused_unless_the_user_accepts_it() {
 
 #[test]
 fn exit_codes_show_the_cause() {
-    let mut dev = Dev::start(1, 1);
+    let mut dev = Dev::start(1, 2);
     let url = dev.url(0, "live", "a");
     let film = Fixture::H264.path().display().to_string();
     ends_with(1, &["publish", "/nowhere/film.flv", &url]);
     ends_with(1, &["play", &url, "-o", "/nowhere/film.flv"]);
     ends_with(2, &["play"]);
-    ends_with(2, &["play", "http://127.0.0.1/live/a"]);
+    ends_with(2, &["play", &url.replace("rtmp:", "http:")]);
     ends_with(4, &["play", &url, "--timeout", "0.5"]);
-    let nobody = TcpListener::bind("127.0.0.1:0").unwrap();
-    let unreachable = format!("rtmp://{}/live/a", nobody.local_addr().unwrap());
-    drop(nobody);
+    let unreachable = format!("rtmp://{}/live/a", ports::free(1)[0]);
     ends_with(3, &["play", &unreachable]);
-    // The name is taken.
-    let mut holder = Raw::connect(dev.rtmp(0), "live").unwrap();
-    let stream = holder.create_stream().unwrap();
-    assert_eq!(
-        holder.publish(stream, "a").unwrap(),
-        "NetStream.Publish.Start"
-    );
+    // The name is taken, by a publisher that shows that it is alive.
+    let _holder = Live::publish(dev.rtmp(1), "live", "a", Pace::real());
     ends_with(4, &["publish", &film, &url]);
 }
 

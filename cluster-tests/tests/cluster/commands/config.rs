@@ -6,12 +6,11 @@
 
 use std::io::Write;
 use std::net::TcpListener;
-use std::time::Duration;
 
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::{Raw, dial, until_closed};
 use selvage_cluster_tests::lab::{
-    Cluster, Finished, Live, Pace, Process, SOON, Viewer, http, until,
+    Cluster, Finished, Live, Pace, Process, SOON, Settings, Viewer, http, ports, until,
 };
 
 /// The exit code for a refused configuration (`EX_USAGE` of sysexits).
@@ -30,9 +29,10 @@ impl Run {
     fn of(role: &str) -> Self {
         let mut args = vec![role.to_owned()];
         if role == "edge" {
-            args.extend(["--origins", "127.0.0.1:9", "--rtmp", "127.0.0.1:0"].map(str::to_owned));
+            let nobody = ports::free(1)[0].to_string();
+            args.extend(["--origins", &nobody, "--rtmp", &ports::any()].map(str::to_owned));
         }
-        args.extend(["--http", "127.0.0.1:0"].map(str::to_owned));
+        args.extend(["--http", &ports::any()].map(str::to_owned));
         let folder = (role == "origin").then(|| tempfile::tempdir().unwrap());
         if let Some(folder) = &folder {
             args.extend(["--data".to_owned(), folder.path().display().to_string()]);
@@ -107,7 +107,7 @@ fn a_bad_value_is_refused_with_its_key_and_the_expected_form() {
         .is_refused_naming(&["play.coalesce", "soon", "ms"]);
     let run = Run::of("origin").with(&["--listen", "nowhere"]);
     run.is_refused_naming(&["listen", "nowhere"]);
-    let run = Run::of("edge").with(&["--rtmps", "127.0.0.1:0"]);
+    let run = Run::of("edge").with(&["--rtmps", &ports::any()]);
     run.is_refused_naming(&["tls"]);
 }
 
@@ -122,7 +122,7 @@ fn the_environment_is_refused_like_a_file() {
 #[test]
 fn an_unknown_flag_and_an_unknown_command_are_refused() {
     Run::of("edge")
-        .with(&["--rtnp", "127.0.0.1:0"])
+        .with(&["--rtnp", &ports::any()])
         .is_refused_naming(&["--rtnp"]);
     let finished = Process::selvage("selvage", ["serve"]).wait(SOON);
     assert_eq!(finished.status.code(), Some(2));
@@ -131,7 +131,7 @@ fn an_unknown_flag_and_an_unknown_command_are_refused() {
 
 #[test]
 fn an_edge_without_origins_is_refused() {
-    let finished = Process::selvage("selvage", ["edge", "--rtmp", "127.0.0.1:0"]).wait(SOON);
+    let finished = Process::selvage("selvage", ["edge", "--rtmp", &ports::any()]).wait(SOON);
     assert_eq!(finished.status.code(), REFUSED, "{}", finished.stderr);
     assert!(finished.stderr.contains("origins"), "{}", finished.stderr);
 }
@@ -140,13 +140,13 @@ fn an_edge_without_origins_is_refused() {
 fn flags_override_the_environment_which_overrides_the_file() {
     let file = "id = 'from-file'\n";
     Run::of("origin")
-        .with(&["--listen", "127.0.0.1:0"])
+        .with(&["--listen", &ports::any()])
         .file(file)
         .start()
         .listening("from-file", "grpc");
     let run = || {
         Run::of("origin")
-            .with(&["--listen", "127.0.0.1:0"])
+            .with(&["--listen", &ports::any()])
             .file(file)
             .variable("SELVAGE_ID", "from-environment")
     };
@@ -159,7 +159,7 @@ fn flags_override_the_environment_which_overrides_the_file() {
 
 #[test]
 fn an_address_in_use_is_reported_and_ends_the_start() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = TcpListener::bind(ports::any()).unwrap();
     let addr = taken.local_addr().unwrap().to_string();
     let finished = Run::of("origin")
         .with(&["--listen", &addr])
@@ -190,7 +190,8 @@ fn a_node_is_ready_when_it_can_serve() {
 
 #[test]
 fn a_draining_edge_refuses_clients_and_ends_with_its_last_one() {
-    let mut cluster = Cluster::start(1, 1);
+    let config = Settings::new("drain_grace = '1h'\n");
+    let mut cluster = Cluster::start_with(1, 1, &config.args());
     let (rtmp, health) = (cluster.edges[0].addr, cluster.edges[0].http);
     let live = Live::publish(rtmp, "live", "a", Pace::default());
     let viewer = Viewer::play(rtmp, "live", "a");
@@ -247,15 +248,11 @@ fn dev_stops_all_processes_on_a_signal() {
 fn dev_prints_commands_to_try() {
     let mut dev = selvage_cluster_tests::lab::Dev::start(1, 2);
     let (first, second) = (dev.url(0, "live", ""), dev.url(1, "live", ""));
-    until(
-        "dev says what to type into OBS and a player",
-        Duration::from_secs(10),
-        || {
-            let said = dev.process.stdout() + &dev.process.stderr();
-            let names = |url: &str| said.contains(url.trim_end_matches('/'));
-            names(&first) && names(&second) && said.contains("OBS")
-        },
-    );
+    until("dev says what to type into OBS and a player", SOON, || {
+        let said = dev.process.stdout() + &dev.process.stderr();
+        let names = |url: &str| said.contains(url.trim_end_matches('/'));
+        names(&first) && names(&second) && said.contains("OBS")
+    });
 }
 
 fn status(http: std::net::SocketAddr, path: &str) -> Option<u16> {

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, program};
-use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Cluster, Dev, Finished, PLAYER, Process, SOON, until};
+use selvage_cluster_tests::lab::raw::{Message, Raw};
+use selvage_cluster_tests::lab::{
+    Cluster, Dev, Finished, PLAYER, Process, SOON, feed, ports, until, until_costly,
+};
 
 /// Creates a file with the first seconds of the test stream and its own index.
 #[track_caller]
@@ -34,12 +36,10 @@ fn run(args: &[&str]) -> Finished {
 
 /// Starts a recorder before anything is published.
 #[track_caller]
-fn record(url: &str, to: &Path, more: &[&str]) -> Process {
+fn record(url: &str, to: &Path) -> Process {
     let args = ["play", url, "--linger", "1", "-o", to.to_str().unwrap()];
-    let player = selvage(&[&args, more].concat());
-    until("the recorder waits for the stream", SOON, || {
-        player.stderr().contains("waiting: live/")
-    });
+    let player = selvage(&args);
+    player.until_waiting();
     player
 }
 
@@ -67,36 +67,69 @@ fn probe(file: &Path) -> (f64, [Vec<i64>; 2]) {
     (length, times)
 }
 
-/// The tags of a file: type, timestamp and body.
-fn tags(file: &Path) -> Vec<(u8, u32, Vec<u8>)> {
-    let bytes = std::fs::read(file).unwrap();
-    let mut rest = &bytes[13..];
-    let mut tags = Vec::new();
-    while let [kind, l2, l1, l0, t2, t1, t0, t3, _, _, _, behind @ ..] = rest {
-        let len = u32::from_be_bytes([0, *l2, *l1, *l0]) as usize;
-        let time = u32::from_be_bytes([*t3, *t2, *t1, *t0]);
-        tags.push((*kind, time, behind[..len].to_vec()));
-        rest = &behind[len + 4..];
+fn tags(file: &Path) -> Vec<Message> {
+    feed::tags(&std::fs::read(file).unwrap())
+}
+
+/// A client that publishes this stream, and the stream's ID.
+#[track_caller]
+fn publishing(edge: SocketAddr, name: &str) -> (Raw, u32) {
+    let mut raw = Raw::connect(edge, "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    assert_eq!(
+        raw.publish(stream, name).unwrap(),
+        "NetStream.Publish.Start"
+    );
+    (raw, stream)
+}
+
+/// Sends tags, shifted by these times for audio and video, and waits until the recording has them.
+#[track_caller]
+fn send(
+    (raw, stream): &mut (Raw, u32),
+    tags: &[Message],
+    [audio, video]: [u32; 2],
+    recording: &Path,
+) {
+    let written = std::fs::read(recording).unwrap_or_default().len();
+    for tag in tags {
+        let shift = if tag.kind == 8 { audio } else { video };
+        raw.send(tag.kind, *stream, tag.time + shift, &tag.body)
+            .unwrap();
     }
-    tags
+    // The last tag is followed by its length.
+    let last = &tags.last().unwrap().body;
+    let behind = u32::try_from(last.len()).unwrap() + 11;
+    let end = [&last[..], &behind.to_be_bytes()].concat();
+    until("the tags are on disk", SOON, || {
+        let recorded = std::fs::read(recording).unwrap_or_default();
+        recorded.len() > written && recorded.ends_with(&end)
+    });
+}
+
+/// Records the first half of a file of eight seconds, whose metadata describes all of it.
+fn record_half(folder: &Path) -> PathBuf {
+    let mut dev = Dev::start(1, 1);
+    let (mut tags, copy) = (tags(&film(folder, 8)), folder.join("copy.flv"));
+    tags.retain(|tag| tag.time < 4000);
+    let mut player = record(&dev.url(0, "live", "a"), &copy);
+    let mut publisher = publishing(dev.rtmp(0), "a");
+    send(&mut publisher, &tags, [0, 0], &copy);
+    player.terminate();
+    player.wait(PLAYER).well("selvage play");
+    copy
 }
 
 #[test]
 fn a_recording_has_a_length_a_size_and_an_index_of_its_own() {
-    let mut dev = Dev::start(1, 1);
     let folder = tempfile::tempdir().unwrap();
-    let (film, copy) = (film(folder.path(), 8), folder.path().join("copy.flv"));
-    let url = dev.url(0, "live", "a");
-    let player = record(&url, &copy, &["--duration", "4"]);
-    let publisher = selvage(&["publish", film.to_str().unwrap(), &url]);
-    player.wait(PLAYER).well("selvage play");
-    drop(publisher);
+    let copy = record_half(folder.path());
 
     let (length, _) = probe(&copy);
     assert!((3.0..5.0).contains(&length), "{length} s");
-    let (kind, _, metadata) = tags(&copy).remove(0);
-    assert_eq!(kind, 18);
-    let metadata = amf::amf0::read_all(&metadata).unwrap().remove(1);
+    let first = tags(&copy).remove(0);
+    assert_eq!(first.kind, 18);
+    let metadata = amf::amf0::read_all(&first.body).unwrap().remove(1);
     let field = |name| metadata.get(name).and_then(amf::Value::as_f64);
     let size = copy.metadata().unwrap().len();
     assert_eq!(field("filesize"), Some(size as f64));
@@ -108,13 +141,6 @@ fn a_recording_has_a_length_a_size_and_an_index_of_its_own() {
     };
     // A key frame every second.
     assert!((4..=5).contains(&keys.len()), "{keys:?}");
-
-    // A player seeks with the index.
-    let mut mpv = program("mpv", "mpv");
-    mpv.args(["--no-config", "--vo=null", "--ao=null", "--start=2"])
-        .arg(&copy);
-    let played = Process::spawn("mpv", &mpv).wait(PLAYER).well("mpv");
-    assert!(played.stdout.contains("End of file"), "{}", played.stdout);
 }
 
 #[test]
@@ -130,28 +156,10 @@ fn restarted_and_differing_clocks_give_a_recording_of_the_right_length() {
         ("apart", [[5 * day, 0], [5 * day, 0]]),
     ] {
         let copy = folder.path().join(name);
-        let mut player = record(&dev.url(0, "live", name), &copy, &[]);
-        let mut raw = Raw::connect(dev.rtmp(0), "live").unwrap();
-        let stream = raw.create_stream().unwrap();
-        assert_eq!(
-            raw.publish(stream, name).unwrap(),
-            "NetStream.Publish.Start"
-        );
-        // The last tag is followed by its length.
-        let (_, _, last) = tags.last().unwrap();
-        let behind = u32::try_from(last.len()).unwrap() + 11;
-        let end = [&last[..], &behind.to_be_bytes()].concat();
-        let mut written = 0;
-        for [audio, video] in shifts {
-            for (kind, time, body) in &tags {
-                let shift = if *kind == 8 { audio } else { video };
-                raw.send(*kind, stream, time + shift, body).unwrap();
-            }
-            until("the round is on disk", SOON, || {
-                let recorded = std::fs::read(&copy).unwrap_or_default();
-                recorded.len() > written && recorded.ends_with(&end)
-            });
-            written = std::fs::read(&copy).unwrap().len();
+        let mut player = record(&dev.url(0, "live", name), &copy);
+        let mut publisher = publishing(dev.rtmp(0), name);
+        for shift in shifts {
+            send(&mut publisher, &tags, shift, &copy);
         }
         // Like Ctrl-C.
         player.terminate();
@@ -172,7 +180,7 @@ fn a_recording_that_is_killed_can_be_played() {
     let folder = tempfile::tempdir().unwrap();
     let (film, copy) = (film(folder.path(), 8), folder.path().join("copy.flv"));
     let url = dev.url(0, "live", "a");
-    let mut player = record(&url, &copy, &[]);
+    let mut player = record(&url, &copy);
     let _publisher = selvage(&["publish", film.to_str().unwrap(), &url]);
     until("four seconds are recorded", PLAYER, || {
         let index = std::fs::read(&copy).unwrap_or_default();
@@ -211,7 +219,7 @@ fn a_damaged_file_is_published_to_its_end() {
     std::fs::write(&damaged, bytes).unwrap();
 
     let (url, copy) = (dev.url(0, "live", "a"), folder.path().join("copy.flv"));
-    let player = record(&url, &copy, &[]);
+    let player = record(&url, &copy);
     let published = run(&["publish", damaged.to_str().unwrap(), &url]).well("selvage publish");
     player.wait(PLAYER).well("selvage play");
     for words in [
@@ -240,7 +248,8 @@ fn a_file_that_cannot_be_published_is_refused_with_a_hint() {
     Process::spawn("ffmpeg", &command)
         .wait(PLAYER)
         .well("ffmpeg");
-    let url = "rtmp://127.0.0.1:1/live/a";
+    let nobody = ports::free(1)[0].to_string();
+    let url = &format!("rtmp://{nobody}/live/a");
     let refused = run(&["publish", film.to_str().unwrap(), url]);
     assert_eq!(refused.status.code(), Some(1));
     let (_, convert) = refused.stderr.split_once("Convert it: ").unwrap();
@@ -257,7 +266,7 @@ fn a_file_that_cannot_be_published_is_refused_with_a_hint() {
     // The file is valid, but the server does not exist.
     let refused = run(&["publish", converted.to_str().unwrap(), url]);
     assert_eq!(refused.status.code(), Some(3));
-    assert!(refused.stderr.contains("127.0.0.1:1"), "{}", refused.stderr);
+    assert!(refused.stderr.contains(&nobody), "{}", refused.stderr);
 
     std::fs::write(&film, b"").unwrap();
     let refused = run(&["publish", film.to_str().unwrap(), url]);
@@ -307,19 +316,25 @@ fn errors_do_not_repeat_a_key_or_token_given_instead_of_its_file() {
         command.args(args).env(variable.0, variable.1);
         Process::spawn("selvage", &command).wait(PLAYER)
     };
+    let nobody = ports::free(1)[0].to_string();
     let help = status(&["cluster", "status", "--help"], (name, &key)).well("--help");
     assert!(help.stdout.contains(name) && !help.stdout.contains(body));
-    let refused = status(&["cluster", "status"], (name, &key)).stderr;
+    let refused = status(&["cluster", "status", "--origin", &nobody], (name, &key)).stderr;
     assert!(
         refused.contains("--tls-key: expected the path"),
         "{refused}"
     );
     assert!(!refused.contains(body), "{refused}");
-    let refused = status(&["status"], ("SELVAGE_ADMIN__TOKEN_FILE", body)).stderr;
+    let refused = status(
+        &["status", "--admin", &nobody],
+        ("SELVAGE_ADMIN__TOKEN_FILE", body),
+    )
+    .stderr;
     assert!(refused.contains("no such file"), "{refused}");
     assert!(!refused.contains(body), "{refused}");
-    let refused = run(&["play", "rtmpt://127.0.0.1/live/a?token=s3cret"]).stderr;
-    assert!(refused.contains("rtmpt://127.0.0.1/live/a"), "{refused}");
+    let url = format!("rtmpt://{nobody}/live/a");
+    let refused = run(&["play", &format!("{url}?token=s3cret")]).stderr;
+    assert!(refused.contains(&url), "{refused}");
     assert!(!refused.contains("s3cret"), "{refused}");
 }
 
@@ -340,7 +355,7 @@ fn leadership_is_transferred_by_the_name_of_an_origin() {
         .find(|name| Some(name) != leader().as_ref());
     let next = next.unwrap();
     ask(&["transfer", &next]).well("cluster transfer");
-    until("it leads", SOON, || leader().as_ref() == Some(&next));
+    until_costly("it leads", SOON, || leader().filter(|name| *name == next));
     let refused = ask(&["transfer", "nobody"]);
     assert_eq!(refused.status.code(), Some(4));
     assert!(
@@ -352,7 +367,8 @@ fn leadership_is_transferred_by_the_name_of_an_origin() {
 
 #[test]
 fn a_second_dev_cluster_takes_free_ports_and_reports_them() {
-    let mut trials = [(); 2].map(|()| selvage(&["dev"]));
+    let host = ports::host().to_string();
+    let mut trials = [(); 2].map(|()| selvage(&["dev", "--bind", &host]));
     let addrs = trials.each_mut().map(|trial| {
         ["rtmp", "rtmps", "http", "admin"].map(|what| trial.listening("edge-0", what))
     });
@@ -363,28 +379,47 @@ fn a_second_dev_cluster_takes_free_ports_and_reports_them() {
     assert!(said.contains("port 19350 is in use"), "{said}");
     // A configured port is never replaced by another one.
     let port = addrs[0][0].port().to_string();
-    let refused = run(&["dev", "--rtmp-port", &port]);
+    let refused = run(&["dev", "--bind", &host, "--rtmp-port", &port]);
     assert!(!refused.status.success());
     assert!(refused.stderr.contains(&port), "{}", refused.stderr);
 }
 
-#[test]
-fn the_benchmark_of_shared_objects_measures_writers_subscribers_and_the_floor() {
-    let args = "bench so --without-etcd --writers 4 --seconds 1 --subscribers 20 --writes 5";
-    let args: Vec<_> = args.split(' ').collect();
-    let said = run(&args).well("the benchmark").stdout;
-    let figures = |begin: &str| -> Vec<f64> {
-        let (_, rest) = said.split_once(begin).expect(&said);
-        let words = rest.lines().next().unwrap().split(' ');
-        words.filter_map(|word| word.parse().ok()).collect()
-    };
-    for (begin, count) in [
-        ("| selvage | 4 |", 4),
-        ("5 writes:", 5),
-        ("the floor is", 1),
-    ] {
-        let figures = figures(begin);
-        assert_eq!(figures.len(), count, "{said}");
-        assert!(figures.iter().all(|figure| *figure > 0.0), "{said}");
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn mpv_seeks_with_the_index_of_a_recording() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut mpv = program("mpv", "mpv");
+        mpv.args(["--no-config", "--vo=null", "--ao=null", "--start=2"])
+            .arg(record_half(folder.path()));
+        let played = Process::spawn("mpv", &mpv).wait(PLAYER).well("mpv");
+        assert!(played.stdout.contains("End of file"), "{}", played.stdout);
+    }
+}
+
+mod timed {
+    use super::*;
+
+    /// The benchmark counts the writes of one second, of which a busy machine may complete none.
+    #[test]
+    fn the_benchmark_of_shared_objects_measures_writers_subscribers_and_the_floor() {
+        let args = "bench so --without-etcd --writers 4 --seconds 1 --subscribers 20 --writes 5";
+        let args: Vec<_> = args.split(' ').collect();
+        let said = run(&args).well("the benchmark").stdout;
+        let figures = |begin: &str| -> Vec<f64> {
+            let (_, rest) = said.split_once(begin).expect(&said);
+            let words = rest.lines().next().unwrap().split(' ');
+            words.filter_map(|word| word.parse().ok()).collect()
+        };
+        for (begin, count) in [
+            ("| selvage | 4 |", 4),
+            ("5 writes:", 5),
+            ("the floor is", 1),
+        ] {
+            let figures = figures(begin);
+            assert_eq!(figures.len(), count, "{said}");
+            assert!(figures.iter().all(|figure| *figure > 0.0), "{said}");
+        }
     }
 }

@@ -7,9 +7,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::process::{allow_many_files, selvage};
 use selvage_cluster_tests::lab::{
-    Cluster, Collector, Live, Pace, Process, SOON, Viewer, http, ports, until,
+    Cluster, Collector, Live, Pace, Process, SOON, Viewer, http, ports, until, until_costly,
 };
 
 /// Files are checked every five seconds.
@@ -18,7 +19,7 @@ const RELOAD: Duration = Duration::from_secs(40);
 /// Runs OpenSSL in a folder, with arguments separated by spaces.
 #[track_caller]
 fn openssl(folder: &Path, words: &str) {
-    let run = Command::new("openssl")
+    let run = program("openssl", "openssl")
         .args(words.split(' '))
         .current_dir(folder)
         .output()
@@ -27,18 +28,23 @@ fn openssl(folder: &Path, words: &str) {
     assert!(run.status.success(), "openssl {words}: {said}");
 }
 
-const NAMES: &str = "subjectAltName=DNS:localhost,IP:127.0.0.1";
+/// The names in certificates.
+fn names() -> String {
+    format!("subjectAltName=DNS:localhost,IP:{}", ports::host())
+}
 
 /// Creates a self-signed certificate for a key, as `x.crt`.
 fn certify(folder: &Path, key: &str) {
-    let request =
-        format!("req -x509 -key {key} -out x.crt -days 2 -subj /CN=localhost -addext {NAMES}");
+    let request = format!(
+        "req -x509 -key {key} -out x.crt -days 2 -subj /CN=localhost -addext {}",
+        names()
+    );
     openssl(folder, &request);
 }
 
 /// Whether OpenSSL trusts the server at this address, with these roots.
 fn trusts(addr: SocketAddr, roots: &Path) -> bool {
-    let run = Command::new("openssl")
+    let run = program("openssl", "openssl")
         .args(["s_client", "-brief", "-verify_return_error"])
         .args(["-connect", &addr.to_string(), "-CAfile"])
         .arg(roots)
@@ -68,15 +74,15 @@ fn edge(config: &Path) -> Command {
         "--id",
         "edge-0",
         "--origins",
-        "127.0.0.1:1",
+        &ports::free(1)[0].to_string(),
         "--rtmp",
-        "127.0.0.1:0",
+        &ports::any(),
     ]);
     command.args([
         "--http",
-        "127.0.0.1:0",
+        &ports::any(),
         "--rtmps",
-        "127.0.0.1:0",
+        &ports::any(),
         "--config",
     ]);
     command.arg(config);
@@ -123,8 +129,8 @@ fn keys_in_every_pem_form_work_and_never_appear_in_the_log() {
     assert!(trusts(rtmps, &folder.join("x.crt")), "the old one serves");
     openssl(folder, "genpkey -algorithm RSA -out x.key");
     certify(folder, "x.key");
-    until("the new certificate serves", RELOAD, || {
-        trusts(rtmps, &folder.join("x.crt"))
+    until_costly("the new certificate serves", RELOAD, || {
+        trusts(rtmps, &folder.join("x.crt")).then_some(())
     });
     assert_silent(&edge.stderr(), &key);
 
@@ -154,12 +160,12 @@ fn settings_with_bom_crlf_and_quotes_are_read() {
     let token: Vec<u8> = token.flat_map(u16::to_le_bytes).collect();
     fs::write(home.path().join("token"), token).unwrap();
     let mut command = selvage();
-    command.args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.args(["origin", "--listen", &ports::any(), "--http", &ports::any()]);
     command
         .arg("--config")
         .arg(&config)
         .env("HOME", home.path());
-    command.env("SELVAGE_ADMIN__LISTEN", "127.0.0.1:0");
+    command.env("SELVAGE_ADMIN__LISTEN", ports::any());
     for empty in ["CERT", "KEY", "CA", "NAME"] {
         command.env(format!("SELVAGE_LINK__TLS__{empty}"), "");
     }
@@ -178,6 +184,7 @@ fn settings_with_bom_crlf_and_quotes_are_read() {
 #[test]
 fn with_few_descriptors_some_clients_are_served_and_health_checks_work() {
     let origin = Node::origin(0);
+    allow_many_files();
     let wrapped = selvage();
     let mut command = Command::new("prlimit");
     command
@@ -186,6 +193,8 @@ fn with_few_descriptors_some_clients_are_served_and_health_checks_work() {
     for (name, _) in wrapped.get_envs() {
         command.env_remove(name);
     }
+    // The idle connections stay until the test closes them.
+    command.env("SELVAGE_LIMITS__CONNECT_TIME", "1h");
     command.args([
         "edge",
         "--id",
@@ -193,7 +202,7 @@ fn with_few_descriptors_some_clients_are_served_and_health_checks_work() {
         "--origins",
         &origin.addr.to_string(),
     ]);
-    command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.args(["--rtmp", &ports::any(), "--http", &ports::any()]);
     let mut edge = Process::spawn("edge-0", &command);
     let rtmp = edge.listening("edge-0", "rtmp");
     let health = edge.listening("edge-0", "http");
@@ -237,98 +246,6 @@ fn with_few_descriptors_some_clients_are_served_and_health_checks_work() {
     );
 }
 
-/// HAProxy with TLS in front of a collector without it.
-fn with_tls(links: &Links, collector: &Collector) -> (Process, SocketAddr) {
-    links.authority("tls");
-    links.place(&["tls.key", "tls.crt"], "both.pem");
-    let port = ports::free(1)[0];
-    let to = collector.endpoint().trim_start_matches("http://");
-    let text = format!(
-        "defaults\n  mode tcp\n  timeout connect 5s\n  timeout client 60s\n  timeout server 60s\n\
-         listen otlp\n  bind {port} ssl crt {} alpn h2\n  server collector {to}\n",
-        links.path("both.pem").display()
-    );
-    let config = links.path("haproxy.cfg");
-    fs::write(&config, text).unwrap();
-    let installed = Path::new("/usr/sbin/haproxy");
-    let program = if installed.exists() {
-        installed
-    } else {
-        Path::new("haproxy")
-    };
-    let mut command = Command::new(program);
-    command.arg("-db").arg("-f").arg(&config);
-    let process = Process::spawn("haproxy", &command);
-    until("HAProxy listens", SOON, || TcpStream::connect(port).is_ok());
-    (process, port)
-}
-
-#[test]
-fn traces_are_exported_over_tls_and_a_missing_collector_stops_no_stream() {
-    let links = Links(tempfile::tempdir().unwrap());
-    let collector = Collector::start();
-    let (_haproxy, port) = with_tls(&links, &collector);
-    let origin = Node::origin(0);
-    let start = |variables: &[(&str, &str)]| {
-        let mut command = selvage();
-        command.args([
-            "edge",
-            "--id",
-            "edge-0",
-            "--origins",
-            &origin.addr.to_string(),
-        ]);
-        command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-        command.envs(variables.iter().copied());
-        let mut edge = Process::spawn("edge-0", &command);
-        let rtmp = edge.listening("edge-0", "rtmp");
-        (edge, rtmp)
-    };
-    let endpoint = format!("https://{port}");
-    let roots = links.path("tls-ca.crt").display().to_string();
-    let secure = [
-        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint),
-        ("OTEL_EXPORTER_OTLP_CERTIFICATE", &*roots),
-    ];
-    let (edge, rtmp) = start(&secure);
-    let live = Live::publish(rtmp, "live", "tls", Pace::real());
-    collector.until("a span came through TLS", |span| {
-        span.name == "publish" && span.says("selvage.stream.key").contains("tls")
-    });
-    live.leave();
-    drop(edge);
-
-    for (variables, named) in [
-        (
-            vec![("OTEL_TRACES_EXPORTER", "zipkin")],
-            "OTEL_TRACES_EXPORTER=zipkin is ignored",
-        ),
-        (
-            vec![secure[0], ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")],
-            "http/protobuf is not supported",
-        ),
-        (
-            vec![secure[0], ("OTEL_EXPORTER_OTLP_CERTIFICATE", "/nowhere")],
-            "traces are not exported: cannot read /nowhere",
-        ),
-        // The system's roots do not contain the test's.
-        (vec![secure[0]], ""),
-        (
-            vec![("OTEL_EXPORTER_OTLP_ENDPOINT", "://")],
-            "traces are not exported",
-        ),
-        (vec![("RUST_LOG", "a=b=c")], "RUST_LOG=\"a=b=c\" is ignored"),
-    ] {
-        let (edge, rtmp) = start(&variables);
-        let live = Live::publish(rtmp, "live", "a", Pace::default());
-        let viewer = Viewer::play(rtmp, "live", "a");
-        until("the stream is there", SOON, || viewer.count() > 10);
-        let log = edge.stderr();
-        assert!(log.contains(named), "{variables:?}: {log}");
-        live.leave();
-    }
-}
-
 /// Files that replace another one.
 type Placed = (&'static [&'static str], &'static str);
 
@@ -346,14 +263,15 @@ impl Links {
         openssl(
             folder,
             &format!(
-                "req -x509 -newkey rsa:2048 -nodes -keyout {name}-ca.key -out {name}-ca.crt -days 2 \
+                "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}-ca.key -out {name}-ca.crt -days 2 \
                  -subj /CN={name}"
             ),
         );
         openssl(
             folder,
             &format!(
-                "req -newkey rsa:2048 -nodes -keyout {name}.key -out {name}.csr -subj /CN=node -addext {NAMES}"
+                "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key -out {name}.csr -subj /CN=node -addext {}",
+                names()
             ),
         );
         openssl(
@@ -448,4 +366,94 @@ fn the_authority_of_links_is_replaced_under_a_running_stream() {
     let last = viewer.count();
     until("the stream goes on", SOON, || viewer.count() > last + 50);
     viewer.judge(&live.leave());
+}
+
+mod needs_system {
+    use super::*;
+
+    /// HAProxy with TLS in front of a collector without it.
+    fn with_tls(links: &Links, collector: &Collector) -> (Process, SocketAddr) {
+        links.authority("tls");
+        links.place(&["tls.key", "tls.crt"], "both.pem");
+        let port = ports::free(1)[0];
+        let to = collector.endpoint().trim_start_matches("http://");
+        let text = format!(
+            "defaults\n  mode tcp\n  timeout connect 5s\n  timeout client 60s\n  timeout server 60s\n\
+             listen otlp\n  bind {port} ssl crt {} alpn h2\n  server collector {to}\n",
+            links.path("both.pem").display()
+        );
+        let config = links.path("haproxy.cfg");
+        fs::write(&config, text).unwrap();
+        let mut command = program("haproxy", "haproxy");
+        command.arg("-db").arg("-f").arg(&config);
+        let process = Process::spawn("haproxy", &command);
+        until("HAProxy listens", SOON, || TcpStream::connect(port).is_ok());
+        (process, port)
+    }
+
+    #[test]
+    fn traces_are_exported_over_tls_and_a_missing_collector_stops_no_stream() {
+        let links = Links(tempfile::tempdir().unwrap());
+        let collector = Collector::start();
+        let (_haproxy, port) = with_tls(&links, &collector);
+        let origin = Node::origin(0);
+        let start = |variables: &[(&str, &str)]| {
+            let mut command = selvage();
+            command.args([
+                "edge",
+                "--id",
+                "edge-0",
+                "--origins",
+                &origin.addr.to_string(),
+            ]);
+            command.args(["--rtmp", &ports::any(), "--http", &ports::any()]);
+            command.envs(variables.iter().copied());
+            let mut edge = Process::spawn("edge-0", &command);
+            let rtmp = edge.listening("edge-0", "rtmp");
+            (edge, rtmp)
+        };
+        let endpoint = format!("https://{port}");
+        let roots = links.path("tls-ca.crt").display().to_string();
+        let secure = [
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint),
+            ("OTEL_EXPORTER_OTLP_CERTIFICATE", &*roots),
+        ];
+        let (edge, rtmp) = start(&secure);
+        let live = Live::publish(rtmp, "live", "tls", Pace::real());
+        collector.until("a span came through TLS", |span| {
+            span.name == "publish" && span.says("selvage.stream.key").contains("tls")
+        });
+        live.leave();
+        drop(edge);
+
+        for (variables, named) in [
+            (
+                vec![("OTEL_TRACES_EXPORTER", "zipkin")],
+                "OTEL_TRACES_EXPORTER=zipkin is ignored",
+            ),
+            (
+                vec![secure[0], ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")],
+                "http/protobuf is not supported",
+            ),
+            (
+                vec![secure[0], ("OTEL_EXPORTER_OTLP_CERTIFICATE", "/nowhere")],
+                "traces are not exported: cannot read /nowhere",
+            ),
+            // The system's roots do not contain the test's.
+            (vec![secure[0]], ""),
+            (
+                vec![("OTEL_EXPORTER_OTLP_ENDPOINT", "://")],
+                "traces are not exported",
+            ),
+            (vec![("RUST_LOG", "a=b=c")], "RUST_LOG=\"a=b=c\" is ignored"),
+        ] {
+            let (edge, rtmp) = start(&variables);
+            let live = Live::publish(rtmp, "live", "a", Pace::default());
+            let viewer = Viewer::play(rtmp, "live", "a");
+            until("the stream is there", SOON, || viewer.count() > 10);
+            let log = edge.stderr();
+            assert!(log.contains(named), "{variables:?}: {log}");
+            live.leave();
+        }
+    }
 }

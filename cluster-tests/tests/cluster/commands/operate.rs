@@ -2,21 +2,24 @@
 
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Stdio;
+use std::time::Instant;
 
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::Finished;
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, Process, SOON, Viewer, http, until};
-
-/// The timeout for a command.
-const COMMAND: Duration = Duration::from_secs(30);
-
-/// Nodes with an admin listener.
-const OPERATED: &[&str] = &["--admin", "127.0.0.1:0"];
+use selvage_cluster_tests::lab::{
+    Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until_costly,
+};
 
 #[test]
 fn every_node_exports_its_metrics() {
+    pages_of_a_cluster();
+}
+
+/// Checks the metrics of all nodes, and returns their pages.
+fn pages_of_a_cluster() -> Vec<String> {
+    let started = Instant::now();
     let cluster = Cluster::start(3, 2);
     let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     let viewers: Vec<_> = (0..3)
@@ -38,17 +41,22 @@ fn every_node_exports_its_metrics() {
     let delivered = sum(&playout, "selvage_media_delivery_seconds_count");
     assert!(delivered >= 1.0, "{delivered} deliveries");
     let took = sum(&playout, "selvage_media_delivery_seconds_sum") / delivered;
-    assert!(took < 1.0, "a delivery took {took} s");
+    let longest = started.elapsed().as_secs_f64();
+    assert!(0.0 < took && took < longest, "a delivery took {took} s");
     let bytes = |page: &str, direction| {
         let labels = format!("{{direction=\"{direction}\",protocol=\"rtmp\"}}");
         sum(page, &format!("selvage_client_bytes_total{labels}"))
     };
     assert!(bytes(&playout, "out") > bytes(&ingest, "in"), "fanned out");
 
-    let origins: Vec<_> = cluster.origins.iter().map(scrape).collect();
+    // On a busy machine, there may be an election at any time.
+    let origins = until_costly("all origins know one leader", SOON, || {
+        let pages: Vec<_> = cluster.origins.iter().map(scrape).collect();
+        let all = |name: &str| pages.iter().map(|page| sum(page, name)).sum::<f64>();
+        let counts = ["selvage_raft_leader", "selvage_raft_leader_known"].map(all);
+        (counts == [1.0, 3.0]).then_some(pages)
+    });
     let all = |name: &str| origins.iter().map(|page| sum(page, name)).sum::<f64>();
-    assert_eq!(all("selvage_raft_leader"), 1.0);
-    assert_eq!(all("selvage_raft_leader_known"), 3.0);
     assert_eq!(all("selvage_raft_members{role=\"voter\"}"), 9.0);
     assert_eq!(all("selvage_origin_streams_published"), 1.0);
     assert_eq!(all("selvage_edges_attached"), 2.0);
@@ -60,13 +68,16 @@ fn every_node_exports_its_metrics() {
     assert!(all("selvage_raft_commit_seconds_count") >= 1.0);
     assert!(all("selvage_origin_frames_total{what=\"taken\"}") >= 50.0);
 
-    for page in [&ingest, &playout].into_iter().chain(&origins) {
-        check(page);
-    }
+    [ingest, playout].into_iter().chain(origins).collect()
 }
 
 #[test]
 fn the_configured_number_of_streams_have_their_own_series() {
+    pages_with_streams();
+}
+
+/// Checks the series of streams. Returns a page with plain names, and one with a hostile name.
+fn pages_with_streams() -> [String; 2] {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("node.toml");
     std::fs::write(&config, "[metrics]\nstreams = 2\n").unwrap();
@@ -95,42 +106,50 @@ fn the_configured_number_of_streams_have_their_own_series() {
         assert!(of("frames_total") >= 20.0);
         assert!(of("media_bytes_total") > of("frames_total"));
     }
-    check(&page);
+    let plain = page;
     // A third stream has no metrics of its own, whatever its name, until one of the others
     // ends.
     let third = publish("\"} 1 selvage_stream_viewers 7");
     third.go_on(2);
-    let page = scrape(&cluster.origins[0]);
-    assert_eq!(sum(&page, "selvage_streams_without_series"), 1.0);
+    until_costly("the origin has the third", SOON, || {
+        let without = sum(
+            &scrape(&cluster.origins[0]),
+            "selvage_streams_without_series",
+        );
+        (without == 1.0).then_some(())
+    });
     let [first, second] = lives;
     first.leave();
     drop(viewers);
-    until("the third has taken the place of the first", SOON, || {
+    let hostile = until_costly("the third has taken the place of the first", SOON, || {
         let page = scrape(&cluster.origins[0]);
-        check(&page);
-        sum(&page, "selvage_streams_without_series") == 0.0
-            && page.contains(r#"stream="\"} 1 selvage_stream_viewers 7","#)
+        let has_series = sum(&page, "selvage_streams_without_series") == 0.0
+            && page.contains(r#"stream="\"} 1 selvage_stream_viewers 7","#);
+        has_series.then_some(page)
     });
     second.leave();
     third.leave();
+    [plain, hostile]
 }
 
 #[test]
 fn an_operator_sees_the_cluster_and_drains_an_edge() {
-    let mut cluster = Cluster::start_configured(3, OPERATED, 2, OPERATED);
+    let operated = ["--admin", &ports::any()];
+    let mut cluster = Cluster::start_configured(3, &operated, 2, &operated);
     let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     live.go_on(10);
     let admin = operators(&mut cluster.origins[1]);
-    until("the origin has heard of the publisher", SOON, || {
+    until_costly("the origin has heard of the publisher", SOON, || {
         let told = status(admin);
         let lists = |list: &str, key: &str, value: &serde_json::Value| {
             let rows = told[list].as_array().expect("a list");
             rows.iter().filter(|row| row[key] == *value).count()
         };
-        told["role"] == "origin"
+        let is_complete = told["role"] == "origin"
             && lists("origins", "role", &"leader".into()) == 1
             && lists("streams", "edge", &"edge-0".into()) == 1
-            && lists("edges", "published", &1.into()) == 1
+            && lists("edges", "published", &1.into()) == 1;
+        is_complete.then_some(())
     });
     let table = selvage(&["status", "--admin", &admin.to_string()]).well("status");
     assert!(table.stdout.contains("origins (3)"), "{}", table.stdout);
@@ -151,7 +170,7 @@ fn an_operator_sees_the_cluster_and_drains_an_edge() {
     selvage(&["probe", "live", "--http", &http]).well("probe");
     live.leave();
     let edge = cluster.edges.remove(0);
-    let ended = edge.process.wait(COMMAND);
+    let ended = edge.process.wait(SOON);
     assert!(ended.status.success(), "{}", ended.stderr);
     // Draining a node that has ended succeeds.
     let again = selvage(&["drain", "--admin", &at]);
@@ -160,7 +179,8 @@ fn an_operator_sees_the_cluster_and_drains_an_edge() {
 
 #[test]
 fn remote_operators_need_a_token() {
-    let refused = selvage(&["edge", "--origins", "127.0.0.1:1", "--admin", "0.0.0.0:0"]);
+    let nobody = ports::free(1)[0].to_string();
+    let refused = selvage(&["edge", "--origins", &nobody, "--admin", "0.0.0.0:0"]);
     assert_eq!(refused.status.code(), Some(64));
     assert!(
         refused.stderr.contains("admin.listen"),
@@ -202,7 +222,7 @@ fn operators(node: &mut Node) -> SocketAddr {
 
 #[track_caller]
 fn selvage(args: &[&str]) -> Finished {
-    Process::selvage(&args.join(" "), args).wait(COMMAND)
+    Process::selvage(&args.join(" "), args).wait(SOON)
 }
 
 #[track_caller]
@@ -226,23 +246,41 @@ fn sum(page: &str, sample: &str) -> f64 {
     first + found.sum::<f64>()
 }
 
-/// Checks a page with Prometheus's own tool.
-#[track_caller]
-fn check(page: &str) {
-    let mut tool = Command::new("promtool")
-        .args(["check", "metrics"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("promtool; cluster-tests/peers/install installs it");
-    tool.stdin
-        .take()
-        .expect("piped")
-        .write_all(page.as_bytes())
-        .expect("it reads");
-    let said = tool.wait_with_output().expect("it ends");
-    let words = [said.stdout, said.stderr].concat();
-    let words = String::from_utf8_lossy(&words);
-    assert!(said.status.success(), "promtool: {words}");
+mod needs_system {
+    use super::*;
+
+    /// Checks a page with Prometheus's own tool.
+    #[track_caller]
+    fn check(page: &str) {
+        let mut tool = program("promtool", "prometheus")
+            .args(["check", "metrics"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("promtool starts");
+        tool.stdin
+            .take()
+            .expect("piped")
+            .write_all(page.as_bytes())
+            .expect("it reads");
+        let said = tool.wait_with_output().expect("it ends");
+        let words = [said.stdout, said.stderr].concat();
+        let words = String::from_utf8_lossy(&words);
+        assert!(said.status.success(), "promtool: {words}");
+    }
+
+    #[test]
+    fn promtool_accepts_the_metrics_of_every_node() {
+        for page in pages_of_a_cluster() {
+            check(&page);
+        }
+    }
+
+    #[test]
+    fn promtool_accepts_the_series_of_streams_whatever_their_names() {
+        for page in pages_with_streams() {
+            check(&page);
+        }
+    }
 }

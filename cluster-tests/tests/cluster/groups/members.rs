@@ -1,7 +1,7 @@
 //! Groups: `selvage group` processes, and members of the client library, at several edges.
 //!
-//! The test with a partition needs the permissions for a netlab (see the documentation of `selvage-netlab`), and
-//! fails without them.
+//! The tests with a partition need the permissions for a netlab (see the documentation of `selvage-netlab`), and
+//! fail without them.
 #![allow(
     clippy::print_stdout,
     reason = "tests fail by panicking, in their helpers too"
@@ -13,14 +13,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use client::{
-    GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, Options, PeerId, Target,
+    Fallback, GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, Options, PeerId, Target,
 };
 use netlab::Host;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::field::Field;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until, until_async, until_some};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, ports, until, until_async, until_some,
+};
 use tokio::runtime::{Builder, Runtime};
 
 /// A groupspec of `selvage group make`.
@@ -119,7 +121,7 @@ fn members_at_different_edges_meet_and_hear_each_other() {
     let alone = command(
         &mut cluster,
         0,
-        &["send", &other, "anybody?", "--patience", "1"],
+        &["send", &other, "anybody?", "--patience", "5"],
     );
     let alone = Process::spawn("alone", &alone).wait(SOON);
     assert_eq!(alone.status.code(), Some(4), "{}", alone.stderr);
@@ -154,7 +156,8 @@ fn commands_name_what_a_groupspec_does_not_enable() {
         make(&["hall", "--posting"]).remove(0),
         make(&["hall", "--objects"]).remove(0),
     );
-    let (url, film) = ("rtmfp://127.0.0.1:1/hall/film", Fixture::H264.path());
+    let url = format!("rtmfp://{}/hall/film", ports::free(1)[0]);
+    let (url, film) = (url.as_str(), Fixture::H264.path());
     let film = film.to_str().unwrap();
     for (words, flag) in [
         (["group", "send", &files, "hello", url], "--posting"),
@@ -221,6 +224,9 @@ fn a_stream_passes_from_member_to_member_unchanged() {
         .args(["--group", for_all]);
     let thief = Process::spawn("thief", thief.arg(url(&mut cluster, 0))).wait(PLAYER);
     assert_eq!(thief.status.code(), Some(4), "{}", thief.stderr);
+    for (player, _) in &players {
+        player.until_waiting();
+    }
     let mut publisher = selvage();
     publisher
         .arg("publish")
@@ -254,7 +260,7 @@ fn a_file_is_fetched_from_several_members() {
     let mut fetching = Vec::new();
     for name in ["a", "b", "c"] {
         let file = path(name);
-        let words = ["fetch", "--stay", "20", &spec, file.to_str().unwrap()];
+        let words = ["fetch", "--stay", "600", &spec, file.to_str().unwrap()];
         let command = command(&mut cluster, 1, &words);
         fetching.push((Process::spawn(name, &command), file));
     }
@@ -297,9 +303,8 @@ impl Member {
 
 async fn join(url: String, spec: GroupSpec) -> Member {
     let target = Target::connection(&url).unwrap();
-    let (nc, _) = NetConnection::connect(&target, &Options::player())
-        .await
-        .unwrap();
+    let options = Options::player().with_fallback(Fallback::Never);
+    let (nc, _) = NetConnection::connect(&target, &options).await.unwrap();
     let (group, mut events) = NetGroup::join(&nc, &spec).await.unwrap();
     let member = Member {
         id: nc.near_id().unwrap(),
@@ -445,8 +450,18 @@ fn program(host: &Host) -> Runtime {
     host.inside(|| program.build().unwrap()).unwrap()
 }
 
-#[test]
-fn members_are_one_mesh_again_after_a_partition_and_the_restart_of_an_edge() {
+/// What a partition cuts off from the rest.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Cut {
+    /// A third of the members with their edge, which has no origin then. On both sides others
+    /// join. Afterwards an edge restarts.
+    MembersAndEdge,
+    /// Only a third of the members, which no server notices.
+    Members,
+}
+
+/// Members lose their neighbours after 30 s of silence, and find them again.
+fn partition(cut: Cut) {
     let mut field = Field::start(1, 3, 41, false);
     let spec: GroupSpec = make(&["mesh"]).remove(0).parse().unwrap();
     let count = members(24);
@@ -467,32 +482,31 @@ fn members_are_one_mesh_again_after_a_partition_and_the_restart_of_an_edge() {
             all.push(joins(number).await);
         }
         until_ring(&all).await;
-        // First a third of the members have one edge, and no origin; on both sides others join. Then only
-        // members are cut off from each other, which no server notices.
-        for (round, what) in ["with an edge", "of members"].into_iter().enumerate() {
-            let mut sides = [Vec::new(), Vec::new()];
-            let mut hosts: Vec<_> = homes.iter().collect();
-            if round == 0 {
-                hosts.extend(field.edges.iter().map(|edge| &edge.host));
-                sides[1].push(&field.origins[0].host);
-            }
-            for (number, host) in hosts.into_iter().enumerate() {
-                sides[usize::from(number % 3 != 0)].push(host);
-            }
-            field.lab.partition(&[&sides[0], &sides[1]]);
-            while all.len() < count + 3 {
-                all.push(joins(all.len()).await);
-            }
-            until_apart(&all).await;
-            field.lab.heal();
-            let mended = until_one_mesh(&all).await;
-            let closed = mended + until_ring(&all).await;
-            let heard = all_hear(&all, &[3 + 2 * round, 4 + 2 * round]).await;
-            println!(
-                "{} members after a partition {what}: one mesh after {mended:?}, a closed ring after {closed:?}; \
-                 99 % of the posts took {heard:?} at most",
-                all.len()
-            );
+        let mut sides = [Vec::new(), Vec::new()];
+        let mut hosts: Vec<_> = homes.iter().collect();
+        if cut == Cut::MembersAndEdge {
+            hosts.extend(field.edges.iter().map(|edge| &edge.host));
+            sides[1].push(&field.origins[0].host);
+        }
+        for (number, host) in hosts.into_iter().enumerate() {
+            sides[usize::from(number % 3 != 0)].push(host);
+        }
+        field.lab.partition(&[&sides[0], &sides[1]]);
+        while cut == Cut::MembersAndEdge && all.len() < count + 3 {
+            all.push(joins(all.len()).await);
+        }
+        until_apart(&all).await;
+        field.lab.heal();
+        let mended = until_one_mesh(&all).await;
+        let closed = mended + until_ring(&all).await;
+        let heard = all_hear(&all, &[3, 4]).await;
+        println!(
+            "{} members after a partition ({cut:?}): one mesh after {mended:?}, a closed ring after {closed:?}; \
+             99 % of the posts took {heard:?} at most",
+            all.len()
+        );
+        if cut == Cut::Members {
+            return;
         }
         field.edges[1].kill();
         field.edges[1].start();
@@ -508,4 +522,18 @@ fn members_are_one_mesh_again_after_a_partition_and_the_restart_of_an_edge() {
         );
     };
     Runtime::new().unwrap().block_on(test);
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn members_are_one_mesh_again_after_a_partition_and_the_restart_of_an_edge() {
+        partition(Cut::MembersAndEdge);
+    }
+
+    #[test]
+    fn members_are_one_mesh_again_after_a_partition_that_no_server_notices() {
+        partition(Cut::Members);
+    }
 }

@@ -9,12 +9,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use netlab::{Host, Impairment, Netlab};
+use netlab::{Host, Impairment};
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::field::Field;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::field::{Field, network};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::process::{Finished, selvage};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_some};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, tier, until, until_some};
 
 /// A groupspec of `selvage group make`, without passwords.
 fn make(words: &[&str]) -> String {
@@ -76,18 +76,19 @@ struct Subnets {
 impl Subnets {
     /// Two hosts on each subnet.
     fn new() -> Self {
+        tier::needs_system("root, for network namespaces");
         let names = ["router", "a1", "a2", "b1", "b2"];
         let names = names.map(|name| format!("selvage-{}-{name}", std::process::id()));
         let this = Self {
             names: names.to_vec(),
         };
-        let ip = |words: &str| run(Command::new("ip").args(words.split(' ')));
+        let ip = |words: &str| run(program("ip", "iproute2").args(words.split(' ')));
         for name in &this.names {
             ip(&format!("netns add {name}"));
             ip(&format!("-n {name} link set lo up"));
         }
         let router = &this.names[0];
-        let enter = this.enter(0, &Command::new("sysctl"));
+        let enter = this.enter(0, &program("sysctl", "procps"));
         run({ enter }.args(["-qw", "net.ipv4.ip_forward=1"]));
         for subnet in 1..=2 {
             ip(&format!(
@@ -130,59 +131,11 @@ impl Subnets {
 impl Drop for Subnets {
     fn drop(&mut self) {
         for name in &self.names {
-            let _ = Command::new("ip").args(["netns", "del", name]).output();
+            let _ = program("ip", "iproute2")
+                .args(["netns", "del", name])
+                .output();
         }
     }
-}
-
-#[test]
-fn without_a_server_members_meet_on_their_subnet_and_not_across() {
-    let subnets = Subnets::new();
-    let on = |host| {
-        let subnets = &subnets;
-        move |command: &Command| subnets.enter(host, command)
-    };
-    let spec = make(&["home", "--lan", "--no-server"]);
-    let mut amy = Person::joins("amy", on(1), &spec);
-    let bob = Person::joins("bob", on(2), &spec);
-    let mut cat = Person::joins("cat", on(3), &spec);
-    let dan = Person::joins("dan", on(4), &spec);
-    for (one, other) in [(&amy, &bob), (&bob, &amy), (&cat, &dan), (&dan, &cat)] {
-        one.meets(other);
-    }
-    amy.process.say("dinner is ready");
-    bob.hears("amy: dinner is ready");
-    cat.process.say("ours too");
-    dan.hears("cat: ours too");
-    // A closed port answers, so packets for single hosts pass.
-    let mut knock = Command::new("bash");
-    knock.args(["-c", "exec 3<>/dev/tcp/10.77.1.2/9"]);
-    let knock = subnets.enter(3, &knock).output().unwrap();
-    let answer = String::from_utf8_lossy(&knock.stderr);
-    assert!(answer.contains("refused"), "{answer}");
-    for (one, others) in [(&bob, [&cat, &dan]), (&dan, [&amy, &bob])] {
-        let said = one.process.stdout();
-        assert!(others.iter().all(|other| !said.contains(&other.id)));
-        assert_eq!(said.lines().count(), 3, "{said}");
-    }
-    // Other groups on the subnet are strangers.
-    let other = make(&["home", "--lan", "--no-server", "--unique"]);
-    let mut alone = command(&["group", "send", &other, "anybody?", "rtmfp:"]);
-    alone.args(["--patience", "3"]);
-    let alone = Process::spawn("alone", &on(1)(&alone)).wait(SOON);
-    assert_eq!(alone.status.code(), Some(4), "{}", alone.stderr);
-    let send = command(&[
-        "group",
-        "send",
-        &spec,
-        "back soon",
-        "rtmfp:",
-        "--name",
-        "eve",
-    ]);
-    let sent = Process::spawn("eve", &on(2)(&send)).wait(SOON);
-    sent.well("eve");
-    amy.hears("eve: back soon");
 }
 
 #[test]
@@ -221,7 +174,9 @@ impl Ways {
 }
 
 fn play(host: &Host, spec: &str, url: &str, file: &Path) -> Process {
-    let mut play = command(&["play", "--group", spec, "--linger", "1", url, "-o"]);
+    let mut play = command(&["play", "--group", spec, "--linger", "1", url]);
+    // A player may have to wait while another stream is published.
+    play.args(["--timeout", "120", "-o"]);
     Process::spawn(host.name(), &host.place(play.arg(file)))
 }
 
@@ -234,145 +189,209 @@ fn publish(host: &Host, spec: &str, url: &str) -> Process {
     )
 }
 
-#[test]
-fn members_repair_what_is_lost_and_serve_those_without_ip_multicast() {
-    let field = Field::start(1, 1, 31, false);
-    let folder = tempfile::tempdir().unwrap();
-    let spec = make(&["cinema", "--ip-multicast", "239.1.2.3:4000"]);
-    let url = format!("rtmfp://{}/hall/film", field.edges[0].addr);
-    let home = |name: &str| field.lab.host(name).unwrap();
-    let stage = home("stage");
-    let seats: Vec<_> = (0..6)
-        .map(|number| home(&format!("seat-{number}")))
-        .collect();
-    let all: Vec<_> = seats.iter().chain([&stage]).collect();
-    for (at, one) in all.iter().enumerate() {
-        for other in &all[at + 1..] {
-            field.lab.set_between(one, other, &Impairment::loss(0.05));
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn without_a_server_members_meet_on_their_subnet_and_not_across() {
+        let subnets = Subnets::new();
+        let on = |host| {
+            let subnets = &subnets;
+            move |command: &Command| subnets.enter(host, command)
+        };
+        let spec = make(&["home", "--lan", "--no-server"]);
+        let mut amy = Person::joins("amy", on(1), &spec);
+        let bob = Person::joins("bob", on(2), &spec);
+        let mut cat = Person::joins("cat", on(3), &spec);
+        let dan = Person::joins("dan", on(4), &spec);
+        for (one, other) in [(&amy, &bob), (&bob, &amy), (&cat, &dan), (&dan, &cat)] {
+            one.meets(other);
+        }
+        amy.process.say("dinner is ready");
+        bob.hears("amy: dinner is ready");
+        cat.process.say("ours too");
+        dan.hears("cat: ours too");
+        // A closed port answers, so packets for single hosts pass.
+        let mut knock = program("bash", "bash");
+        knock.args(["-c", "exec 3<>/dev/tcp/10.77.1.2/9"]);
+        let knock = subnets.enter(3, &knock).output().unwrap();
+        let answer = String::from_utf8_lossy(&knock.stderr);
+        assert!(answer.contains("refused"), "{answer}");
+        for (one, others) in [(&bob, [&cat, &dan]), (&dan, [&amy, &bob])] {
+            let said = one.process.stdout();
+            assert!(others.iter().all(|other| !said.contains(&other.id)));
+            assert_eq!(said.lines().count(), 3, "{said}");
+        }
+        // Other groups on the subnet are strangers.
+        let other = make(&["home", "--lan", "--no-server", "--unique"]);
+        let mut alone = command(&["group", "send", &other, "anybody?", "rtmfp:"]);
+        alone.args(["--patience", "5"]);
+        let alone = Process::spawn("alone", &on(1)(&alone)).wait(SOON);
+        assert_eq!(alone.status.code(), Some(4), "{}", alone.stderr);
+        let send = command(&[
+            "group",
+            "send",
+            &spec,
+            "back soon",
+            "rtmfp:",
+            "--name",
+            "eve",
+        ]);
+        let sent = Process::spawn("eve", &on(2)(&send)).wait(SOON);
+        sent.well("eve");
+        amy.hears("eve: back soon");
+    }
+
+    #[test]
+    fn members_repair_what_is_lost_and_serve_those_without_ip_multicast() {
+        let field = Field::start(1, 1, 31, false);
+        let folder = tempfile::tempdir().unwrap();
+        let spec = make(&["cinema", "--ip-multicast", "239.1.2.3:4000"]);
+        let url = format!("rtmfp://{}/hall/film", field.edges[0].addr);
+        let home = |name: &str| field.lab.host(name).unwrap();
+        let stage = home("stage");
+        let seats: Vec<_> = (0..6)
+            .map(|number| home(&format!("seat-{number}")))
+            .collect();
+        let all: Vec<_> = seats.iter().chain([&stage]).collect();
+        for (at, one) in all.iter().enumerate() {
+            for other in &all[at + 1..] {
+                field.lab.set_between(one, other, &Impairment::loss(0.05));
+            }
+        }
+        let mut players = Vec::new();
+        for (number, seat) in seats.iter().enumerate() {
+            if number % 2 == 1 {
+                let rule = ["-A", "INPUT", "-d", "224.0.0.0/4", "-j", "DROP"];
+                run(&mut seat.place(program("iptables", "iptables").args(rule)));
+            }
+            let file = folder.path().join(format!("{number}.flv"));
+            players.push((play(seat, &spec, &url, &file), file));
+        }
+        for (player, _) in &players {
+            player.until_waiting();
+        }
+        let publisher = publish(&stage, &spec, &url)
+            .wait(PLAYER)
+            .well("the publisher");
+        let sent = Ways::of(&publisher);
+        println!("the publisher: {sent:?}");
+        let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+        for (number, (player, file)) in players.into_iter().enumerate() {
+            let player = player.wait(PLAYER).well("a player");
+            let ways = Ways::of(&player);
+            println!("{number}: {ways:?}");
+            peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
+            let by_members = ways.pushed + ways.requested;
+            // Each has the whole stream once, whatever the ways.
+            let whole = ways.ip_multicast + by_members;
+            assert!(whole.abs_diff(sent.ip_multicast) < sent.ip_multicast / 50);
+            if number % 2 == 0 {
+                assert!(ways.ip_multicast > whole * 8 / 10, "{ways:?}");
+                assert!(ways.requested > 0, "nothing was repaired");
+            } else {
+                assert_eq!(ways.ip_multicast, 0);
+            }
         }
     }
-    let mut players = Vec::new();
-    for (number, seat) in seats.iter().enumerate() {
-        if number % 2 == 1 {
-            let rule = ["-A", "INPUT", "-d", "224.0.0.0/4", "-j", "DROP"];
-            run(seat.command("iptables").args(rule));
-        }
-        let file = folder.path().join(format!("{number}.flv"));
-        players.push((play(seat, &spec, &url, &file), file));
+
+    #[test]
+    fn only_the_source_is_heard_and_members_need_no_connections() {
+        let lab = network(32);
+        let [stage, thief, seat, open] =
+            lab.hosts_named(["stage", "thief", "seat", "open"]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let address = "239.1.2.4:4000";
+        let only = format!("{address}@{}", stage.addr());
+        let base = ["cinema", "--no-peers", "--no-server", "--ip-multicast"];
+        let of_source = make(&[&base[..], &[&only]].concat());
+        // The address is a hint: this is the same group, for whoever accepts any source.
+        let of_any = make(&[&base[..], &[address]].concat());
+        let files = ["seat.flv", "open.flv"].map(|name| folder.path().join(name));
+        let mut honest = play(&seat, &of_source, "rtmfp:film", &files[0]);
+        let gullible = play(&open, &of_any, "rtmfp:film", &files[1]);
+        honest.until_waiting();
+        gullible.until_waiting();
+        let refused = publish(&thief, &of_source, "rtmfp:film").wait(SOON);
+        assert_eq!(refused.status.code(), Some(4), "{}", refused.stderr);
+        publish(&thief, &of_any, "rtmfp:film")
+            .wait(PLAYER)
+            .well("the thief");
+        let fooled = gullible.wait(PLAYER).well("who accepts any source");
+        assert!(Ways::of(&fooled).ip_multicast > 0);
+        assert_eq!(honest.ended(), None, "it still waits for its source");
+        let sent = publish(&stage, &of_source, "rtmfp:film").wait(PLAYER);
+        let sent = Ways::of(&sent.well("the source"));
+        assert_eq!((sent.pushed, sent.requested), (0, 0));
+        let heard = honest.wait(PLAYER).well("who accepts its source");
+        let heard = Ways::of(&heard);
+        assert_eq!(heard.ip_multicast, sent.ip_multicast);
+        let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+        peer::decode_file(Ffmpeg::Legacy, &files[0]).shows(&source);
     }
-    let publisher = publish(&stage, &spec, &url)
-        .wait(PLAYER)
-        .well("the publisher");
-    let sent = Ways::of(&publisher);
-    println!("the publisher: {sent:?}");
-    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    for (number, (player, file)) in players.into_iter().enumerate() {
-        let player = player.wait(PLAYER).well("a player");
-        let ways = Ways::of(&player);
-        println!("{number}: {ways:?}");
+
+    #[test]
+    fn an_edge_sends_a_stream_once_for_a_whole_network() {
+        let lab = network(34);
+        let [server, one, two] = lab.hosts_named(["server", "one", "two"]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let spec = make(&["hall", "--ip-multicast", "239.1.2.5:4000"]);
+        let exchange = format!(
+            "[access]\nopen = true\n\
+             [[groups]]\ngroupspec = '{spec}'\ndirection = 'into-group'\nstream = 'live/film'\n"
+        );
+        std::fs::write(path("edge.toml"), exchange).unwrap();
+        let grpc = "127.0.0.1:9350";
+        let mut origin = command(&["origin", "--id", "origin-0", "--listen", grpc]);
+        origin.args(["--http", "127.0.0.1:8081", "--peers", "1=127.0.0.1:9350"]);
+        origin.arg("--data").arg(path("data"));
+        let _origin = Process::spawn("origin", &server.place(&origin));
+        let rtmp = format!("{}:1935", server.addr());
+        let mut edge = command(&["edge", "--id", "edge-0", "--rtmp", &rtmp]);
+        edge.args(["--http", "127.0.0.1:8080", "--origins", grpc]);
+        edge.arg("--config").arg(path("edge.toml"));
+        let mut edge = Process::spawn("edge", &server.place(&edge));
+        edge.listening("edge-0", "rtmfp");
+        let url = format!("rtmfp://{rtmp}/hall/film");
+        let seats = [(&one, path("one.flv")), (&two, path("two.flv"))];
+        let players = seats.map(|(seat, file)| (play(seat, &spec, &url, &file), file));
+        for (player, _) in &players {
+            player.until_waiting();
+        }
+        let mut encoder = selvage();
+        encoder.arg("publish").arg(Fixture::H264.path());
+        encoder.arg(format!("rtmp://{rtmp}/live/film"));
+        let encoder = Process::spawn("encoder", &server.place(&encoder));
+        encoder.wait(PLAYER).well("the encoder");
+        let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+        for (player, file) in players {
+            let ways = Ways::of(&player.wait(PLAYER).well("a player"));
+            println!("{ways:?}");
+            assert!(ways.ip_multicast > 9 * (ways.pushed + ways.requested));
+            peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
+        }
+    }
+
+    #[test]
+    fn ipv6_works_alike() {
+        let lab = network(33);
+        let [stage, seat] = lab.hosts_named(["stage", "seat"]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("seat.flv");
+        let address = "[ff15::5e1f:1]:4000";
+        let spec = make(&["cinema", "--lan", "--no-server", "--ip-multicast", address]);
+        let bob = Person::joins("bob", |command| stage.place(command), &spec);
+        let cat = Person::joins("cat", |command| seat.place(command), &spec);
+        bob.meets(&cat);
+        let player = play(&seat, &spec, "rtmfp:film", &file);
+        player.until_waiting();
+        let publisher = publish(&stage, &spec, "rtmfp:film");
+        let sent = Ways::of(&publisher.wait(PLAYER).well("the publisher"));
+        let heard = Ways::of(&player.wait(PLAYER).well("the player"));
+        assert!(sent.ip_multicast > 0, "{sent:?}");
+        assert!(heard.ip_multicast > sent.ip_multicast / 2, "{heard:?}");
+        let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
         peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
-        let by_members = ways.pushed + ways.requested;
-        // Each has the whole stream once, whatever the ways.
-        let whole = ways.ip_multicast + by_members;
-        assert!(whole.abs_diff(sent.ip_multicast) < sent.ip_multicast / 50);
-        if number % 2 == 0 {
-            assert!(ways.ip_multicast > whole * 8 / 10, "{ways:?}");
-            assert!(ways.requested > 0, "nothing was repaired");
-        } else {
-            assert_eq!(ways.ip_multicast, 0);
-        }
     }
-}
-
-#[test]
-fn only_the_source_is_heard_and_members_need_no_connections() {
-    let lab = Netlab::new(32).unwrap();
-    let [stage, thief, seat, open] = lab.hosts_named(["stage", "thief", "seat", "open"]).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let address = "239.1.2.4:4000";
-    let only = format!("{address}@{}", stage.addr());
-    let base = ["cinema", "--no-peers", "--no-server", "--ip-multicast"];
-    let of_source = make(&[&base[..], &[&only]].concat());
-    // The address is a hint: this is the same group, for whoever accepts any source.
-    let of_any = make(&[&base[..], &[address]].concat());
-    let files = ["seat.flv", "open.flv"].map(|name| folder.path().join(name));
-    let mut honest = play(&seat, &of_source, "rtmfp:film", &files[0]);
-    let gullible = play(&open, &of_any, "rtmfp:film", &files[1]);
-    let refused = publish(&thief, &of_source, "rtmfp:film").wait(SOON);
-    assert_eq!(refused.status.code(), Some(4), "{}", refused.stderr);
-    publish(&thief, &of_any, "rtmfp:film")
-        .wait(PLAYER)
-        .well("the thief");
-    let fooled = gullible.wait(PLAYER).well("who accepts any source");
-    assert!(Ways::of(&fooled).ip_multicast > 0);
-    assert_eq!(honest.ended(), None, "it still waits for its source");
-    let sent = publish(&stage, &of_source, "rtmfp:film").wait(PLAYER);
-    let sent = Ways::of(&sent.well("the source"));
-    assert_eq!((sent.pushed, sent.requested), (0, 0));
-    let heard = honest.wait(PLAYER).well("who accepts its source");
-    let heard = Ways::of(&heard);
-    assert_eq!(heard.ip_multicast, sent.ip_multicast);
-    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    peer::decode_file(Ffmpeg::Legacy, &files[0]).shows(&source);
-}
-
-#[test]
-fn an_edge_sends_a_stream_once_for_a_whole_network() {
-    let lab = Netlab::new(34).unwrap();
-    let [server, one, two] = lab.hosts_named(["server", "one", "two"]).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
-    let spec = make(&["hall", "--ip-multicast", "239.1.2.5:4000"]);
-    let exchange = format!(
-        "[access]\nopen = true\n\
-         [[groups]]\ngroupspec = '{spec}'\ndirection = 'into-group'\nstream = 'live/film'\n"
-    );
-    std::fs::write(path("edge.toml"), exchange).unwrap();
-    let grpc = "127.0.0.1:9350";
-    let mut origin = command(&["origin", "--id", "origin-0", "--listen", grpc]);
-    origin.args(["--http", "127.0.0.1:8081", "--peers", "1=127.0.0.1:9350"]);
-    origin.arg("--data").arg(path("data"));
-    let _origin = Process::spawn("origin", &server.place(&origin));
-    let rtmp = format!("{}:1935", server.addr());
-    let mut edge = command(&["edge", "--id", "edge-0", "--rtmp", &rtmp]);
-    edge.args(["--http", "127.0.0.1:8080", "--origins", grpc]);
-    edge.arg("--config").arg(path("edge.toml"));
-    let mut edge = Process::spawn("edge", &server.place(&edge));
-    edge.listening("edge-0", "rtmfp");
-    let url = format!("rtmfp://{rtmp}/hall/film");
-    let seats = [(&one, path("one.flv")), (&two, path("two.flv"))];
-    let players = seats.map(|(seat, file)| (play(seat, &spec, &url, &file), file));
-    let mut encoder = selvage();
-    encoder.arg("publish").arg(Fixture::H264.path());
-    encoder.arg(format!("rtmp://{rtmp}/live/film"));
-    let encoder = Process::spawn("encoder", &server.place(&encoder));
-    encoder.wait(PLAYER).well("the encoder");
-    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    for (player, file) in players {
-        let ways = Ways::of(&player.wait(PLAYER).well("a player"));
-        println!("{ways:?}");
-        assert!(ways.ip_multicast > 9 * (ways.pushed + ways.requested));
-        peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
-    }
-}
-
-#[test]
-fn ipv6_works_alike() {
-    let lab = Netlab::new(33).unwrap();
-    let [stage, seat] = lab.hosts_named(["stage", "seat"]).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("seat.flv");
-    let address = "[ff15::5e1f:1]:4000";
-    let spec = make(&["cinema", "--lan", "--no-server", "--ip-multicast", address]);
-    let bob = Person::joins("bob", |command| stage.place(command), &spec);
-    let cat = Person::joins("cat", |command| seat.place(command), &spec);
-    bob.meets(&cat);
-    let player = play(&seat, &spec, "rtmfp:film", &file);
-    let publisher = publish(&stage, &spec, "rtmfp:film");
-    let sent = Ways::of(&publisher.wait(PLAYER).well("the publisher"));
-    let heard = Ways::of(&player.wait(PLAYER).well("the player"));
-    assert!(sent.ip_multicast > 0, "{sent:?}");
-    assert!(heard.ip_multicast > sent.ip_multicast / 2, "{heard:?}");
-    let source = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    peer::decode_file(Ffmpeg::Legacy, &file).shows(&source);
 }

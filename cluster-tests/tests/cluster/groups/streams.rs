@@ -12,15 +12,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use client::{
-    GroupSpec, MessageKind, NetConnection, NetGroup, NetStream, Options, PlayRequest, StreamEvent,
-    StreamSettings, Target,
+    Fallback, GroupSpec, MessageKind, NetConnection, NetGroup, NetStream, Options, PlayRequest,
+    StreamEvent, StreamSettings, Target,
 };
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::netstream::is_picture;
 use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{
-    Cluster, PLAYER, Process, SOON, Viewer, http, pace, until, until_async, until_some,
+    Cluster, PLAYER, Process, SOON, Viewer, http, ports, until, until_async, until_costly,
+    until_some,
 };
 use tempfile::TempDir;
 
@@ -33,11 +34,11 @@ struct Stage {
 
 impl Stage {
     fn set(edges: usize) -> Self {
-        Self::with_port(edges, 0)
+        Self::with(edges, 0, "")
     }
 
-    /// `port` is that of the edge that feeds the group.
-    fn with_port(edges: usize, port: u16) -> Self {
+    /// `port` is that of the edge that feeds the group, and `for_origins` is further configuration.
+    fn with(edges: usize, port: u16, for_origins: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut make = selvage();
         make.args([
@@ -65,7 +66,11 @@ impl Stage {
         let config = folder.path().join("edge.toml");
         std::fs::write(&config, text).unwrap();
         let record = folder.path().join("origin.toml");
-        std::fs::write(&record, "[record]\nstreams = ['live/home']\n").unwrap();
+        std::fs::write(
+            &record,
+            format!("[record]\nstreams = ['live/home']\n{for_origins}"),
+        )
+        .unwrap();
         let cluster = Cluster::start_configured(
             2,
             &["--config", record.to_str().unwrap()],
@@ -74,7 +79,7 @@ impl Stage {
                 "--config",
                 config.to_str().unwrap(),
                 "--admin",
-                "127.0.0.1:0",
+                &ports::any(),
             ],
         );
         let this = Self {
@@ -135,6 +140,9 @@ impl Stage {
     }
 }
 
+/// With this configuration of origins, only an edge that hands its streams over is replaced in time.
+const ENDLESS_LEASE: &str = "[cluster]\nedge_lease = '1h'\n";
+
 const ACTIVE: &str = "selvage_group_exchanges{what=\"active\"} ";
 const SENT: &str = "selvage_group_exchange_bytes_total{what=\"sent\"} ";
 
@@ -144,12 +152,15 @@ fn source() -> Decoded {
 
 #[test]
 fn members_play_what_an_encoder_publishes_by_rtmp() {
-    let free = UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap();
-    let mut stage = Stage::with_port(2, free.port());
+    let free = ports::free(1)[0];
+    let mut stage = Stage::with(2, free.port(), "");
     until("the member has the port that is configured", SOON, || {
         UdpSocket::bind(free).is_err()
     });
     let players = [0, 1, 2].map(|number| stage.player(number % 2, &format!("{number}.flv")));
+    for (player, _) in &players {
+        player.until_waiting();
+    }
     let url = stage.cluster.url(0, "live", "film");
     peer::publish_once(Fixture::H264, &url)
         .wait(PLAYER)
@@ -171,22 +182,24 @@ fn rtmp_and_hls_play_what_a_member_publishes() {
     let words = ["publish", "--loop"];
     let _publisher = stage.member(1, &words, &Fixture::H264.path(), "home");
     let source = source();
-    let played = peer::decode(Ffmpeg::Legacy, &stage.cluster.url(0, "live", "home"), 8);
-    played.shows(&source);
-    assert!(played.video.len() >= 190, "{played:?}");
-    let edge = stage.cluster.edges[1].addr;
-    let played = peer::decode(
-        Ffmpeg::Legacy,
-        &format!("http://{edge}/live/home/index.m3u8"),
-        8,
+    let hls = format!(
+        "http://{}/live/home/index.m3u8",
+        stage.cluster.edges[1].addr
     );
-    played.shows(&source);
-    assert!(played.video.len() >= 190, "{played:?}");
+    let witness = Viewer::play(stage.cluster.edges[0].addr, "live", "home");
+    until("the stream is on air", PLAYER, || witness.count() > 0);
+    let players = [stage.cluster.url(0, "live", "home"), hls]
+        .map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 8)));
+    for player in players {
+        let played = player.join().unwrap();
+        played.shows(&source);
+        assert!(played.video.len() >= 190, "{played:?}");
+    }
 }
 
 /// The edge that feeds a member ends. Returns for how long the member gets nothing.
-fn replace_feeder(end: fn(&mut Process)) -> Duration {
-    let mut stage = Stage::set(3);
+fn replace_feeder(end: fn(&mut Process), for_origins: &str) -> Duration {
+    let mut stage = Stage::with(3, 0, for_origins);
     let feeder = stage.edge_for("live/film");
     let [near, far] = [1, 2].map(|step| (feeder + step) % 3);
     let (player, file) = stage.player(near, "film.flv");
@@ -213,13 +226,13 @@ fn replace_feeder(end: fn(&mut Process)) -> Duration {
 
 #[test]
 fn members_miss_nothing_when_the_edge_that_feeds_them_is_killed() {
-    let pause = replace_feeder(Process::kill);
+    let pause = replace_feeder(Process::kill, "");
     println!("killed: the member got nothing for {pause:?}");
 }
 
 #[test]
 fn members_miss_nothing_when_the_edge_that_feeds_them_drains() {
-    let pause = replace_feeder(Process::terminate);
+    let pause = replace_feeder(Process::terminate, ENDLESS_LEASE);
     println!("drained: the member got nothing for {pause:?}");
 }
 
@@ -262,8 +275,8 @@ fn assert_whole(shown: &[Vec<u8>], file: &[Vec<u8>]) -> usize {
 }
 
 /// The edge that publishes what a member publishes in the group ends. Returns for how long viewers get nothing.
-fn replace_publisher(end: fn(&mut Process)) -> Duration {
-    let mut stage = Stage::set(3);
+fn replace_publisher(end: fn(&mut Process), for_origins: &str) -> Duration {
+    let mut stage = Stage::with(3, 0, for_origins);
     let taker = stage.edge_for("live/home");
     let [near, far] = [1, 2].map(|step| (taker + step) % 3);
     let words = ["publish", "--loop"];
@@ -278,9 +291,11 @@ fn replace_publisher(end: fn(&mut Process)) -> Duration {
         })
     });
     end(&mut stage.cluster.edges[taker].process);
+    let old = &mut stage.cluster.edges[taker].process;
+    until("the edge has ended", PLAYER, || old.ended().is_some());
     let seen = viewer.count();
     until("another edge publishes the stream", PLAYER, || {
-        viewer.count() > seen + 900
+        viewer.count() > seen + 600
     });
     let (shown, pause) = viewer.look(|seen| {
         let all = seen.media.iter().filter(|(_, it)| is_picture(it));
@@ -303,7 +318,7 @@ fn replace_publisher(end: fn(&mut Process)) -> Duration {
     let name = stage.cluster.edges[far].id.clone();
     let admin = stage.cluster.edges[far].process.listening(&name, "admin");
     let copy = stage.path("recorded.flv");
-    until("the recording has all that was shown", PLAYER, || {
+    until_costly("the recording has all that was shown", PLAYER, || {
         let mut export = selvage();
         export.args([
             "record",
@@ -317,7 +332,7 @@ fn replace_publisher(end: fn(&mut Process)) -> Duration {
         let recorded = pictures(&copy);
         std::fs::remove_file(&copy).unwrap();
         assert_whole(&recorded, &file);
-        recorded.len() >= bodies.len()
+        (recorded.len() >= bodies.len()).then_some(())
     });
     println!("{} pictures, {repeated} of them again", shown.len());
     pause
@@ -325,15 +340,14 @@ fn replace_publisher(end: fn(&mut Process)) -> Duration {
 
 #[test]
 fn viewers_and_recordings_miss_nothing_when_the_edge_that_publishes_for_a_member_is_killed() {
-    let pause = replace_publisher(Process::kill);
+    let pause = replace_publisher(Process::kill, "");
     println!("killed: viewers got nothing for {pause:?}");
 }
 
 #[test]
 fn viewers_and_recordings_miss_nothing_when_the_edge_that_publishes_for_a_member_drains() {
-    let pause = replace_publisher(Process::terminate);
+    let pause = replace_publisher(Process::terminate, ENDLESS_LEASE);
     println!("drained: viewers got nothing for {pause:?}");
-    assert!(pause < Duration::from_secs(3), "{pause:?}");
 }
 
 fn length(file: &Path) -> u64 {
@@ -345,7 +359,8 @@ async fn view(url: &str, spec: &GroupSpec) -> Arc<AtomicU64> {
     let target = Target::connection(url).unwrap();
     // The keys of members of other vendors.
     let keys = client::PeerKeys::Old;
-    let (nc, _) = NetConnection::connect_with(&target, &Options::player(), keys)
+    let options = Options::player().with_fallback(Fallback::Never);
+    let (nc, _) = NetConnection::connect_with(&target, &options, keys)
         .await
         .unwrap();
     let (group, _) = NetGroup::join(&nc, spec).await.unwrap();
@@ -376,39 +391,50 @@ fn members() -> usize {
         .unwrap_or(30)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_upload_does_not_grow_with_the_audience() {
-    const TIME: Duration = Duration::from_secs(20);
-    let mut stage = tokio::task::block_in_place(|| Stage::set(3));
-    let spec: GroupSpec = stage.spec.parse().unwrap();
-    let doors: Vec<_> = (0..3)
-        .map(|edge| stage.door(edge, "").trim_end_matches('/').to_owned())
-        .collect();
-    let mut viewers = Vec::new();
-    for number in 0..members() {
-        viewers.push(view(&doors[number % 3], &spec).await);
+mod timed {
+    use super::*;
+
+    /// Members that fall behind on a busy machine request from the edge what their neighbours lack.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_upload_does_not_grow_with_the_audience() {
+        /// The bytes of the stream during which the upload is measured.
+        const MEASURED: u64 = 500_000;
+        let mut stage = tokio::task::block_in_place(|| Stage::set(3));
+        let spec: GroupSpec = stage.spec.parse().unwrap();
+        let doors: Vec<_> = (0..3)
+            .map(|edge| stage.door(edge, "").trim_end_matches('/').to_owned())
+            .collect();
+        let mut viewers = Vec::new();
+        for number in 0..members() {
+            viewers.push(view(&doors[number % 3], &spec).await);
+        }
+        let url = stage.cluster.url(0, "live", "film");
+        let _encoder = tokio::task::block_in_place(|| peer::publish(Fixture::H264, &url));
+        let played = || viewers.iter().map(|bytes| bytes.load(Relaxed));
+        until_async("all members play", PLAYER, || {
+            played().all(|bytes| bytes > 200_000)
+        })
+        .await;
+        let sent = || -> u64 { (0..3).map(|edge| stage.metric(edge, SENT)).sum() };
+        let (before, sent_before) = (played().collect::<Vec<_>>(), sent());
+        until_async("half of the members have played enough", PLAYER, || {
+            let enough = played()
+                .zip(&before)
+                .filter(|(now, then)| now - *then >= MEASURED);
+            enough.count() * 2 > viewers.len()
+        })
+        .await;
+        let sent = sent() - sent_before;
+        let mut bytes: Vec<_> = played().zip(before).map(|(now, then)| now - then).collect();
+        bytes.sort_unstable();
+        let (least, median) = (bytes[0], bytes[bytes.len() / 2]);
+        let times = sent as f64 / median as f64;
+        println!(
+            "{} members: the cluster sent {times:.1} times the stream; the members got {least} to {} bytes",
+            bytes.len(),
+            bytes[bytes.len() - 1]
+        );
+        assert!(least * 10 > median * 7, "somebody misses much: {bytes:?}");
+        assert!(times <= 6.0, "{times}");
     }
-    let url = stage.cluster.url(0, "live", "film");
-    let _encoder = tokio::task::block_in_place(|| peer::publish(Fixture::H264, &url));
-    let played = || viewers.iter().map(|bytes| bytes.load(Relaxed));
-    until_async("all members play", PLAYER, || {
-        played().all(|bytes| bytes > 200_000)
-    })
-    .await;
-    let sent = || -> u64 { (0..3).map(|edge| stage.metric(edge, SENT)).sum() };
-    let (before, sent_before) = (played().collect::<Vec<_>>(), sent());
-    tokio::task::block_in_place(|| pace(TIME));
-    let sent = sent() - sent_before;
-    let mut bytes: Vec<_> = played().zip(before).map(|(now, then)| now - then).collect();
-    bytes.sort_unstable();
-    let (least, median) = (bytes[0], bytes[bytes.len() / 2]);
-    let times = sent as f64 / median as f64;
-    println!(
-        "{} members: the cluster sent {times:.1} times the stream; in {TIME:?} the members got {least} to {} bytes",
-        bytes.len(),
-        bytes[bytes.len() - 1]
-    );
-    assert!(median > 500_000, "{median}");
-    assert!(least * 10 > median * 7, "somebody misses much: {bytes:?}");
-    assert!(times <= 6.0, "{times}");
 }

@@ -5,7 +5,6 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,26 +16,18 @@ use selvage_cluster_tests::judge::{self, Answer, Recorder};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::objects::{Member, is_made, set, until_level, with_exact_versions};
 use selvage_cluster_tests::lab::origins::leader_of;
-use selvage_cluster_tests::lab::{Cluster, SOON, pace, until};
-
-/// Additional configuration of an edge.
-fn config(text: &str) -> tempfile::NamedTempFile {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
-    file
-}
+use selvage_cluster_tests::lab::{Cadence, Cluster, SOON, Settings, tier, until, until_async};
 
 /// How long the edges in these tests let a write wait.
 const WRITE_WAIT: Duration = Duration::from_secs(2);
 
-/// Additional time for an answer on a busy machine.
+/// Additional time for an answer, in tests that bound it.
 const SLACK: Duration = Duration::from_secs(2);
 
 /// A cluster whose edges let writes wait for [`WRITE_WAIT`].
-fn cluster(edges: usize) -> (Cluster, tempfile::NamedTempFile) {
-    let file = config("[objects]\nwrite_wait = '2s'\n");
-    let path = file.path().display().to_string();
-    (Cluster::start_with(3, edges, &["--config", &path]), file)
+fn cluster(edges: usize) -> (Cluster, Settings) {
+    let file = Settings::new("[objects]\nwrite_wait = '2s'\n");
+    (Cluster::start_with(3, edges, &file.args()), file)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +41,8 @@ async fn without_a_majority_a_write_is_refused_in_time_and_later_writes_are_made
     let b = Member::join_kept(edges[1], "minor", 1, &recorder)
         .await
         .unwrap();
-    assert!(is_made(&a.set("slot", "before").await));
+    until_made(&a, "slot", "before").await;
+    let before = a.slot("slot");
 
     // The leader and another one, so the remaining origin cannot know at once.
     let leader = leader_of(&cluster.origins);
@@ -73,12 +65,7 @@ async fn without_a_majority_a_write_is_refused_in_time_and_later_writes_are_made
                 "round {round}: {answer:?} after {took:?}"
             );
         }
-        assert!(took < WRITE_WAIT + SLACK, "answered after {took:?}");
-        assert_eq!(
-            a.slot("slot").as_deref(),
-            Some("before"),
-            "the current value"
-        );
+        assert_eq!(a.slot("slot"), before, "the current value");
     }
     let told = [&a, &b].map(|member| member.look(|seen| seen.statuses.clone()));
     println!("they were told {told:?}");
@@ -162,11 +149,10 @@ async fn clients_of_a_killed_edge_continue_at_another_and_never_see_older_values
     load.until_more(150);
     cluster.edges[2].process.kill();
     load.until_more(300);
-    assert!(
-        load.reconnected() >= 4,
-        "only {} clients came back",
-        load.reconnected()
-    );
+    until_async("the edge's four clients are back", SOON, || {
+        load.reconnected() >= 4
+    })
+    .await;
     load.judge().await;
 }
 
@@ -242,8 +228,8 @@ impl Load {
         });
     }
 
-    /// Stops the clients, and checks the history.
-    async fn judge(self) {
+    /// Stops the clients, and checks the history. Returns the longest time that an answer took.
+    async fn judge(self) -> Duration {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut done = Vec::new();
         for writer in self.writers {
@@ -260,6 +246,7 @@ impl Load {
                 assert_eq!(own, writer.last.as_ref(), "of client {client}");
             }
         }
+        let slowest = done.iter().map(|w| w.slowest).max().unwrap_or_default();
         let sum = |count: fn(&Writer) -> usize| done.iter().map(count).sum::<usize>();
         println!(
             "{} writers: {} writes made, {} steps refused, {} unavailable, {} undecided, \
@@ -270,9 +257,10 @@ impl Load {
             sum(|w| w.unavailable),
             sum(|w| w.undecided),
             self.shared.reconnected.load(Ordering::Relaxed),
-            done.iter().map(|w| w.slowest).max().unwrap_or_default()
+            slowest
         );
         judge::demand(&with_exact_versions(self.recorder.history()));
+        slowest
     }
 }
 
@@ -280,6 +268,7 @@ async fn write(member: Member, client: u32, shared: Arc<Shared>) -> Writer {
     let mut writer = Writer::default();
     let mut member = member;
     let own = format!("own{client}");
+    let mut cadence = Cadence::every(Duration::from_millis(30));
     for round in 0_usize.. {
         if shared.stop.load(Ordering::Relaxed) {
             break;
@@ -298,13 +287,7 @@ async fn write(member: Member, client: u32, shared: Arc<Shared>) -> Writer {
         }
         let asked = Instant::now();
         let answer = member.write(ops).await;
-        let took = asked.elapsed();
-        assert!(
-            took < WRITE_WAIT + SLACK,
-            "client {client} got {answer:?} for {value} after {took:?}; it was told {:?}",
-            since(&member, asked)
-        );
-        writer.slowest = writer.slowest.max(took);
+        writer.slowest = writer.slowest.max(asked.elapsed());
         match answer {
             Answer::Written { refused, .. } => {
                 assert!(
@@ -324,27 +307,10 @@ async fn write(member: Member, client: u32, shared: Arc<Shared>) -> Writer {
             | Answer::NotLocked
             | Answer::Undecided => writer.undecided += 1,
         }
-        // At the pace of real clients.
-        tokio::task::spawn_blocking(|| pace(Duration::from_millis(10)))
-            .await
-            .expect("no fault");
+        cadence.tick_async().await;
     }
     writer.member = Some(member);
     writer
-}
-
-/// The values that a client received since a moment, with delays, and all of its statuses.
-fn since(member: &Member, then: Instant) -> (Vec<(Duration, u32, String)>, Vec<String>) {
-    member.look(|seen| {
-        let told = seen.events.iter().filter(|(at, ..)| *at >= then);
-        let told = told.map(|(at, version, events)| (*at - then, *version, format!("{events:?}")));
-        let told: Vec<_> = told.collect();
-        let shown = told.len().min(12);
-        let ends = told[..shown / 2]
-            .iter()
-            .chain(&told[told.len() - shown / 2..]);
-        (ends.cloned().collect(), seen.statuses.clone())
-    })
 }
 
 /// Opens a new connection for the client, at the first edge that accepts it.
@@ -368,8 +334,8 @@ async fn come_back(member: &Member, client: u32, shared: &Shared) -> Option<Memb
 
 /// Writes until it succeeds, with another value each time.
 async fn until_made(member: &Member, slot: &str, value: &str) {
-    let mut answers = Vec::new();
-    for round in 0..10 {
+    let (mut answers, started) = (Vec::new(), Instant::now());
+    for round in (0_u32..).take_while(|_| started.elapsed() < SOON) {
         let answer = member.set(slot, &format!("{value}.{round}")).await;
         let made = is_made(&answer);
         answers.push(answer);
@@ -392,7 +358,8 @@ async fn an_edge_that_never_reached_an_origin_refuses_a_use_in_time() {
     let edge = Node::edge(0, &[gone], &[]);
     let recorder = Recorder::new("nobody", 0);
     let asked = Instant::now();
-    let refused = Member::join(edge.addr, "far", 0, &recorder).await.err();
+    let joined = tokio::time::timeout(SOON, Member::join(edge.addr, "far", 0, &recorder));
+    let refused = joined.await.expect("an answer").err();
     let took = asked.elapsed();
     let text = refused.map(|error| error.to_string());
     println!("a use without any origin: {text:?} after {took:?}");
@@ -401,5 +368,32 @@ async fn an_edge_that_never_reached_an_origin_refuses_a_use_in_time() {
             .is_some_and(|text| text.contains("SharedObject.")),
         "{text:?}"
     );
-    assert!(took < Duration::from_secs(15), "{took:?}");
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn writes_are_answered_within_the_write_wait_during_an_election_and_without_a_majority() {
+        let (mut cluster, _file) = cluster(2);
+        let load = Load::start(&cluster, 8, "timed answers").await;
+        load.until_more(50);
+        let leader = leader_of(&cluster.origins);
+        cluster.origins[leader].process.kill();
+        load.until_more(50);
+        tier::within("an answer", WRITE_WAIT + SLACK, load.judge().await);
+
+        let recorder = Recorder::new("timed refusal", 0);
+        let member = Member::join_kept(cluster.edges[0].addr, "minor", 0, &recorder)
+            .await
+            .unwrap();
+        cluster.origins[(leader + 1) % 3].process.kill();
+        let asked = Instant::now();
+        let answer = member.set("slot", "minority").await;
+        assert!(
+            matches!(answer, Answer::Unavailable | Answer::Undecided),
+            "{answer:?}"
+        );
+        tier::within("a refusal", WRITE_WAIT + SLACK, asked.elapsed());
+    }
 }

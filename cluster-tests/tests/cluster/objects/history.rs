@@ -5,26 +5,19 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::ObjectKind;
 use rustix::process::Signal;
 use selvage_cluster_tests::judge::{self, Answer, Recorder};
-use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::objects::{Member, is_made, remove, set, until_level};
+use selvage_cluster_tests::lab::objects::{
+    Member, PATIENT_EDGE, is_made, remove, set, until_level,
+};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
-use selvage_cluster_tests::lab::{pace, until};
-
-/// Additional configuration of an edge.
-fn config(text: &str) -> tempfile::NamedTempFile {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
-    file
-}
+use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, stays_async, until, until_async};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn four_concurrent_writers_at_two_edges_see_one_history() {
@@ -109,9 +102,8 @@ async fn of_two_concurrent_writes_to_a_slot_one_is_refused_with_the_others_value
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_an_application_where_the_last_writer_wins_no_write_is_refused() {
-    let file = config("[objects]\nlast_writer_wins = ['live']\n");
-    let path = file.path().display().to_string();
-    let cluster = Cluster::start_with(3, 2, &["--config", &path]);
+    let file = Settings::new("[objects]\nlast_writer_wins = ['live']\n");
+    let cluster = Cluster::start_with(3, 2, &file.args());
     let recorder = Recorder::new("last writer wins", 0);
     let [a, b] = race(&cluster, &recorder).await;
     for round in 0..40 {
@@ -196,6 +188,27 @@ fn addrs(cluster: &Cluster) -> Vec<std::net::SocketAddr> {
     cluster.origins.iter().map(|origin| origin.addr).collect()
 }
 
+/// Whether the first origin has an object.
+fn has_object(cluster: &Cluster) -> bool {
+    let (_, page) = http::get(cluster.origins[0].http, "/metrics").unwrap();
+    let mut lines = page.lines();
+    let count =
+        lines.find_map(|line| line.strip_prefix("selvage_ledger_entries{kind=\"object\"} "));
+    count.expect("the number of objects") != "0"
+}
+
+/// Waits until the only object, `room`, has ended. It then begins empty, with a higher version.
+async fn begins_anew(cluster: &Cluster, edges: &[std::net::SocketAddr], version: u32) {
+    let recorder = Recorder::new("anew", 0);
+    until_async("the object has ended", SOON, || !has_object(cluster)).await;
+    for edge in edges {
+        let member = Member::join(*edge, "room", 3, &recorder).await.unwrap();
+        let (now, slots) = member.look(|seen| (seen.version, seen.slots.clone()));
+        assert!(slots.is_empty(), "{slots:?}");
+        assert!(now > version, "version {now} came after {version}");
+    }
+}
+
 /// Uses a persistent object as soon as it is available.
 async fn until_joined(
     edge: std::net::SocketAddr,
@@ -204,7 +217,8 @@ async fn until_joined(
     recorder: &Recorder,
 ) -> Member {
     let mut why = String::new();
-    for _ in 0..6 {
+    let started = Instant::now();
+    while started.elapsed() < SOON {
         match Member::join_kept(edge, name, client, recorder).await {
             Ok(member) => return member,
             Err(error) => why = error.to_string(),
@@ -215,8 +229,8 @@ async fn until_joined(
 
 /// Writes until it succeeds, with another value each time.
 async fn until_made(member: &Member, slot: &str, value: &str) {
-    let mut answers = Vec::new();
-    for round in 0..8 {
+    let (mut answers, started) = (Vec::new(), Instant::now());
+    for round in (0_u32..).take_while(|_| started.elapsed() < SOON) {
         let answer = member.set(slot, &format!("{value}.{round}")).await;
         let made = is_made(&answer);
         answers.push(answer);
@@ -229,9 +243,8 @@ async fn until_made(member: &Member, slot: &str, value: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_temporary_object_exists_as_long_as_a_client_at_any_edge_uses_it() {
-    let file = config("[objects]\nlinger = '200ms'\n");
-    let path = file.path().display().to_string();
-    let cluster = Cluster::start_with(3, 2, &["--config", &path]);
+    let file = Settings::new("[objects]\nlinger = '200ms'\n");
+    let cluster = Cluster::start_with(3, 2, &file.args());
     let recorder = Recorder::new("temporary", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "room", 0, &recorder).await.unwrap();
@@ -240,12 +253,16 @@ async fn a_temporary_object_exists_as_long_as_a_client_at_any_edge_uses_it() {
         assert!(is_made(&a.set("slot", &format!("{round}")).await));
     }
     let version = a.version();
+    until_async("the origin has the object", SOON, || has_object(&cluster)).await;
     a.leave().await;
     // Much longer than an edge keeps an unused object.
     for _ in 0..3 {
-        tokio::task::spawn_blocking(|| pace(Duration::from_millis(500)))
-            .await
-            .unwrap();
+        stays_async(
+            "the object exists",
+            Duration::from_millis(500),
+            async || has_object(&cluster),
+        )
+        .await;
         let c = Member::join(edges[0], "room", 2, &recorder).await.unwrap();
         assert_eq!(
             (c.version(), c.slot("slot").as_deref()),
@@ -253,64 +270,32 @@ async fn a_temporary_object_exists_as_long_as_a_client_at_any_edge_uses_it() {
         );
         c.leave().await;
     }
+    until_async("the other client has all", SOON, || b.version() >= version).await;
     assert_eq!(b.version(), version);
     judge::demand(&recorder.history());
     b.leave().await;
-
-    let recorder = Recorder::new("temporary, anew", 0);
-    let mut seen = Vec::new();
-    for edge in edges.into_iter().cycle().take(20) {
-        tokio::task::spawn_blocking(|| pace(Duration::from_millis(500)))
-            .await
-            .unwrap();
-        let d = Member::join(edge, "room", 3, &recorder).await.unwrap();
-        let (now, slots) = d.look(|seen| (seen.version, seen.slots.clone()));
-        d.leave().await;
-        if slots.is_empty() {
-            println!("the object ended at version {version} and began anew at {now}");
-            assert!(now > version, "version {now} came after {version}");
-            return;
-        }
-        seen.push((now, slots));
-    }
-    panic!("the object is still there: {seen:?}");
+    begins_anew(&cluster, &edges, version).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_edge_releases_its_temporary_objects() {
-    let file = config("[objects]\nlinger = '200ms'\n");
-    let path = file.path().display().to_string();
-    let mut cluster = Cluster::start_with(3, 2, &["--config", &path]);
+    let file = Settings::new("[objects]\nlinger = '200ms'\n");
+    let mut cluster = Cluster::start_with(3, 2, &file.args());
     let recorder = Recorder::new("dead edge", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "room", 0, &recorder).await.unwrap();
     assert!(is_made(&a.set("slot", "1").await));
     let version = a.version();
+    until_async("the origin has the object", SOON, || has_object(&cluster)).await;
     cluster.edges[0].process.kill();
-    until("the client notices", Duration::from_secs(10), || {
-        a.over().is_some()
-    });
-    let recorder = Recorder::new("dead edge, anew", 0);
-    for round in 0..20 {
-        // An edge counts as lost five seconds after its last message.
-        tokio::task::spawn_blocking(|| pace(Duration::from_secs(1)))
-            .await
-            .unwrap();
-        let b = Member::join(edges[1], "room", 1, &recorder).await.unwrap();
-        let (now, slots) = b.look(|seen| (seen.version, seen.slots.clone()));
-        b.leave().await;
-        if slots.is_empty() {
-            println!("gone in round {round}: version {version}, then {now}");
-            assert!(now > version);
-            return;
-        }
-    }
-    panic!("the object of a dead edge is still there");
+    until("the client notices", SOON, || a.over().is_some());
+    begins_anew(&cluster, &edges[1..], version).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_makes_others_wait_until_it_is_released_or_expires() {
-    let cluster = Cluster::start(3, 2);
+    let file = Settings::new(PATIENT_EDGE);
+    let cluster = Cluster::start_with(3, 2, &file.args());
     let recorder = Recorder::new("lock", 0);
     let a = Member::join(cluster.edges[0].addr, "locked", 0, &recorder)
         .await
@@ -323,10 +308,10 @@ async fn a_lock_makes_others_wait_until_it_is_released_or_expires() {
     let (waiting, made) = tokio::join!(b.set("slot", "waits"), async {
         let made = a.write(vec![set("other", "1"), set("third", "1")]).await;
         let before = b.version();
-        tokio::task::spawn_blocking(|| pace(Duration::from_millis(500)))
-            .await
-            .unwrap();
-        assert_eq!(b.slot("slot").as_deref(), Some("before"), "b did not wait");
+        stays_async("b waits", Duration::from_millis(500), async || {
+            b.slot("slot").as_deref() == Some("before")
+        })
+        .await;
         assert!(b.version() >= before);
         a.unlock().await.unwrap();
         made
@@ -335,8 +320,8 @@ async fn a_lock_makes_others_wait_until_it_is_released_or_expires() {
     assert!(is_made(&waiting), "{waiting:?}");
 
     // An expired lease unblocks waiting clients.
+    let since = Instant::now();
     a.lock(1_000).await.unwrap();
-    let since = std::time::Instant::now();
     let waited = b.set("slot", "waits for the lease").await;
     assert!(
         is_made(&waited),
@@ -379,7 +364,7 @@ async fn messages_reach_all_clients_including_the_sender_once_and_in_one_order()
         members.push(sender.await.expect("no fault"));
     }
     members.push(quiet);
-    until("all messages are there", Duration::from_secs(20), || {
+    until("all messages are there", SOON, || {
         members
             .iter()
             .all(|member| member.look(|seen| seen.messages.len()) == 200)

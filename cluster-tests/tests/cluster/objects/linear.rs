@@ -26,11 +26,12 @@
 //! The long form has several runs with consecutive seeds:
 //!
 //! ```text
-//! SELVAGE_LINEAR_SECONDS=60 SELVAGE_LINEAR_SEED=1 SELVAGE_LINEAR_RUNS=15 nice -n 5 \
-//!   cargo test --release -p selvage-cluster-tests --test cluster objects::linear:: -- --nocapture
+//! SELVAGE_LINEAR_SECONDS=60 SELVAGE_LINEAR_SEED=1 SELVAGE_LINEAR_RUNS=15 \
+//!   cluster-tests/run --tier all objects::linear:: --no-capture
 //! ```
 //!
-//! * `SELVAGE_LINEAR_SECONDS`: the duration of each run (short form: 12).
+//! * `SELVAGE_LINEAR_SECONDS`: the duration of each run (short form: 12, with clients that
+//!   pause longer between requests).
 //! * `SELVAGE_LINEAR_SEED`: the first seed. It determines the faults, the clients' requests and the
 //!   random behaviour of the network.
 //! * `SELVAGE_LINEAR_RUNS`: the number of runs for each size of cluster.
@@ -50,7 +51,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::judge::{
@@ -59,7 +59,7 @@ use selvage_cluster_tests::judge::{
 use selvage_cluster_tests::lab::crowd::{Crowd, FACADES_FROM, Remaining, Size, object_name};
 use selvage_cluster_tests::lab::field::{Field, Word};
 use selvage_cluster_tests::lab::objects::{Member, with_exact_versions};
-use selvage_cluster_tests::lab::{pace, until_some};
+use selvage_cluster_tests::lab::{Cadence, SOON, until_async, until_costly};
 use selvage_cluster_tests::nemesis::{Nemesis, Tempo};
 use selvage_cluster_tests::target::target_dir;
 
@@ -73,6 +73,9 @@ const SIZE: Size = Size {
     think: 8,
 };
 
+/// The longest pause of a client in the short form, which shares the machine with other tests.
+const SHORT_THINK: u64 = 250;
+
 /// For the judge, the final readers are clients with numbers from here on.
 const READERS_FROM: u32 = 1 << 30;
 
@@ -81,23 +84,9 @@ const END: Duration = Duration::from_secs(50);
 
 /// How long it may take until all clients have the same version and all origins have applied
 /// it.
-const LEVEL: Duration = Duration::from_secs(20);
-
-#[test]
-fn shared_objects_of_three_origins_are_linearizable_under_faults() {
-    runs(3);
-}
-
-#[test]
-fn shared_objects_of_five_origins_are_linearizable_under_faults() {
-    runs(5);
-}
-
-/// Two clusters at a time would slow each other down.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+const LEVEL: Duration = SOON;
 
 fn runs(origins: usize) {
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let number = |name: &str, usual: u64| match std::env::var(name) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text:?}")),
         Err(_) => usual,
@@ -191,7 +180,9 @@ impl Run {
         let edges = run.field.edges.iter().map(|edge| edge.addr).collect();
         let crowd = {
             let _within = runtime.enter();
-            Crowd::start(SIZE, edges, &run.recorder, seed)
+            let is_long = std::env::var_os("SELVAGE_LINEAR_SECONDS").is_some();
+            let think = if is_long { SIZE.think } else { SHORT_THINK };
+            Crowd::start(Size { think, ..SIZE }, edges, &run.recorder, seed)
         };
         let set_up = started.elapsed();
         let asked = runtime.block_on(run.go(crowd, time));
@@ -204,6 +195,11 @@ impl Run {
     }
 
     async fn go(&mut self, mut crowd: Crowd, time: Duration) -> usize {
+        let made = &crowd.tally().made;
+        until_async("the clients write", SOON, || {
+            made.load(Ordering::Relaxed) >= 200
+        })
+        .await;
         tokio::task::block_in_place(|| self.nemesis.haunt(&mut self.field, time));
         if !self.nemesis.fallen.is_empty() {
             let fallen = self.nemesis.fallen.join("\n");
@@ -292,6 +288,7 @@ impl Run {
     /// Waits until all clients have the same version of each object.
     async fn level(&self, remaining: &Remaining, readers: &[Member]) {
         let started = Instant::now();
+        let mut looks = Cadence::every(Duration::from_millis(50));
         loop {
             let mut behind = Vec::new();
             for object in (0..SIZE.objects).map(object_name) {
@@ -329,7 +326,7 @@ impl Run {
             if started.elapsed() > LEVEL {
                 self.fail(&format!("some stay behind: {behind:#?}"));
             }
-            tokio::task::block_in_place(|| pace(Duration::from_millis(20)));
+            looks.tick_async().await;
         }
     }
 
@@ -337,7 +334,7 @@ impl Run {
     fn until_digests_agree(&self) -> Word {
         let started = Instant::now();
         let agreed = tokio::task::block_in_place(|| {
-            until_some("digests", LEVEL * 2, || {
+            until_costly("digests", LEVEL * 2, || {
                 let words: Vec<Option<Word>> = self
                     .field
                     .origins
@@ -408,5 +405,19 @@ impl Run {
             path.display(),
             self.nemesis.log.join("\n")
         );
+    }
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn shared_objects_of_three_origins_are_linearizable_under_faults() {
+        runs(3);
+    }
+
+    #[test]
+    fn shared_objects_of_five_origins_are_linearizable_under_faults() {
+        runs(5);
     }
 }

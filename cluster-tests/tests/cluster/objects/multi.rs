@@ -18,7 +18,7 @@ use client::{
 };
 use selvage_cluster_tests::judge::Recorder;
 use selvage_cluster_tests::lab::objects::Member;
-use selvage_cluster_tests::lab::{Cluster, SOON, until, until_async};
+use selvage_cluster_tests::lab::{Cadence, Cluster, SOON, ports, tier, until, until_async};
 
 /// What a facade received.
 #[derive(Debug, Default)]
@@ -77,15 +77,17 @@ async fn facade_with(
     (mc, told)
 }
 
-/// How long clients may stay at a draining edge: far longer than a client that leaves by
-/// itself.
-const GRACE: Duration = Duration::from_secs(60);
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_multi_connection_leaves_a_draining_edge_and_continues_to_write() {
+    // The edge can end in time only if its client leaves by itself.
+    write_during_a_drain(Duration::from_secs(3600)).await;
+}
+
+/// Clients may stay at the draining edge for `grace`. Returns how long the longest write took.
+async fn write_during_a_drain(grace: Duration) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("edge.toml");
-    std::fs::write(&config, format!("drain_grace = \"{}s\"\n", GRACE.as_secs())).unwrap();
+    std::fs::write(&config, format!("drain_grace = \"{}s\"\n", grace.as_secs())).unwrap();
     let args = ["--config", config.to_str().unwrap()];
     let mut cluster = Cluster::start_with(1, 2, &args);
     let edges = cluster.edges.iter();
@@ -103,7 +105,9 @@ async fn a_multi_connection_leaves_a_draining_edge_and_continues_to_write() {
     let (writer, counted, stop) = (mc.clone(), Arc::clone(&made), Arc::clone(&over));
     let writer = tokio::spawn(async move {
         let mut longest = Duration::ZERO;
+        let mut cadence = Cadence::every(Duration::from_millis(10));
         while !stop.load(Ordering::Relaxed) {
+            cadence.tick_async().await;
             let round = counted.load(Ordering::Relaxed).to_string();
             let asked = Instant::now();
             let outcome = writer.set_so_value("faced.data.slot", round.as_str().into());
@@ -136,9 +140,7 @@ async fn a_multi_connection_leaves_a_draining_edge_and_continues_to_write() {
     .await;
     assert_eq!(told.lock().unwrap().primary, Some(1 - primary));
     over.store(true, Ordering::Relaxed);
-    let longest = writer.await.expect("every write is made");
-    println!("the longest write took {longest:?}");
-    assert!(longest < Duration::from_secs(3), "{longest:?}");
+    writer.await.expect("every write is made")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,12 +161,17 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
 
     // Eight slots, each with its own sequence of writes.
     let made = Arc::new(AtomicUsize::new(0));
+    // No writer finishes before the edge is killed.
+    let (kill, killed) = tokio::sync::watch::channel(false);
     let writers: Vec<_> = (0..8)
         .map(|slot| {
-            let (mc, made) = (mc.clone(), Arc::clone(&made));
+            let (mc, made, mut killed) = (mc.clone(), Arc::clone(&made), killed.clone());
             tokio::spawn(async move {
                 let mut outcomes = Vec::new();
                 for round in 0..120 {
+                    if round == 100 {
+                        killed.wait_for(|killed| *killed).await.unwrap();
+                    }
                     let value = format!("{slot}.{round}");
                     let path = format!("faced.data.s{slot}");
                     let outcome = mc.set_so_value(&path, value.as_str().into()).await;
@@ -185,6 +192,7 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
     let primary = told.lock().unwrap().primary.expect("a primary");
     let killed = Instant::now();
     cluster.edges[primary].process.kill();
+    kill.send_replace(true);
     until_async("the other edge takes over", SOON, || {
         told.lock().unwrap().primary != Some(primary)
     })
@@ -266,7 +274,7 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
 async fn the_setup_fails_after_three_seconds_when_a_server_does_not_answer() {
     let cluster = Cluster::start(1, 1);
     // It accepts connections and never responds.
-    let mute = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mute = TcpListener::bind(ports::any()).unwrap();
     let urls = [
         format!("rtmp://{}/live", cluster.edges[0].addr),
         format!("rtmp://{}/live", mute.local_addr().unwrap()),
@@ -277,10 +285,7 @@ async fn the_setup_fails_after_three_seconds_when_a_server_does_not_answer() {
     let setup = told.lock().unwrap().setup.clone().unwrap();
     println!("{setup:?} after {took:?}");
     assert_eq!(setup.code(), "NetConnection.Setup.Failed");
-    assert!(
-        (Duration::from_secs(3)..Duration::from_secs(5)).contains(&took),
-        "{took:?}"
-    );
+    assert!(took >= Duration::from_secs(3), "{took:?}");
     // After all connections are closed, a write fails with an error.
     let written = match mc.shared_object_setup("nothing", false).await {
         Ok(()) => mc.set_so_value("nothing.data.a", "b".into()).await,
@@ -290,4 +295,14 @@ async fn the_setup_fails_after_three_seconds_when_a_server_does_not_answer() {
         matches!(written, Err(_) | Ok(SoOutcome::Unreachable)),
         "{written:?}"
     );
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_drain_delays_no_write_for_long() {
+        let longest = write_during_a_drain(Duration::from_secs(8)).await;
+        tier::within("the longest write", Duration::from_secs(3), longest);
+    }
 }

@@ -9,7 +9,7 @@
 
 use std::path::Path;
 
-use selvage_cluster_tests::judge::Recorder;
+use selvage_cluster_tests::judge::{Event, Recorder};
 use selvage_cluster_tests::lab::objects::{Member, is_made};
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::{Cluster, Process, SOON, until};
@@ -49,8 +49,12 @@ async fn the_rtmp_client_of_npm_shares_an_object_with_ours() {
             "they can use it",
             "\"version\":2,\"list\":[{\"code\":\"clear\"},{\"code\":\"change\",\"name\":\"first\",\"newValue\":\"ours\"}]",
         );
-        until("their value is here", SOON, || {
-            ours.slot("second").as_deref() == Some("theirs")
+        // They may have removed it again by now.
+        until("their value has come", SOON, || {
+            ours.look(|seen| {
+ let mut events = seen.events.iter().flat_map(|(_, _, events)| events);
+ events.any(|event| matches!(event, Event::Set { slot, value, .. } if slot == "second" && value == "theirs"))
+})
         });
     });
     // Its next steps depend on what it receives.

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::browser::browse;
-use selvage_cluster_tests::lab::{Cluster, Dev, Process, until};
+use selvage_cluster_tests::lab::{Cluster, Dev, Process, Settings, until_costly};
 
 /// The timeout for rare events of tracers.
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_secs(90);
 
 /// Tracers, each with its own slot.
 struct Tracers {
@@ -129,16 +129,18 @@ impl Tracers {
         let started = Instant::now();
         let all = self.count();
         let before: Vec<_> = (0..all).map(|tracer| self.counts(tracer)).collect();
-        until(&format!("{what}: all tracers go on"), LONG, || {
+        until_costly(&format!("{what}: all tracers go on"), LONG, || {
             let tabs = self.tabs.iter_mut().map(|(browser, _)| browser);
             for process in self.processes.iter_mut().chain(tabs) {
                 let ended = process.ended();
                 assert!(ended.is_none(), "{what}: {ended:?}\n{}", process.tail());
             }
-            (0..all).all(|tracer| {
-                let now = self.counts(tracer);
-                (0..all).all(|slot| now[slot] >= before[tracer][slot] + stamps)
-            })
+            (0..all)
+                .all(|tracer| {
+                    let now = self.counts(tracer);
+                    (0..all).all(|slot| now[slot] >= before[tracer][slot] + stamps)
+                })
+                .then_some(())
         });
         started.elapsed()
     }
@@ -159,9 +161,10 @@ impl Tracers {
     /// had equal content.
     ///
     /// Changes that a tracer receives during its own write have the version before it. So only
-    /// versions with a single line, followed by the next version, are compared.
+    /// versions with a single line, followed by the next version, are compared. Returns how many lines
+    /// agree with another tracer's.
     #[track_caller]
-    fn judge(&self) {
+    fn compare(&self) -> usize {
         let mut known: BTreeMap<u32, (Line, usize)> = BTreeMap::new();
         let mut versions = Vec::new();
         let mut agreed = 0;
@@ -202,7 +205,16 @@ impl Tracers {
             versions.push(last);
         }
         println!("the tracers are at the versions {versions:?}; {agreed} lines agree");
-        assert!(agreed > 100, "hardly anything could be compared");
+        agreed
+    }
+
+    /// Compares the tracers until enough lines agree. On a busy machine more writes overlap, so it
+    /// takes longer.
+    #[track_caller]
+    fn judge(&self) {
+        until_costly("100 lines could be compared", LONG, || {
+            (self.compare() > 100).then_some(())
+        });
     }
 }
 
@@ -227,24 +239,24 @@ fn four_tracers_at_two_edges_of_a_development_cluster_print_one_history() {
         .map(|tracer| vec![format!("rtmp://{}/live", dev.rtmp(tracer % 2))])
         .collect();
     let mut tracers = Tracers::start(&urls);
-    tracers.go_on("the beginning", 1);
+    tracers.go_on("the beginning", 3);
     // From here on all tracers are connected, so each receives every version separately.
-    let from = (0..4)
-        .filter_map(|tracer| tracers.lines(tracer).last().map(|line| line.version))
-        .max()
-        .unwrap();
+    let newest = |tracers: &Tracers| {
+        let mut lines = tracers.lines(0).into_iter();
+        let line = lines.rfind(|line| line.code == "change").unwrap();
+        (line.slot, line.value)
+    };
+    let from = newest(&tracers);
     tracers.go_on("the middle", 20);
-    let to = (0..4)
-        .filter_map(|tracer| tracers.lines(tracer).last().map(|line| line.version))
-        .min()
-        .unwrap();
-    let history = |tracer: usize| -> Vec<(u32, String)> {
-        tracers
-            .lines(tracer)
-            .into_iter()
-            .filter(|line| line.version > from && line.version < to)
-            .map(|line| (line.version, line.slot))
-            .collect()
+    let to = newest(&tracers);
+    // A change that arrives during the tracer's own write has an older version, so stamps mark the range.
+    let history = |tracer: usize| {
+        until_costly("the tracer has the last stamp", LONG, || {
+            let lines = tracers.lines(tracer).into_iter();
+            let stamps: Vec<_> = lines.map(|line| (line.slot, line.value)).collect();
+            let at = |stamp| stamps.iter().position(|it| it == stamp);
+            Some(stamps[at(&from)?..at(&to)?].to_vec())
+        })
     };
     let first = history(0);
     assert!(first.len() > 40, "{first:?}");
@@ -255,29 +267,35 @@ fn four_tracers_at_two_edges_of_a_development_cluster_print_one_history() {
     tracers.judge();
 }
 
-#[test]
-fn tracers_and_pages_continue_when_any_origin_or_one_edge_is_killed() {
-    let mut cluster = Cluster::start(3, 2);
-    let urls: Vec<Vec<String>> = (0..4)
-        .map(|tracer| {
-            [tracer % 2, (tracer + 1) % 2]
-                .map(|edge| format!("rtmp://{}/live", cluster.edges[edge].addr))
-                .to_vec()
-        })
-        .collect();
-    let mut tracers = Tracers::start(&urls);
-    tracers.open_tabs(&urls);
-    tracers.go_on("the beginning", 3);
-    for origin in 0..3 {
-        cluster.origins[origin].process.kill();
-        let what = format!("origin-{origin} is killed");
-        let took = tracers.go_on(&what, 3);
-        println!("{what}: three more stamps of each at each after {took:?}");
-        cluster.origins[origin].start_again();
-        tracers.go_on(&format!("origin-{origin} is back"), 3);
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn tracers_and_pages_continue_when_any_origin_or_one_edge_is_killed() {
+        // A page of one edge also connects to the other.
+        let pages = Settings::new("[http]\npages = ['*']\n");
+        let mut cluster = Cluster::start_with(3, 2, &pages.args());
+        let urls: Vec<Vec<String>> = (0..4)
+            .map(|tracer| {
+                [tracer % 2, (tracer + 1) % 2]
+                    .map(|edge| format!("rtmp://{}/live", cluster.edges[edge].addr))
+                    .to_vec()
+            })
+            .collect();
+        let mut tracers = Tracers::start(&urls);
+        tracers.open_tabs(&urls);
+        tracers.go_on("the beginning", 3);
+        for origin in 0..3 {
+            cluster.origins[origin].process.kill();
+            let what = format!("origin-{origin} is killed");
+            let took = tracers.go_on(&what, 3);
+            println!("{what}: three more stamps of each at each after {took:?}");
+            cluster.origins[origin].start_again();
+            tracers.go_on(&format!("origin-{origin} is back"), 3);
+        }
+        cluster.edges[1].process.kill();
+        let took = tracers.go_on("edge-1 is killed", 5);
+        println!("edge-1 is killed: five more stamps of each at each after {took:?}");
+        tracers.judge();
     }
-    cluster.edges[1].process.kill();
-    let took = tracers.go_on("edge-1 is killed", 5);
-    println!("edge-1 is killed: five more stamps of each at each after {took:?}");
-    tracers.judge();
 }

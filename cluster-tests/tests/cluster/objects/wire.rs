@@ -8,13 +8,13 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::io::Write;
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::lab::objects::PATIENT_EDGE;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
+use selvage_cluster_tests::lab::{Cluster, Settings};
 
 /// Event types.
 const CHANGE: u8 = 4;
@@ -327,18 +327,10 @@ fn a_client_may_clear_and_release_and_all_clients_are_notified() {
     }
 }
 
-/// Additional configuration of an edge.
-fn config(text: &str) -> tempfile::NamedTempFile {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
-    file
-}
-
 #[test]
 fn a_client_without_access_gets_an_error() {
-    let file = config("[objects]\nread = ['open', 'shown']\nwrite = ['open']\n");
-    let path = file.path().display().to_string();
-    let cluster = Cluster::start_with(1, 1, &["--config", &path]);
+    let file = Settings::new("[objects]\nread = ['open', 'shown']\nwrite = ['open']\n");
+    let cluster = Cluster::start_with(1, 1, &file.args());
     let mut raw = Raw::connect(cluster.edges[0].addr, "live").unwrap();
     let told = raw.ask(&Batch::new("secret", 0).use_it()).unwrap();
     assert_eq!(
@@ -346,13 +338,8 @@ fn a_client_without_access_gets_an_error() {
         Some("SharedObject.NoReadAccess"),
         "{told:?}"
     );
-    let mut told = raw.ask(&Batch::new("shown/a", 0).use_it()).unwrap();
-    if !told.has(USED) {
-        // It must exist for a client without write access.
-        println!("shown/a cannot be used before it exists: {told:?}");
-        told = raw.ask(&Batch::new("shown/a", 0).use_it()).unwrap();
-    }
-    println!("shown/a: {told:?}");
+    let told = raw.ask(&Batch::new("shown/a", 0).use_it()).unwrap();
+    assert!(told.has(USED), "{told:?}");
     let told = raw
         .ask(&Batch::new("shown/a", 1).set("a", &Amf::Number(1.0)))
         .unwrap();
@@ -427,7 +414,8 @@ fn requests_above_a_limit_are_refused_without_other_effects() {
 
 #[test]
 fn locks_by_call_exclude_others_and_expire() {
-    let cluster = Cluster::start(3, 2);
+    let file = Settings::new(PATIENT_EDGE);
+    let cluster = Cluster::start_with(3, 2, &file.args());
     let [mut a, mut b] = [0, 1].map(|edge: usize| {
         let mut raw = Raw::connect(cluster.edges[edge].addr, "live").unwrap();
         assert!(raw.ask(&Batch::new("held", 0).use_it()).unwrap().has(USED));
@@ -467,8 +455,8 @@ fn locks_by_call_exclude_others_and_expire() {
     assert_eq!(freed[3], Amf::Boolean(false), "nobody holds it: {freed:?}");
     // A lease of one second.
     let brief = [Amf::Null, Amf::text("held"), Amf::Number(1000.0)];
-    a.call(0, "selvage.lock", &brief).unwrap();
     let since = Instant::now();
+    a.call(0, "selvage.lock", &brief).unwrap();
     let told = b
         .ask(&Batch::new("held", 3).set("b", &Amf::Number(2.0)))
         .unwrap();

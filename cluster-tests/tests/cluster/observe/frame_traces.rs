@@ -15,15 +15,13 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::{Message, Raw};
 use selvage_cluster_tests::lab::{
-    Cluster, Collector, Live, Pace, Process, Span, Viewer, http, until, until_some,
+    Cluster, Collector, Live, PLAYER, Pace, Process, SOON, Span, Viewer, http, ports, tier, until,
+    until_costly,
 };
 use tempfile::TempDir;
 
-/// The timeout for spans, which processes send every few seconds.
-const SPANS: Duration = Duration::from_secs(30);
-
-/// The permitted difference between spans and clients in nanoseconds.
-const WITHIN: i64 = 5_000_000;
+/// The permitted difference between spans and clients.
+const WITHIN: Duration = Duration::from_millis(5);
 
 /// By how much the clocks of spans and of clients may differ in nanoseconds.
 const CLOCKS: i64 = 1_000_000;
@@ -66,9 +64,9 @@ impl Traced {
                 "--config",
                 edge,
                 "--admin",
-                "127.0.0.1:0",
+                &ports::any(),
                 "--rtmfp",
-                "127.0.0.1:0",
+                &ports::any(),
             ],
         );
         Self {
@@ -220,35 +218,62 @@ fn middle(mut values: Vec<i64>) -> i64 {
     values[values.len() / 2]
 }
 
+/// The number of frames that a test follows.
+const FOLLOWED: usize = 6;
+
+/// What spans and clients have measured.
+struct Measured {
+    /// By how much the time between the clients is longer than the spans, in nanoseconds, for
+    /// each frame that came by a walk.
+    differ: Vec<i64>,
+    /// The lengths of the traced frames, and of all key frames, in the order of sending.
+    traced: Vec<usize>,
+    keys: Vec<usize>,
+}
+
+fn bytes_of(trace: &Trace) -> usize {
+    trace.root.says("selvage.frame.bytes").parse().unwrap()
+}
+
+/// Small frames at twice the real rate: an edge traces a frame every 250 ms at most.
+fn brisk() -> Pace {
+    Pace {
+        every: Duration::from_millis(20),
+        ..small()
+    }
+}
+
 #[test]
 fn the_spans_of_a_frame_join_without_a_gap_and_take_as_long_as_it_did() {
+    follow_by_rtmp();
+}
+
+/// Also returns the time to deliver a frame in milliseconds, by metrics and by traces.
+fn follow_by_rtmp() -> (Measured, [f64; 2]) {
     let traced = Traced::start(2, 2, 1);
     let edges = [traced.cluster.edges[0].addr, traced.cluster.edges[1].addr];
-    let live = Live::publish(edges[0], "live", "a", small());
+    let live = Live::publish(edges[0], "live", "a", brisk());
     let viewer = Viewer::play(edges[1], "live", "a");
     let crowd: Vec<_> = (0..WATCHED * 2)
         .map(|_| Viewer::play(edges[0], "live", "a"))
         .collect();
-    until("everybody watches", SPANS, || {
+    until("everybody watches", SOON, || {
         viewer.count() > 40 && crowd.iter().all(|viewer| viewer.count() > 40)
     });
     let from = live.count();
-    live.go_on(10 * 80);
-    let sent = live.sent_when();
-    let keys = sent[from..sent.len() - 100]
-        .iter()
-        .filter(|(_, message)| is_key(message))
-        .count();
-    assert!(keys >= 5, "{keys} key frames");
 
     // Only complete traces, while no viewer joins.
-    let traces = until_some("the traces of all key frames are there", SPANS, || {
-        let mut traces = traced.traces();
+    let (traces, sent) = until_costly("enough key frames are traced", PLAYER, || {
+        let (mut traces, sent) = (traced.traces(), live.sent_when().split_off(from));
         traces.retain(|trace| {
-            let began = trace.frame(&sent[from..]).is_some();
-            began && trace.is_complete() && trace.named("frame.viewer.write").count() == WATCHED + 1
+            let has_come = trace
+                .frame(&sent)
+                .is_some_and(|frame| took(&viewer, frame).is_some());
+            has_come
+                && trace.is_complete()
+                && trace.named("frame.viewer.write").count() == WATCHED + 1
         });
-        (traces.len() >= keys - 1).then_some(traces)
+        (traces.len() >= FOLLOWED).then_some((traces, sent))
     });
     let (mut differ, mut walked) = (Vec::new(), Vec::new());
     for trace in &traces {
@@ -276,9 +301,7 @@ fn the_spans_of_a_frame_join_without_a_gap_and_take_as_long_as_it_did() {
             }
         }
     }
-    assert!(differ.len() * 2 > traces.len(), "most come by a walk");
-    let middle_differ = middle(differ);
-    assert!(middle_differ.abs() < WITHIN, "{middle_differ} ns");
+    assert!(!differ.is_empty(), "no frame came by a walk");
 
     // The histogram counts the oldest frame of every batch. For these streams, that is a key
     // frame.
@@ -293,16 +316,24 @@ fn the_spans_of_a_frame_join_without_a_gap_and_take_as_long_as_it_did() {
     };
     let mean_ms = figure("sum") / figure("count") * 1e3;
     let traced_ms = middle(walked) as f64 / 1e6;
-    println!("delivery {mean_ms} ms in metrics, {traced_ms} ms in traces");
-    assert!((mean_ms - traced_ms).abs() < 15.0, "{mean_ms} {traced_ms}");
+    let keys = sent.iter().filter(|(_, message)| is_key(message));
+    let measured = Measured {
+        differ,
+        traced: traces.iter().map(bytes_of).collect(),
+        keys: keys.map(|(_, message)| message.body.len()).collect(),
+    };
+    (measured, [mean_ms, traced_ms])
 }
 
-/// The number of video frames by RTMFP, and between two key frames.
-const PICTURES: usize = 200;
+/// The number of video frames between two key frames by RTMFP.
 const KEY_EVERY: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_rtmfp_the_spans_of_a_frame_join_and_take_as_long_as_it_did() {
+    follow_by_rtmfp().await;
+}
+
+async fn follow_by_rtmfp() -> Measured {
     let mut traced = Traced::start(2, 2, 1);
     let target = |edge: &mut Node| -> Target {
         let id = edge.id.clone();
@@ -329,7 +360,28 @@ async fn by_rtmfp_the_spans_of_a_frame_join_and_take_as_long_as_it_did() {
     publisher.send(MessageKind::Video, 0, avc).await.unwrap();
     let mut sent = Vec::new();
     let mut due = tokio::time::interval(Duration::from_millis(40));
-    for (number, time) in (0..PICTURES).zip((0..).step_by(40)) {
+    // Of the key frames in a burst, only one would be traced.
+    due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut traces, started) = (Vec::new(), Instant::now());
+    for (number, time) in (0..).zip((0..).step_by(40)) {
+        if number % KEY_EVERY == KEY_EVERY / 2 {
+            let got = |trace: &Trace| {
+                let got = got.lock().unwrap();
+                got.iter().any(|(_, it)| it.len() == bytes_of(trace))
+            };
+            traces = traced.traces();
+            traces.retain(|trace| {
+                got(trace) && trace.is_complete() && trace.named("frame.viewer.write").count() == 1
+            });
+            if traces.len() >= FOLLOWED {
+                break;
+            }
+            assert!(
+                started.elapsed() < PLAYER,
+                "only {} frames are traced",
+                traces.len()
+            );
+        }
         tokio::select! {
             biased;
             ended = publisher.idle() => match ended.unwrap() {},
@@ -346,23 +398,13 @@ async fn by_rtmfp_the_spans_of_a_frame_join_and_take_as_long_as_it_did() {
     }
     publisher.flush().await.unwrap();
 
-    // The first key frame may have been in the cache when the viewer joined.
-    let keys = PICTURES / KEY_EVERY - 1;
-    let find = || {
-        let mut traces = traced.traces();
-        traces
-            .retain(|trace| trace.is_complete() && trace.named("frame.viewer.write").count() == 1);
-        (traces.len() >= keys).then_some(traces)
-    };
-    let traces = until_some("the traces of all key frames are there", SPANS, find);
     let mut differ = Vec::new();
     for trace in &traces {
         let write = trace.named("frame.viewer.write").next().unwrap();
         let Some(way) = trace.way(write, "rtmfp") else {
             continue;
         };
-        let length_of = |span: &Span| span.says("selvage.frame.bytes").parse::<usize>().unwrap();
-        let of = length_of(&trace.root);
+        let of = bytes_of(trace);
         let (began, frame) = sent.iter().find(|(_, it)| it.len() == of).unwrap();
         let got = got.lock().unwrap();
         let (ended, _) = got.iter().find(|(_, it)| it == frame).unwrap();
@@ -378,9 +420,16 @@ async fn by_rtmfp_the_spans_of_a_frame_join_and_take_as_long_as_it_did() {
         differ.push(took - sum);
     }
     publisher.close().await.unwrap();
-    assert!(differ.len() * 2 > traces.len(), "most come by a walk");
-    let middle_differ = middle(differ);
-    assert!(middle_differ.abs() < WITHIN, "{middle_differ} ns");
+    assert!(!differ.is_empty(), "no frame came by a walk");
+    Measured {
+        differ,
+        traced: traces.iter().map(bytes_of).collect(),
+        keys: sent
+            .iter()
+            .step_by(KEY_EVERY)
+            .map(|(_, it)| it.len())
+            .collect(),
+    }
 }
 
 #[test]
@@ -389,12 +438,12 @@ fn a_trace_continues_with_a_link_when_the_owner_is_lost() {
     let edges = [traced.cluster.edges[0].addr, traced.cluster.edges[1].addr];
     let live = Live::publish(edges[0], "live", "a", small());
     let viewer = Viewer::play(edges[1], "live", "a");
-    until("the viewer watches", SPANS, || viewer.count() > 100);
+    until("the viewer watches", SOON, || viewer.count() > 100);
     let whole = |trace: &Trace| {
         let write = trace.named("frame.viewer.write").next().cloned();
         write.filter(|_| trace.is_complete())
     };
-    let before = until_some("a frame is traced", SPANS, || {
+    let before = until_costly("a frame is traced", SOON, || {
         traced
             .traces()
             .into_iter()
@@ -427,9 +476,9 @@ fn a_trace_continues_with_a_link_when_the_owner_is_lost() {
     viewer.until_got(&live.sent().pop().unwrap());
 
     let sent = live.sent_when();
-    let again = until_some(
+    let again = until_costly(
         "a frame that was lost is traced to its viewer",
-        SPANS,
+        SOON,
         || {
             let mut traces = traced.traces().into_iter();
             traces.find(|trace| {
@@ -459,19 +508,18 @@ fn a_trace_continues_with_a_link_when_the_owner_is_lost() {
         sum / 1000,
         took / 1000
     );
-    assert!((took - sum).abs() < WITHIN, "{sum} {took}");
+    assert_written_before(took, &again.root, &write);
 
     // The first frame that only the new owner received is linked to the last one of the old
     // owner.
-    let next = until_some("a new frame is traced", SPANS, || {
+    let next = until_costly("a new frame is traced", SOON, || {
         let mut traces = traced.traces().into_iter();
         traces.find(|trace| trace.root.says("selvage.publish.reattached") == "true")
     });
-    let linked = traced
-        .traces()
-        .into_iter()
-        .find(|trace| next.root.is_linked_to(&trace.root));
-    let linked = linked.expect("it is linked to a frame before it");
+    let linked = until_costly("it is linked to a frame before it", SOON, || {
+        let mut traces = traced.traces().into_iter();
+        traces.find(|trace| next.root.is_linked_to(&trace.root))
+    });
     assert!(linked.root.times < next.root.times);
 }
 
@@ -490,7 +538,7 @@ fn an_operator_follows_the_next_frames_of_a_stream() {
     let mut stalled = Raw::connect(addr, "live").unwrap();
     let stream = stalled.create_stream().unwrap();
     assert_eq!(stalled.play(stream, "a").unwrap(), "NetStream.Play.Start");
-    until("the viewer watches", SPANS, || viewer.count() > 1_500);
+    until("the viewer watches", SOON, || viewer.count() > 1_500);
     assert!(traced.traces().is_empty(), "nobody asked");
 
     let admin = |traced: &mut Traced, edge: usize| {
@@ -503,12 +551,12 @@ fn an_operator_follows_the_next_frames_of_a_stream() {
     let at = admin(&mut traced, 0);
     let ask = |stream: &str, frames: &str, at: &str| {
         let args = ["trace", stream, "--frames", frames, "--admin", at];
-        Process::selvage("trace", args).wait(SPANS)
+        Process::selvage("trace", args).wait(SOON)
     };
     let told = ask("live/a", "6", &at).well("trace");
     let numbers: Vec<_> = told.stdout.lines().map(str::to_owned).collect();
     assert_eq!(numbers.len(), 6, "{}", told.stdout);
-    let traces = until_some("the frames are traced", SPANS, || {
+    let traces = until_costly("the frames are traced", SOON, || {
         let traces = traced.traces();
         let written = |trace: &&Trace| trace.named("frame.viewer.write").count() >= 1;
         let stuck = traces.iter().flat_map(|trace| &trace.spans);
@@ -539,4 +587,42 @@ fn an_operator_follows_the_next_frames_of_a_stream() {
     );
     let none = ask("live/a", "0", &at);
     assert!(none.stderr.contains("1 to 100"), "{}", none.stderr);
+}
+
+mod timed {
+    use super::*;
+
+    /// Key frames are traced one after the other, and their spans are as long as the clients measured.
+    #[track_caller]
+    fn agrees(
+        Measured {
+            differ,
+            traced,
+            keys,
+        }: Measured,
+    ) {
+        // Frames of the same length cannot be distinguished, so they are not followed.
+        let is_unique = |key: &&usize| keys.iter().filter(|other| other == key).count() == 1;
+        let keys: Vec<_> = keys.iter().filter(is_unique).copied().collect();
+        let at = |bytes: &usize| keys.iter().position(|key| key == bytes).unwrap();
+        let numbers: Vec<_> = traced.iter().map(at).collect();
+        let range = numbers.iter().max().unwrap() - numbers.iter().min().unwrap();
+        assert!(range <= traced.len(), "traced key frames: {numbers:?}");
+        assert!(differ.len() * 2 > traced.len(), "most come by a walk");
+        let differ = Duration::from_nanos(middle(differ).unsigned_abs());
+        tier::within("the time outside of spans", WITHIN, differ);
+    }
+
+    #[test]
+    fn spans_clients_and_metrics_measure_the_same() {
+        let (measured, [mean_ms, traced_ms]) = follow_by_rtmp();
+        agrees(measured);
+        let differ = Duration::from_secs_f64((mean_ms - traced_ms).abs() / 1e3);
+        tier::within("metrics against traces", Duration::from_millis(15), differ);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn by_rtmfp_spans_and_clients_measure_the_same() {
+        agrees(follow_by_rtmfp().await);
+    }
 }

@@ -9,7 +9,6 @@ use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -18,7 +17,10 @@ use selvage_cluster_tests::judge::Recorder;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::objects::Member;
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until};
+use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until, until_costly,
+};
 use serde_json::Value;
 
 /// The chart's folder of queries.
@@ -33,64 +35,6 @@ const RATE_INTERVAL: &str = "20s";
 
 /// The timeout until every query has data: several scrapes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn prometheus_answers_every_query_of_the_chart() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("origin.toml");
-    // Frequent enough for one update during the test.
-    let streams = "[metrics]\nstreams = 10\n";
-    std::fs::write(
-        &config,
-        format!("[cluster]\nsnapshot_entries = 20\n{streams}"),
-    )
-    .unwrap();
-    let config = ["--config", config.to_str().unwrap()];
-    let edge = folder.path().join("edge.toml");
-    std::fs::write(&edge, streams).unwrap();
-    let edge = ["--config", edge.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(3, &config, 2, &edge);
-    let load = Load::start(&mut cluster).await;
-
-    let kubelet = kubelet();
-    let prometheus = Prometheus::start(folder.path(), &cluster, kubelet);
-    let targets = cluster.origins.len() + cluster.edges.len();
-    until("Prometheus has scraped every node", SOON, || {
-        let up = prometheus.ask(&format!("sum(up{{namespace=\"{NAMESPACE}\"}})"));
-        numbers(&up) == [targets as f64]
-    });
-
-    let panels = panels();
-    assert!(panels.len() > 50, "{} panels ask", panels.len());
-    let mut open = panels;
-    open.extend(autoscaling());
-    let all = open.len();
-    let started = Instant::now();
-    while !open.is_empty() {
-        open.retain(|(_, query)| {
-            let found = numbers(&prometheus.ask(query));
-            // A quantile without samples is NaN: an edge without viewers delivers nothing.
-            found.iter().all(|number| number.is_nan())
-        });
-        assert!(
-            open.is_empty() || started.elapsed() < PATIENCE,
-            "these have no data after {PATIENCE:?}: {open:#?}"
-        );
-    }
-    println!("{all} queries had data after {:?}", started.elapsed());
-
-    let rules = rules(&prometheus);
-    assert!(rules.len() > 15, "{} rules", rules.len());
-    for (name, query, state) in &rules {
-        prometheus.ask(query);
-        assert_ne!(state, "firing", "{name}, of a cluster that is well");
-        for selector in selectors(query) {
-            let found = prometheus.ask(&format!("count({selector})"));
-            assert!(!numbers(&found).is_empty(), "{name}: {selector} is nothing");
-        }
-    }
-    load.end().await;
-}
 
 /// The load of the cluster, which uses every metric of the dashboard.
 struct Load {
@@ -154,7 +98,9 @@ fn rtmfp(edge: &mut Node) -> SocketAddr {
 /// Requests the removal of an unknown member at each origin in turn. Followers forward it, so
 /// that there are short gRPC calls between origins.
 fn operate(origins: &[SocketAddr], over: &AtomicBool) {
+    let mut cadence = Cadence::every(Duration::from_millis(300));
     for origin in origins.iter().cycle() {
+        cadence.tick();
         if over.load(Ordering::Relaxed) {
             return;
         }
@@ -166,7 +112,9 @@ fn operate(origins: &[SocketAddr], over: &AtomicBool) {
 
 /// RTMFP clients connect, look for each other, and disconnect, repeatedly.
 fn seek(doors: &[SocketAddr], over: &AtomicBool) {
+    let mut cadence = Cadence::every(Duration::from_millis(500));
     while !over.load(Ordering::Relaxed) {
+        cadence.tick();
         let met = doors.iter().map(|door| Datagrams::connect(*door, "live"));
         let Ok([mut a, mut b]) = <[Datagrams; 2]>::try_from(met.flatten().collect::<Vec<_>>())
         else {
@@ -234,7 +182,7 @@ impl Prometheus {
         let file = folder.join("prometheus.yaml");
         std::fs::write(&file, config).unwrap();
         let addr = ports::free(1)[0];
-        let mut command = Command::new("prometheus");
+        let mut command = program("prometheus", "prometheus");
         command
             .arg(format!("--config.file={}", file.display()))
             .arg(format!(
@@ -364,7 +312,7 @@ fn selectors(query: &str) -> Vec<&str> {
 
 /// Simulates the kubelet's metrics, which contain the usage of disks.
 fn kubelet() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind(ports::any()).unwrap();
     let addr = listener.local_addr().unwrap();
     let mut page = String::new();
     for (figure, bytes) in [("available", 8e9), ("capacity", 1e10)] {
@@ -395,4 +343,68 @@ fn kubelet() -> SocketAddr {
 
 fn read(file: &str) -> String {
     std::fs::read_to_string(Path::new(MONITORING).join(file)).unwrap()
+}
+
+mod needs_system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn prometheus_answers_every_query_of_the_chart() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("origin.toml");
+        // Frequent enough for one update during the test.
+        let streams = "[metrics]\nstreams = 10\n";
+        std::fs::write(
+            &config,
+            format!("[cluster]\nsnapshot_entries = 20\n{streams}"),
+        )
+        .unwrap();
+        let config = ["--config", config.to_str().unwrap()];
+        let edge = folder.path().join("edge.toml");
+        std::fs::write(&edge, streams).unwrap();
+        let edge = ["--config", edge.to_str().unwrap()];
+        let mut cluster = Cluster::start_configured(3, &config, 2, &edge);
+        let load = Load::start(&mut cluster).await;
+
+        let kubelet = kubelet();
+        let prometheus = Prometheus::start(folder.path(), &cluster, kubelet);
+        let targets = cluster.origins.len() + cluster.edges.len();
+        until_costly("Prometheus has scraped every node", SOON, || {
+            let up = prometheus.ask(&format!("sum(up{{namespace=\"{NAMESPACE}\"}})"));
+            (numbers(&up) == [targets as f64]).then_some(())
+        });
+
+        let panels = panels();
+        assert!(panels.len() > 50, "{} panels ask", panels.len());
+        let mut open = panels;
+        open.extend(autoscaling());
+        let all = open.len();
+        let started = Instant::now();
+        let mut scrapes = Cadence::every(Duration::from_secs(1));
+        while !open.is_empty() {
+            scrapes.tick();
+            open.retain(|(_, query)| {
+                let found = numbers(&prometheus.ask(query));
+                // A quantile without samples is NaN: an edge without viewers delivers nothing.
+                found.iter().all(|number| number.is_nan())
+            });
+            assert!(
+                open.is_empty() || started.elapsed() < PATIENCE,
+                "these have no data after {PATIENCE:?}: {open:#?}"
+            );
+        }
+        println!("{all} queries had data after {:?}", started.elapsed());
+
+        let rules = rules(&prometheus);
+        assert!(rules.len() > 15, "{} rules", rules.len());
+        for (name, query, state) in &rules {
+            prometheus.ask(query);
+            assert_ne!(state, "firing", "{name}, of a cluster that is well");
+            for selector in selectors(query) {
+                let found = prometheus.ask(&format!("count({selector})"));
+                assert!(!numbers(&found).is_empty(), "{name}: {selector} is nothing");
+            }
+        }
+        load.end().await;
+    }
 }

@@ -5,16 +5,18 @@
 )]
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpListener};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::raw::amf::Amf;
+use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::object::Batch;
+use selvage_cluster_tests::lab::raw::{Raw, header, kind};
 use selvage_cluster_tests::lab::{
-    Cluster, Collector, Dev, Live, PLAYER, Pace, Process, SOON, Span, Viewer, until, until_some,
+    Cluster, Collector, Dev, Live, PLAYER, Pace, Process, SOON, Span, Viewer, ports, until,
+    until_some,
 };
 
 /// The event for a successful write in shared-object messages.
@@ -413,7 +415,7 @@ fn direct_connections_between_clients_create_spans() {
     };
     let connected = named("client.connect", "selvage.peer.id", &id);
     is(&connected, "selvage-client", &connected.node, "CLIENT");
-    assert_eq!(connected.says("server.address"), "127.0.0.1");
+    assert_eq!(connected.says("server.address"), door.ip().to_string());
     assert_eq!(connected.status, "UNSET");
     let reached = named("client.reach", "selvage.peer.id", &ann);
     is(&reached, "selvage-client", &connected.node, "CLIENT");
@@ -434,7 +436,7 @@ fn a_cluster_in_one_process_exports_to_the_configured_collector() {
     let mut command = selvage();
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", collector.endpoint());
     command.args(["dev", "--origins", "1", "--edges", "2"]);
-    command.args(["--trace-frames", "1"]);
+    command.args(["--trace-frames", "1", "--bind", &ports::host().to_string()]);
     command.args(["--rtmp-port", "0", "--rtmps-port", "0", "--http-port", "0"]);
     let mut dev = Process::spawn("dev", &command);
     let [near, far] = ["edge-0", "edge-1"].map(|edge| dev.listening(edge, "rtmp"));
@@ -464,11 +466,8 @@ fn a_cluster_in_one_process_exports_to_the_configured_collector() {
 #[test]
 fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
     // One accepts connections and never responds; at the other address there is no server.
-    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
-    let gone = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let hung = TcpListener::bind(ports::any()).unwrap();
+    let gone = ports::free(1)[0];
     let taken = hung.local_addr().unwrap();
     std::thread::spawn(move || {
         let mut kept = Vec::new();
@@ -477,7 +476,7 @@ fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
         }
     });
     let folder = tempfile::tempdir().unwrap();
-    for (name, at) in [("gone", gone), ("hung", taken)] {
+    let check = |name: &str, at: SocketAddr| {
         let config = folder.path().join(name);
         std::fs::write(&config, format!("[trace]\nendpoint = \"http://{at}\"\n")).unwrap();
         let config = config.to_str().unwrap();
@@ -488,13 +487,26 @@ fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
         let mut raw = Raw::connect(edge.addr, "live").unwrap();
         raw.ask(&Batch::new("score", 0).use_it()).unwrap();
         // The number of consecutive spans of a client that are recorded.
-        let calls = |count: usize| {
+        let one_after_another = |count: usize| {
             for _ in 0..count / 64 {
                 let mut raw = Raw::connect(edge.addr, "live").unwrap();
-                for _ in 0..64 {
-                    raw.call(0, "nothing", &[Amf::Null]).unwrap_err();
-                }
+                // In one write, which costs far less than 64 round trips.
+                let body = amf::bytes(&[Amf::text("nothing"), Amf::Number(9.0), Amf::Null]);
+                let call = [header(3, kind::COMMAND, 0, 0, body.len()), body].concat();
+                raw.socket().write_all(&call.repeat(64)).unwrap();
+                let answers = std::iter::repeat_with(|| raw.read().unwrap().command());
+                let errors = answers
+                    .flatten()
+                    .filter(|answer| answer[0] == Amf::text("_error"));
+                assert_eq!(errors.take(64).count(), 64);
             }
+        };
+        let calls = |count: usize| {
+            std::thread::scope(|scope| {
+                for _ in 0..5 {
+                    scope.spawn(|| one_after_another(count / 5));
+                }
+            })
         };
         // More spans than the queue holds, and then as many again.
         calls(40_000);
@@ -516,7 +528,11 @@ fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
         let sent = live.leave();
         viewer.until_got(sent.last().unwrap());
         viewer.judge(&sent);
-    }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| check("gone", gone));
+        check("hung", taken);
+    });
 }
 
 /// The span with this name and this parent.

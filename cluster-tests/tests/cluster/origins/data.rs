@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use selvage_cluster_tests::judge::Recorder;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::objects::{Member, is_made};
+use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made};
 use selvage_cluster_tests::lab::origins::standing;
 use selvage_cluster_tests::lab::process::Process;
-use selvage_cluster_tests::lab::until::{until, until_some};
-use selvage_cluster_tests::lab::{http, ports};
+use selvage_cluster_tests::lab::until::until_costly;
+use selvage_cluster_tests::lab::{Settings, http, ports};
 use tempfile::TempDir;
 
 /// The timeout for a change of the members.
@@ -39,7 +39,7 @@ impl Origin {
     fn start(name: &str, addr: SocketAddr, data: &Path, peers: &str) -> Self {
         let (addr, data) = (addr.to_string(), data.display().to_string());
         let place = ["--id", name, "--listen", &addr, "--data", &data];
-        let others = ["--http", "127.0.0.1:0", "--peers", peers];
+        let others = ["--http", &ports::any(), "--peers", peers];
         let args = ["origin"].into_iter().chain(place).chain(others);
         let mut process = Process::selvage(name, args);
         let http = process.listening(name, "http");
@@ -58,10 +58,10 @@ impl Origin {
     #[track_caller]
     fn until_trouble(&self, said: &str) {
         let what = format!("it says {said:?}");
-        until(&what, CHANGE, || {
+        until_costly(&what, CHANGE, || {
             let trouble = self.trouble();
             println!("{trouble}");
-            trouble.contains(said)
+            trouble.contains(said).then_some(())
         });
     }
 }
@@ -107,7 +107,7 @@ impl House {
     /// Waits until all origins are ready and agree that these members vote. Empty: any members.
     #[track_caller]
     fn until_voters(&self, numbers: &[u64]) -> BTreeSet<u64> {
-        until_some("three origins vote and agree", CHANGE, || {
+        until_costly("three origins vote and agree", CHANGE, || {
             let all: Option<Vec<_>> = self.addrs.iter().map(|addr| standing(*addr)).collect();
             let all = all?;
             let voters: BTreeSet<u64> = all[0].members.keys().copied().collect();
@@ -125,7 +125,7 @@ impl House {
     /// The index of a follower.
     #[track_caller]
     fn follower(&self) -> usize {
-        let leader = until_some("somebody leads", CHANGE, || {
+        let leader = until_costly("somebody leads", CHANGE, || {
             let leader = standing(self.addrs[0])?.leader;
             usize::try_from(leader).ok()?.checked_sub(1)
         });
@@ -174,7 +174,8 @@ fn an_origin_with_the_name_of_a_running_one_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_one_data_folder_loses_no_write() {
     let mut house = House::start();
-    let edge = Node::edge(0, &house.addrs, &[]);
+    let patient = Settings::new(PATIENT_EDGE);
+    let edge = Node::edge(0, &house.addrs, &patient.args());
     let recorder = Recorder::new("old copy", 0);
     let member = Member::join_kept(edge.addr, "kept", 0, &recorder).await;
     let member = member.unwrap();
@@ -201,7 +202,8 @@ async fn an_old_copy_of_one_data_folder_loses_no_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_one_running_origin_restores_all() {
     let mut house = House::start();
-    let edge = Node::edge(0, &house.addrs, &[]);
+    let patient = Settings::new(PATIENT_EDGE);
+    let edge = Node::edge(0, &house.addrs, &patient.args());
     let recorder = Recorder::new("restored", 0);
     let member = Member::join_kept(edge.addr, "kept", 0, &recorder).await;
     let member = member.unwrap();
@@ -234,7 +236,7 @@ async fn a_copy_of_one_running_origin_restores_all() {
     // The edge has seen more of the log than the copy contains.
     let again = Member::join_kept(edge.addr, "kept", 1, &recorder).await;
     let again = again.unwrap();
-    let restored = until_some("the copy's value is there", CHANGE, || count(&again));
+    let restored = until_costly("the copy's value is there", CHANGE, || count(&again));
     println!("restored {restored}");
     assert!((1..50).contains(&restored), "{restored}");
     set(&again, 100).await;

@@ -12,9 +12,11 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::judge::{self, Recorder};
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::objects::{Member, is_made, until_level, with_exact_versions};
+use selvage_cluster_tests::lab::objects::{
+    Member, PATIENT_EDGE, is_made, until_level, with_exact_versions,
+};
 use selvage_cluster_tests::lab::origins::{command, leader_of, standing, until_voters};
-use selvage_cluster_tests::lab::{Cluster, SOON, pace, until};
+use selvage_cluster_tests::lab::{Cadence, Cluster, SOON, Settings, until, until_costly};
 
 /// The timeout for a change of the members.
 const CHANGE: Duration = Duration::from_secs(60);
@@ -23,12 +25,14 @@ const CHANGE: Duration = Duration::from_secs(60);
 struct Grown {
     origins: Vec<Node>,
     edges: Vec<Node>,
+    _settings: Settings,
 }
 
 /// Writers whose writes must not fail, and whose connections must not end.
 struct Calm {
     recorder: Recorder,
     stop: Arc<AtomicBool>,
+    is_paused: Arc<AtomicBool>,
     made: Arc<AtomicUsize>,
     writers: Vec<tokio::task::JoinHandle<(Member, Duration)>>,
 }
@@ -38,17 +42,24 @@ impl Calm {
         let recorder = Recorder::new(title, 0);
         let stop = Arc::new(AtomicBool::new(false));
         let made = Arc::new(AtomicUsize::new(0));
+        let is_paused = Arc::new(AtomicBool::new(false));
         let mut writers = Vec::new();
         for client in 0..count {
             let edge = edges[client as usize % edges.len()];
             let member = Member::join_kept(edge, "calm", client, &recorder).await;
             let member = member.unwrap_or_else(|error| panic!("client {client}: {error}"));
             let (stop, made) = (Arc::clone(&stop), Arc::clone(&made));
+            let is_paused = Arc::clone(&is_paused);
             writers.push(tokio::spawn(async move {
+                let mut cadence = Cadence::every(Duration::from_millis(40));
                 let mut slowest = Duration::ZERO;
                 for round in 0_usize.. {
                     if stop.load(Ordering::Relaxed) {
                         break;
+                    }
+                    cadence.tick_async().await;
+                    if is_paused.load(Ordering::Relaxed) {
+                        continue;
                     }
                     let asked = Instant::now();
                     let value = format!("{client}.{round}");
@@ -61,9 +72,6 @@ impl Calm {
                     );
                     slowest = slowest.max(took);
                     made.fetch_add(1, Ordering::Relaxed);
-                    tokio::task::spawn_blocking(|| pace(Duration::from_millis(10)))
-                        .await
-                        .expect("no fault");
                 }
                 (member, slowest)
             }));
@@ -71,6 +79,7 @@ impl Calm {
         Self {
             recorder,
             stop,
+            is_paused,
             made,
             writers,
         }
@@ -116,21 +125,21 @@ impl Calm {
 /// Checks that all of these have applied the same log with the same result.
 #[track_caller]
 fn agree(origins: &[Node]) {
-    until("all origins have one digest", SOON, || {
+    until_costly("all origins have one digest", SOON, || {
         let states: Vec<_> = origins
             .iter()
             .map(|origin| standing(origin.addr).map(|s| (s.applied, s.digest)))
             .collect();
         println!("the origins are at {states:?}");
-        states[0].is_some() && states.windows(2).all(|two| two[0] == two[1])
+        (states[0].is_some() && states.windows(2).all(|two| two[0] == two[1])).then_some(())
     });
 }
 
 impl Grown {
     fn start(edges: usize) -> Self {
-        let first = Node::origin(0);
+        let (first, patient) = (Node::origin(0), Settings::new(PATIENT_EDGE));
         let edges = (0..edges)
-            .map(|number| Node::edge(number, &[first.addr], &[]))
+            .map(|number| Node::edge(number, &[first.addr], &patient.args()))
             .collect::<Vec<_>>();
         for edge in &edges {
             until("every edge has a link", SOON, || edge.links() > 0);
@@ -138,6 +147,7 @@ impl Grown {
         Self {
             origins: vec![first],
             edges,
+            _settings: patient,
         }
     }
 
@@ -198,10 +208,10 @@ async fn a_cluster_grows_from_1_to_3_to_5_and_shrinks_to_3_under_writers() {
 
 /// Under load, digests differ by entries in flight, so they are compared only without load.
 fn agree_when_quiet(calm: &Calm, origins: &[Node]) {
+    calm.is_paused.store(true, Ordering::Relaxed);
+    agree(origins);
+    calm.is_paused.store(false, Ordering::Relaxed);
     calm.watch("looking at the origins");
-    for origin in origins {
-        println!("{:?}", standing(origin.addr));
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -211,7 +221,8 @@ async fn an_origin_that_lost_its_disk_comes_back_as_a_new_member_by_snapshot() {
     file.write_all(b"[cluster]\nsnapshot_entries = 50\n")
         .unwrap();
     let config = file.path().display().to_string();
-    let mut cluster = Cluster::start_configured(3, &["--config", &config], 2, &[]);
+    let patient = Settings::new(PATIENT_EDGE);
+    let mut cluster = Cluster::start_configured(3, &["--config", &config], 2, &patient.args());
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let calm = Calm::start(&edges, 6, "lost disk").await;
     calm.go_on("three origins", 400);
@@ -242,7 +253,8 @@ async fn an_origin_that_lost_its_disk_comes_back_as_a_new_member_by_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_of_all_origins_closes_no_client_and_fails_no_write() {
-    let mut cluster = Cluster::start(3, 2);
+    let patient = Settings::new(PATIENT_EDGE);
+    let mut cluster = Cluster::start_with(3, 2, &patient.args());
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let calm = Calm::start(&edges, 8, "rolling restart").await;
     calm.go_on("the beginning", 50);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use selvage_cluster_tests::judge::{self, Recorder};
-use selvage_cluster_tests::lab::objects::{Member, is_made};
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, pace};
+use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made};
+use selvage_cluster_tests::lab::{Cluster, Live, Pace, Settings, stays_async};
 
 /// The epochs that were granted to a stream, according to a log.
 fn epochs(log: &str, what: &str, stream: &str) -> BTreeSet<String> {
@@ -20,15 +20,10 @@ fn epochs(log: &str, what: &str, stream: &str) -> BTreeSet<String> {
         .collect()
 }
 
-async fn wait(time: Duration) {
-    tokio::task::spawn_blocking(move || pace(time))
-        .await
-        .unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edges_keep_their_claims_after_an_origin_was_paused_for_longer_than_a_lease() {
-    let mut cluster = Cluster::start(1, 2);
+    let patient = Settings::new(PATIENT_EDGE);
+    let mut cluster = Cluster::start_with(1, 2, &patient.args());
     let recorder = Recorder::new("pause", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "still", 0, &recorder).await.unwrap();
@@ -43,14 +38,30 @@ async fn edges_keep_their_claims_after_an_origin_was_paused_for_longer_than_a_le
     let live = live.await.unwrap();
 
     cluster.origins[0].process.freeze();
-    wait(Duration::from_secs(7)).await;
+    let connected = async || !live.is_over() && a.over().is_none() && b.over().is_none();
+    stays_async(
+        "all clients are connected",
+        Duration::from_secs(7),
+        connected,
+    )
+    .await;
     cluster.origins[0].process.thaw();
-    // By now, a proposed end would have been executed.
-    wait(Duration::from_secs(3)).await;
+    // A proposed end would be executed in this time.
+    stays_async(
+        "the publisher keeps its name",
+        Duration::from_secs(3),
+        async || {
+            let granted = epochs(&cluster.origins[0].process.stderr(), " granted", "still");
+            granted.len() == 1 && !live.is_over()
+        },
+    )
+    .await;
 
     let (waiting, ()) = tokio::join!(b.set("slot", "waits"), async {
-        wait(Duration::from_millis(500)).await;
-        assert_eq!(b.slot("slot").as_deref(), Some("before"), "b did not wait");
+        stays_async("b waits", Duration::from_millis(500), async || {
+            b.slot("slot").as_deref() == Some("before")
+        })
+        .await;
         assert!(is_made(&a.set("other", "a").await));
         a.unlock().await.unwrap();
     });

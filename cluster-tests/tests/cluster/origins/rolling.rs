@@ -32,16 +32,13 @@ const STREAMS: usize = 5;
 const PLAIN: usize = 4;
 
 /// The interval of frames.
-const PICTURE: Duration = Duration::from_millis(100);
+const PICTURE: Duration = Duration::from_millis(250);
 
 /// Frames from one key frame to the next.
-const KEY_EVERY: u32 = 10;
+const KEY_EVERY: u32 = 4;
 
 /// How long clients may stay at a draining edge, and publishes at a draining origin.
 const GRACE: Duration = Duration::from_secs(8);
-
-/// Additional time until a process has ended, on a busy machine.
-const END: Duration = Duration::from_secs(15);
 
 /// What all clients share.
 struct Stage {
@@ -50,6 +47,8 @@ struct Stage {
     sent: [AtomicU32; STREAMS],
     /// The number of restarts so far.
     phase: AtomicUsize,
+    /// The number of acknowledged writes.
+    writes: AtomicUsize,
     over: AtomicBool,
     /// When a plain viewer was disconnected: phase, edge and viewer.
     closed: Mutex<Vec<(usize, usize, usize)>>,
@@ -86,6 +85,7 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
         front: Front::start(doors).await,
         sent: Default::default(),
         phase: AtomicUsize::new(0),
+        writes: AtomicUsize::new(0),
         over: AtomicBool::new(false),
         closed: Mutex::default(),
         faults: Mutex::default(),
@@ -113,24 +113,28 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
     for phase in 0..nodes.edges.len() + nodes.origins.len() {
         stage.phase.store(phase, Ordering::Relaxed);
         nodes.restart(phase).await;
+        // Every client has noticed this restart before the next one begins.
+        let ends = stage
+            .sent
+            .each_ref()
+            .map(|sent| sent.load(Ordering::Relaxed));
+        let writes = stage.writes.load(Ordering::Relaxed);
+        until_async("all viewers and the writer go on", SOON, || {
+            let has_written = stage.writes.load(Ordering::Relaxed) >= writes + 5;
+            has_written
+                && viewers
+                    .iter()
+                    .all(|viewer| viewer.newest() > ends[viewer.stream])
+        })
+        .await;
     }
 
-    let ends: Vec<u32> = stage
-        .sent
-        .iter()
-        .map(|s| s.load(Ordering::Relaxed))
-        .collect();
-    until_async("all have seen the end", SOON, || {
-        viewers
-            .iter()
-            .all(|viewer| viewer.newest() >= ends[viewer.stream])
-    })
-    .await;
     stage.over.store(true, Ordering::Relaxed);
     for publisher in publishers {
         publisher.await.expect("no publisher panics");
     }
-    let writes = writer.await.expect("the writer does not panic");
+    writer.await.expect("the writer does not panic");
+    let writes = stage.writes.load(Ordering::Relaxed);
     // The judge takes the final version from the connections that are still open.
     let mut readers = Vec::new();
     for (edge, number) in edges.iter().zip(1_000..) {
@@ -153,7 +157,6 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
         stage.front.taken(),
         started.elapsed()
     );
-    assert!(writes > 50, "only {writes} writes were acknowledged");
 }
 
 /// Plain viewers are disconnected only by a restart of their own edge, and once.
@@ -185,7 +188,8 @@ impl Nodes {
         let origins: Vec<_> = (0..3)
             .map(|number| Node::founding(number, &addrs, config))
             .collect();
-        let operated = [config, &["--admin", "127.0.0.1:0"]].concat();
+        let admin = ports::any();
+        let operated = [config, &["--admin", &admin]].concat();
         let edges: Vec<_> = (0..3)
             .map(|number| Node::lasting_edge(number, &addrs, &operated))
             .collect();
@@ -212,12 +216,12 @@ impl Nodes {
         if phase + 1 == edges {
             let id = node.id.clone();
             let admin = node.process.listening(&id, "admin").to_string();
-            Process::selvage("drain", ["drain", "--admin", &admin, "--wait", "1s"]).wait(END);
+            Process::selvage("drain", ["drain", "--admin", &admin, "--wait", "1s"]).wait(SOON);
         } else {
             node.process.terminate();
         }
         let what = format!("{} has ended", node.id);
-        until_async(&what, GRACE + END, || node.process.ended().is_some()).await;
+        until_async(&what, GRACE + SOON, || node.process.ended().is_some()).await;
         let took = asked.elapsed();
         let status = node.process.ended();
         assert!(
@@ -436,11 +440,9 @@ async fn publish_on(
 }
 
 /// Writes to one object, one value after the other, at any edge that accepts the client.
-/// Returns the number of acknowledged writes.
-async fn write(stage: Arc<Stage>, edges: Vec<SocketAddr>, recorder: Recorder) -> usize {
-    let mut made = 0;
+async fn write(stage: Arc<Stage>, edges: Vec<SocketAddr>, recorder: Recorder) {
     let mut round = 0;
-    let mut pause = tokio::time::interval(Duration::from_millis(20));
+    let mut pause = tokio::time::interval(Duration::from_millis(100));
     let mut seats = (0_u32..).zip(edges.iter().cycle());
     while !stage.is_over() {
         let Some((seat, edge)) = seats.next() else {
@@ -453,9 +455,9 @@ async fn write(stage: Arc<Stage>, edges: Vec<SocketAddr>, recorder: Recorder) ->
         while !stage.is_over() && member.over().is_none() {
             pause.tick().await;
             let answer = member.set("slot", &round.to_string()).await;
-            made += usize::from(matches!(answer, Answer::Written { .. }));
+            let made = usize::from(matches!(answer, Answer::Written { .. }));
+            stage.writes.fetch_add(made, Ordering::Relaxed);
             round += 1;
         }
     }
-    made
 }

@@ -3,14 +3,14 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::judge::Recorder;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::objects::{Member, is_made};
 use selvage_cluster_tests::lab::origins::{command, leader_of, standing, until_voters};
 use selvage_cluster_tests::lab::process::Finished;
-use selvage_cluster_tests::lab::{Cluster, SOON, ports, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, ports, until, until_costly, until_some};
 
 /// The timeout for a change of the members.
 const CHANGE: Duration = Duration::from_secs(60);
@@ -102,7 +102,9 @@ async fn one_configuration_goes_from_1_to_3_to_1_and_back_over_the_old_disks() {
             .status
             .success()
     );
-    until("origin-1 leads", SOON, || leader_of(&origins) == 1);
+    until_costly("origin-1 leads", SOON, || {
+        (leader_of(&origins) == 1).then_some(())
+    });
     let said = command(at, &["remove", "origin-2", "origin-1"]);
     let removed = format!("removed node={two} name=origin-2\nremoved node={one} name=origin-1\n");
     done(&said, &removed);
@@ -172,11 +174,13 @@ async fn lost_origins_are_removed_without_losing_the_majority_and_stay_out() {
     // Two would remain, of which one is dead.
     let other_name = format!("origin-{other}");
     let too_few = format!("inactive: {} (origin-{dead})", dead + 1);
-    until("the leader has missed it", SOON, || {
+    until_costly("the leader has missed it", SOON, || {
         let said = command(at, &["status"]).stdout;
-        said.lines().any(|line| {
-            line.starts_with(&format!("member={} ", dead + 1)) && line.contains("active=no")
-        })
+        said.lines()
+            .any(|line| {
+                line.starts_with(&format!("member={} ", dead + 1)) && line.contains("active=no")
+            })
+            .then_some(())
     });
     refused(&command(at, &["remove", &other_name]), 1, &too_few);
     // Removing both at once leaves one that is alive.
@@ -199,18 +203,29 @@ async fn lost_origins_are_removed_without_losing_the_majority_and_stay_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn origins_are_ready_only_with_a_majority_and_remain_so_during_an_election() {
+    // An origin stays ready for five seconds after the leader's last confirmation, which it
+    // requests every two. If an election takes too long for that, the test causes another one.
+    const COVERED: Duration = Duration::from_millis(2500);
     let mut cluster = Cluster::start(3, 0);
-    until_ready(&cluster.origins);
-    let leader = leader_of(&cluster.origins);
-    let (next, last) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.origins[leader].process.kill();
-    let mut unready = Vec::new();
-    until("another leads", SOON, || {
-        unready.extend(cluster.origins[next].readiness().err());
-        let standing = standing(cluster.origins[last].addr);
-        standing.is_some_and(|s| s.leader != 0 && s.leader != leader as u64 + 1)
+    let (next, last) = until_some("an election is short enough", 2 * CHANGE, || {
+        until_ready(&cluster.origins);
+        let leader = leader_of(&cluster.origins);
+        let (next, last) = ((leader + 1) % 3, (leader + 2) % 3);
+        let killed = Instant::now();
+        cluster.origins[leader].process.kill();
+        let mut unready = Vec::new();
+        until_costly("another leads", SOON, || {
+            unready.extend(cluster.origins[next].readiness().err());
+            let standing = standing(cluster.origins[last].addr);
+            standing.filter(|s| s.leader != 0 && s.leader != leader as u64 + 1)
+        });
+        if unready.is_empty() {
+            return Some((next, last));
+        }
+        assert!(killed.elapsed() > COVERED, "{unready:?}");
+        cluster.origins[leader].start_again();
+        None
     });
-    assert_eq!(unready, Vec::<String>::new());
     cluster.origins[next].process.kill();
     until_not_ready(&cluster.origins[last], "no leader is known");
     // Repeated requests do not change that.
