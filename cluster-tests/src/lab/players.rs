@@ -4,13 +4,13 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::cadence::Cadence;
 use super::peer::program;
 use super::process::Process;
+use super::until::until_costly;
 
 /// A player.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,24 +93,16 @@ impl Player {
     /// It ends before, or does not in time.
     #[track_caller]
     pub fn until_shown(&mut self, pictures: usize, patience: Duration) {
-        let started = Instant::now();
-        // Its output is long, and parsed as a whole each time.
-        let mut looks = Cadence::every(Duration::from_millis(200));
-        loop {
-            looks.tick();
+        let what = format!("{:?} has shown {pictures} pictures", self.kind);
+        until_costly(&what, patience, || {
             let shown = self.pictures();
-            if shown >= pictures {
-                return;
-            }
-            if let Some(status) = self.process.ended() {
+            if shown < pictures
+                && let Some(status) = self.process.ended()
+            {
                 panic!("{:?} ended ({status}) after {shown} pictures", self.kind);
             }
-            assert!(
-                started.elapsed() < patience,
-                "{:?} has shown {shown} pictures, not {pictures}, after {patience:?}",
-                self.kind
-            );
-        }
+            (shown >= pictures).then_some(())
+        });
     }
 
     /// Its exit status, if it has ended.

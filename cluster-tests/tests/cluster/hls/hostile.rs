@@ -159,6 +159,7 @@ fn requests_for_streams_that_do_not_exist_leave_nothing_behind() {
     let _publisher = publish(Fixture::H264, &format!("rtmp://{near}/live/a"));
     plays(far);
     let before = cluster.edges[1].process.resident();
+    let began = Instant::now();
     let (requests, threads) = (requests(), 8);
     std::thread::scope(|scope| {
         for thread in 0..threads {
@@ -177,9 +178,15 @@ fn requests_for_streams_that_do_not_exist_leave_nothing_behind() {
             });
         }
     });
+    let took = began.elapsed();
     // Others are served, also those that come now.
     let (code, _) = http::get(far, "/live/a/live.m3u8?new=1").unwrap();
     assert_eq!(code, 200);
+    // For docs/benchmarks.md.
+    println!(
+        "{requests} requests in {took:?}, the next one in {:?}",
+        began.elapsed() - took
+    );
     until("the origin has forgotten them, too", PLAYER, || {
         let metrics = http::get(cluster.origins[0].http, "/metrics").unwrap().1;
         let streams = metrics

@@ -12,7 +12,7 @@ use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, is_timeout, kind};
-use selvage_cluster_tests::lab::{Cadence, PLAYER, Process, SOON, http, ports, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, until, until_costly};
 use selvage_cluster_tests::target::target_dir;
 
 const SECRET: &str = "a-secret-that-no-log-has";
@@ -154,11 +154,9 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
         origin.stderr().contains("cannot upload recordings")
     });
     let store = Store::start_at(store);
-    let mut looks = Cadence::every(Duration::from_millis(200));
     for left in (0..recorded.div_ceil(100)).rev() {
-        until("a hundred more are uploaded", PLAYER, || {
-            looks.tick();
-            pieces(&recordings) <= left * 100
+        until_costly("a hundred more are uploaded", PLAYER, || {
+            (pieces(&recordings) <= left * 100).then_some(())
         });
     }
     let mut length = program("ffprobe", "ffmpeg");

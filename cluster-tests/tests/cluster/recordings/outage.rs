@@ -4,12 +4,11 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::feed::{Feed, video_frames};
 use selvage_cluster_tests::lab::netstream::is_picture;
-use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, Viewer, http, until, until_some};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Viewer, http, until, until_costly, until_some};
 
 /// Video frames per second.
 pub(super) const RATE: usize = 25;
@@ -44,16 +43,13 @@ impl Show {
     /// Kills an origin. A second of the stream is sent while another one takes over.
     #[track_caller]
     pub(super) fn kill(&mut self, origin: &mut Node) {
-        let mut downloads = Cadence::every(Duration::from_millis(250));
-        until("the recorder has caught up", PLAYER, || {
-            // There is no file before the first segment is complete, and the edge still buffers everything.
-            if self.feed.sent() < 7 * RATE {
-                return true;
-            }
-            downloads.tick();
-            let file = http::get_bytes(self.edge, "/recordings/live/a.flv");
-            file.is_ok_and(|file| video_frames(&file).len() + RATE >= self.feed.sent())
-        });
+        // There is no file before the first segment is complete, and the edge still buffers everything.
+        if self.feed.sent() >= 7 * RATE {
+            until_costly("the recorder has caught up", PLAYER, || {
+                let file = http::get_bytes(self.edge, "/recordings/live/a.flv").ok()?;
+                (video_frames(&file).len() + RATE >= self.feed.sent()).then_some(())
+            });
+        }
         origin.process.kill();
         self.feed.send(RATE);
     }

@@ -9,7 +9,7 @@ use selvage_cluster_tests::lab::netstream::{LivePoint, NetStream, is_picture, st
 use selvage_cluster_tests::lab::peer::{self, program};
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, Process, http, tier, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, tier, until};
 
 /// Everything under `live` is recorded.
 fn start() -> (Cluster, tempfile::TempDir) {
@@ -202,13 +202,11 @@ mod timed {
         let edge = cluster.edges[0].addr;
         let mut feed = Feed::publish(edge, "a", &Fixture::H264.path());
         // One part is complete, and the next one is not.
-        feed.send(225);
+        feed.send(200);
         let sent = Instant::now();
-        let mut downloads = Cadence::every(Duration::from_millis(100));
-        until("a file has eight seconds", PLAYER, || {
-            downloads.tick();
+        until("a file has seven seconds", PLAYER, || {
             let file = http::get_bytes(edge, "/recordings/live/a.flv");
-            file.is_ok_and(|file| video_frames(&file).len() >= 200)
+            file.is_ok_and(|file| video_frames(&file).len() >= 175)
         });
         tier::within("the age of a file", Duration::from_secs(4), sent.elapsed());
 

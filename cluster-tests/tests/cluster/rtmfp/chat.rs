@@ -12,11 +12,11 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{
-    Cadence, Cluster, PLAYER, Process, SOON, http, tier, until, until_some,
+    Cadence, Cluster, PLAYER, Process, SOON, http, tier, until, until_costly, until_some,
 };
 
-/// The polling interval.
-const LOOK: Duration = Duration::from_millis(250);
+/// The interval of messages while an edge is lost.
+const SAY_EVERY: Duration = Duration::from_millis(250);
 
 /// Audio and video messages that every client must receive from each publisher: about five
 /// seconds.
@@ -94,10 +94,8 @@ impl Person {
     fn sees(&mut self, other: &Self, at_least: u64) -> u64 {
         let prefix = format!("with {} ", other.id);
         let what = format!("{} sees the film of {}", self.name, other.name);
-        let mut looks = Cadence::every(LOOK);
-        until_some(&what, PLAYER, || {
+        until_costly(&what, PLAYER, || {
             self.process.say("/who");
-            looks.tick();
             let said = self.process.stdout();
             let mut lines = said.lines().filter_map(|line| line.strip_prefix(&prefix));
             let numbers: Vec<u64> = lines
@@ -299,7 +297,7 @@ fn lose_an_edge() -> (Duration, Duration) {
     let killed = Instant::now();
     cluster.edges[0].process.kill();
     let (mut longest, mut words) = (Duration::ZERO, 0);
-    let mut talk = Cadence::every(LOOK);
+    let mut talk = Cadence::every(SAY_EVERY);
     loop {
         talk.tick();
         let back = room[0].process.stdout().contains("\nrejoined ");

@@ -145,8 +145,7 @@ fn least(edge: SocketAddr, idle: &Count, all: usize) -> Costs {
     let pictures = PICTURES_PER_SECOND * WINDOW.as_secs_f64() * all as f64;
     let payload = BITS as f64 / 8.0 * WINDOW.as_secs_f64() * all as f64;
     let counts: Vec<_> = (0..WINDOWS).map(|_| Count::over(WINDOW, edge)).collect();
-    let reads = (0..WINDOWS).map(|_| reads_over(WINDOW / 2) * 2.0 / pictures);
-    let reads = reads.fold(f64::INFINITY, f64::min);
+    let reads = reads_over(WINDOW / 2) * 2.0 / pictures;
     let costs = counts.into_iter().map(|count| Costs {
         allocations: (count.allocations - idle.allocations) / pictures,
         allocated: (count.allocated - idle.allocated) / payload,
