@@ -33,6 +33,7 @@
 //! | [`metrics`] | metrics for Prometheus |
 //! | [`moderation`] | fewer wake-ups of threads that pass on many frames |
 //! | [`process`] | runtime, telemetry and exit code around a role |
+//! | [`task`] | starting tasks, with little generic code |
 //! | [`descriptors`] | the limit of open files, and its division |
 //! | [`shutdown`] | draining, and waiting for the remaining work |
 //! | [`link`] | gRPC connections over TCP, TLS, Unix sockets and memory, and how they are re-established |
@@ -91,6 +92,7 @@ pub mod process;
 pub mod rate;
 pub mod resolve;
 pub mod shutdown;
+pub mod task;
 pub mod telemetry;
 pub mod text;
 pub mod tls;

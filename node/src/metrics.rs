@@ -15,6 +15,8 @@
 mod calls;
 mod single;
 
+mod process;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -87,7 +89,7 @@ impl Metrics {
                 asked: Mutex::default(),
             }),
         };
-        metrics.register(prometheus::process_collector::ProcessCollector::for_self());
+        metrics.made(process::Process::new());
         let info = metrics.gauges(
             "selvage_build_info",
             "Role, name and version of this process; the value is always 1.",

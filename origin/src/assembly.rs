@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::config::{Cluster, Config};
 use crate::fms::{self, Port};
 use crate::hub::Hub;
-use crate::log::{Disk, Folder, Log, Owner, Ram, Recovered};
+use crate::log::{Disk, Folder, Log, Owner, Recovered};
 use crate::raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
 use crate::{metrics, operators, raft, service, status};
 
@@ -132,7 +132,11 @@ impl Origin {
     ///
     /// # Errors
     /// The id is no name, the log is damaged or in use, or an address is in use or not local.
-    pub async fn build(config: Config) -> Result<Self, BuildError> {
+    pub fn build(config: Config) -> node::task::Boxed<'static, Result<Self, BuildError>> {
+        Box::pin(Self::bind(config))
+    }
+
+    async fn bind(config: Config) -> Result<Self, BuildError> {
         let folder = config.folder();
         let disk = Folder::open(&folder).map_err(|source| BuildError::Log {
             folder: folder.display().to_string(),
@@ -182,12 +186,13 @@ impl Origin {
     ///
     /// # Errors
     /// The id is no name.
+    #[cfg(feature = "ram-disk")]
     pub fn build_on(config: Config, listener: Listener) -> Result<Self, BuildError> {
         let parts = Parts {
             listener,
             founders: BTreeMap::new(),
             join: Vec::new(),
-            disk: Box::new(Ram::new()),
+            disk: Box::new(crate::log::Ram::new()),
         };
         Self::compose(config, parts)
     }

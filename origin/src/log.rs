@@ -26,6 +26,7 @@ mod disk;
 mod draft;
 mod error;
 mod frame;
+#[cfg(feature = "ram-disk")]
 mod ram;
 mod recover;
 mod snapshot;
@@ -44,6 +45,7 @@ use node::metrics::Histogram;
 pub use content::{Contents, Entry, Found, Owner, Recovered, Snapshot, Write};
 pub use disk::{Disk, DiskFile, Folder};
 pub use error::Error;
+#[cfg(feature = "ram-disk")]
 pub use ram::{Crash, Faults, Ram};
 pub use snapshot::Pieces;
 pub(crate) use snapshot::measure;

@@ -1,7 +1,7 @@
 //! The interface of the log to a disk, and its implementation for a folder.
 //!
 //! It promises only what matters: synced data survives a crash, and so does a name once its folder
-//! is synced. Anything else may be lost or torn, which [`Ram`](super::Ram) does on purpose.
+//! is synced. Anything else may be lost or torn, which `Ram` does on purpose.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};

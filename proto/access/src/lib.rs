@@ -25,6 +25,7 @@
 
 pub mod ask;
 mod deletion;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod grant;

@@ -72,6 +72,7 @@ pub mod amf0;
 pub mod amf3;
 pub mod command;
 pub mod error;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod graph;

@@ -81,6 +81,7 @@ pub mod limits;
 mod check;
 mod election;
 mod error;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod log;

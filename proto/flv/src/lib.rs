@@ -36,6 +36,7 @@
 pub mod file;
 pub mod limits;
 
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 

@@ -11,6 +11,7 @@
 
 pub mod bootstrap;
 mod dice;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod host;

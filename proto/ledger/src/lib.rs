@@ -35,6 +35,7 @@ pub mod codec;
 pub mod command;
 pub mod edge;
 pub mod effect;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod leases;

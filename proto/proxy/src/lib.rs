@@ -7,6 +7,7 @@
 //! Additional fields (TLVs) are ignored.
 //! <https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>
 
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 

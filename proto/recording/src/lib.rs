@@ -20,6 +20,8 @@
 mod content;
 mod export;
 pub mod film;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
 pub mod fuzzing;
 mod import;
 pub mod limits;

@@ -23,6 +23,7 @@ pub mod crypto;
 pub mod endpoint;
 mod error;
 pub mod flow;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;

@@ -26,6 +26,7 @@ mod clock;
 mod config;
 mod event;
 mod flows;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod incoming;

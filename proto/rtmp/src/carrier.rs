@@ -75,6 +75,7 @@ impl Carrier {
     }
 
     /// An open connection without a handshake, for tests.
+    #[cfg(feature = "fuzzing")]
     pub(crate) fn opened() -> Self {
         Self::new(None, BytesMut::new())
     }

@@ -75,6 +75,7 @@ mod aggregate;
 mod carrier;
 pub mod chunk;
 mod error;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod handshake;

@@ -18,6 +18,8 @@ mod cut;
 mod cutter;
 pub mod film;
 mod fragment;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
 mod packager;

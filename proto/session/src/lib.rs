@@ -120,6 +120,7 @@ mod early;
 mod encoding;
 pub mod error;
 pub mod event;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
