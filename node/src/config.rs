@@ -250,11 +250,13 @@ impl Sources {
         self.read_file()?;
         loop {
             let figment = self.figment()?;
-            match figment.extract::<T>() {
+            let merged = figment
+                .find_value("")
+                .map_err(|error| self.explain(&figment, error))?;
+            // `Figment::extract` would compile each table's parser six times, for figment's magic values.
+            let read = merged.deserialize::<T>();
+            match read.map_err(|error| with_source(error, &figment, &merged)) {
                 Ok(value) => {
-                    let merged = figment
-                        .find_value("")
-                        .unwrap_or_else(|_| Value::from(false));
                     let mut origins = BTreeMap::new();
                     self.collect_origins(&figment, "", &merged, &mut origins);
                     let loaded = Loaded { value, origins };
@@ -365,6 +367,19 @@ fn join(table: &str, key: &str) -> String {
     } else {
         format!("{table}.{key}")
     }
+}
+
+/// Adds to an error the layer of the innermost value on its path.
+fn with_source(
+    mut error: figment::Error,
+    figment: &figment::Figment,
+    tree: &Value,
+) -> figment::Error {
+    let mut innermost_first = (0..=error.path.len()).rev();
+    let layer = innermost_first
+        .find_map(|depth| figment.get_metadata(walk(tree, &error.path[..depth])?.tag()));
+    error.metadata = layer.cloned();
+    error
 }
 
 fn walk<'a>(tree: &'a Value, path: &[String]) -> Option<&'a Value> {
