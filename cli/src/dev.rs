@@ -153,7 +153,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         }
         hints.push_str(&hint(&edge, key.as_deref()));
         let announce = edge.listeners();
-        edges.spawn(edge.run(drain));
+        edges.spawn(node::task::boxed(edge.run(drain)));
         // Printed addresses work at once.
         health.until_ready().await;
         announce.announce();
@@ -171,7 +171,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
 fn with(all: &Drain) -> Drain {
     let (one, started) = (Drain::new(), all.draining());
     let drain = one.clone();
-    tokio::spawn(async move {
+    node::task::spawn(async move {
         started.await;
         drain.start();
     });

@@ -85,7 +85,7 @@ async fn chat(flags: &Flags) -> Result<(), Failure> {
     let (own, statuses) = NetStream::open_direct(&nc, |_| true).await?;
     own.publish(STREAM, PublishMode::Live).await?;
     let (sender, mut peer_events) = mpsc::channel(EVENTS_MAX);
-    tokio::spawn(listen(id, statuses, sender.clone()));
+    node::task::spawn(listen(id, statuses, sender.clone()));
     let short: String = id.to_string().chars().take(8).collect();
     let mut chat = Chat {
         nc,
@@ -263,7 +263,7 @@ impl Chat {
         let mut phase = tracer::begin_phase("client.reach", Kind::Client);
         phase.show("selvage.peer.id", peer);
         phase.set("selvage.stream.name", STREAM);
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             let played = stream.play(STREAM, PlayRequest::default()).await;
             if let Err(error) = &played {
                 phase.fail(error.to_string());

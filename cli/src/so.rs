@@ -158,7 +158,9 @@ async fn set(flags: &ObjectArgs) -> Result<(), Failure> {
     for (slot, value) in writes {
         let mc = object.mc.clone();
         let path = format!("{}.data.{slot}", words.name);
-        settled.spawn(async move { (slot, mc.set_so_value(&path, value).await) });
+        settled.spawn(node::task::boxed(async move {
+            (slot, mc.set_so_value(&path, value).await)
+        }));
     }
     let mut failed = None;
     while let Some((slot, outcome)) = object.settle(&mut settled).await? {
@@ -185,7 +187,9 @@ async fn send(flags: &ObjectArgs) -> Result<(), Failure> {
     let mut object = Object::open(&words.urls, words.name, &flags.connect, SOON).await?;
     let mut settled = JoinSet::new();
     let (mc, name, method) = (object.mc.clone(), words.name.to_owned(), handler.clone());
-    settled.spawn(async move { (method.clone(), mc.so_send(&name, &method, args).await) });
+    settled.spawn(node::task::boxed(async move {
+        (method.clone(), mc.so_send(&name, &method, args).await)
+    }));
     while let Some((method, outcome)) = object.settle(&mut settled).await? {
         check(&method, &outcome?)?;
     }

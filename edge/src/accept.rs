@@ -61,7 +61,7 @@ impl Acceptor {
                             debug!(%peer, "connection refused: too many PROXY headers are pending");
                         }
                         Some(_) => {
-                            headers.spawn(read_header(socket, peer));
+                            headers.spawn(node::task::boxed(read_header(socket, peer)));
                         }
                     },
                     Err(error) => {

@@ -130,11 +130,15 @@ impl Edge {
     ///
     /// # Errors
     /// Names what could not be bound or read.
-    pub async fn build(
-        mut config: Config,
+    pub fn build(
+        config: Config,
         origins: Origins,
         drain: &Drain,
-    ) -> Result<Self, BuildError> {
+    ) -> node::task::Boxed<'_, Result<Self, BuildError>> {
+        Box::pin(Self::bind(config, origins, drain))
+    }
+
+    async fn bind(mut config: Config, origins: Origins, drain: &Drain) -> Result<Self, BuildError> {
         config.settle_name();
         let id = EdgeId::new(&config.id).map_err(BuildError::Id)?;
         let entries = entries(&config, origins)?;
@@ -253,7 +257,11 @@ impl Edge {
     ///
     /// # Errors
     /// A shard could not be started.
-    pub async fn run(self, drain: Drain) -> Result<(), BuildError> {
+    pub fn run(self, drain: Drain) -> node::task::Boxed<'static, Result<(), BuildError>> {
+        Box::pin(self.serve(drain))
+    }
+
+    async fn serve(self, drain: Drain) -> Result<(), BuildError> {
         let grace = self.config.drain_grace;
         let networks = self.config.listen.proxy_protocol.networks();
         let Sockets { rtmp, rtmps, rtmfp } = self.sockets;
@@ -320,9 +328,11 @@ impl Edge {
             let mut acceptor = entrance.lock().unwrap_or_else(PoisonError::into_inner);
             acceptor.accept_tunnel(entering)
         });
-        listeners.spawn(acceptor(None, parts.seed).run(rtmp.0));
+        listeners.spawn(node::task::boxed(acceptor(None, parts.seed).run(rtmp.0)));
         if let Some((listener, _, tls)) = rtmps {
-            listeners.spawn(acceptor(Some(tls), !parts.seed).run(listener));
+            listeners.spawn(node::task::boxed(
+                acceptor(Some(tls), !parts.seed).run(listener),
+            ));
         }
         if !is_local {
             let rules = access.now();
@@ -375,11 +385,11 @@ fn entries(config: &Config, origins: Origins) -> Result<Vec<Entry>, BuildError> 
 /// Serves HTTP until `stop` starts.
 fn serve(what: &'static str, server: Server, stop: &Drain, servers: &mut JoinSet<()>) {
     let stopped = stop.draining();
-    servers.spawn(async move {
+    servers.spawn(node::task::boxed(async move {
         if let Err(error) = server.run(stopped).await {
             warn!(%error, "the HTTP listener for {what} failed");
         }
-    });
+    }));
 }
 
 /// Asks clients to connect elsewhere, and waits until they have disconnected or the grace time is over.

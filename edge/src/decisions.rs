@@ -158,7 +158,7 @@ impl Decisions {
                 },
                 () = leave => return Err("the origin is behind the cluster".into()),
                 Some(request) = requests.recv() => {
-                    tokio::spawn(answer(client.clone(), request, self.entry.subscribe()));
+                    node::task::spawn(answer(client.clone(), request, self.entry.subscribe()));
                 }
             }
         }
@@ -215,7 +215,7 @@ impl Decisions {
             let time = Duration::from_secs(ban.seconds);
             let status = self.status.clone();
             // Clients that were there before this edge started are not here.
-            tokio::spawn(async move { status.enforce(&ban, time, is_first).await });
+            node::task::spawn(async move { status.enforce(&ban, time, is_first).await });
         }
         self.rules.set_known();
     }

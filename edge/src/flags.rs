@@ -146,7 +146,7 @@ pub fn main(flags: &Flags) -> ExitCode {
         edge.listeners().announce();
         if let Some(path) = flags.config.clone() {
             let rules = edge.access().clone();
-            tokio::spawn(follow_access(flags.clone(), path, access, rules));
+            node::task::spawn(follow_access(flags.clone(), path, access, rules));
         }
         edge.run(drain).await?;
         Ok(())

@@ -88,7 +88,7 @@ pub(crate) async fn run(exchanges: Vec<Exchange>, setup: Setup, drain: Drain) {
     for exchange in exchanges {
         let figures = Arc::new(Figures::of(&exchange));
         shown.push(figures.clone());
-        tasks.spawn(keep(exchange, setup.clone(), figures));
+        tasks.spawn(node::task::boxed(keep(exchange, setup.clone(), figures)));
     }
     setup.shown.set(shown);
     drain.draining().await;

@@ -294,7 +294,7 @@ impl Library {
             }
             Thread(runtime.ok())
         });
-        thread.0.as_ref()?.spawn(act).await.ok()
+        thread.0.as_ref()?.spawn(node::task::boxed(act)).await.ok()
     }
 
     /// The origins, in an order that depends on the stream.

@@ -280,7 +280,7 @@ impl Shard {
 
     fn accept_socket(self: &Rc<Self>, accepted: Accepted) {
         let shard = self.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             match Client::open(&shard.context, accepted).await {
                 Ok(Newcomer::Visitor(visitor)) => shard.serve_http(visitor).await,
                 Ok(Newcomer::Client(client)) => {
@@ -342,7 +342,7 @@ impl Shard {
         let mut numbers: Vec<u64> = self.clients.borrow().keys().copied().collect();
         numbers.sort_by_key(|number| self.context.shuffle(*number));
         let shard = self.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             let begin = Instant::now();
             let pause = spread / u32::try_from(numbers.len()).unwrap_or(u32::MAX).max(1);
             for (index, number) in (0_u32..).zip(numbers) {
@@ -374,7 +374,7 @@ impl Clients for Rc<Shard> {
         self.add(&client);
         self.by_session.borrow_mut().insert(session, client.clone());
         let shard = self.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             client::run(&client).await;
             shard.remove(&client);
             shard.by_session.borrow_mut().remove(&session);

@@ -193,13 +193,23 @@ pub async fn dial(
     tls: Option<&ClientTls>,
 ) -> Result<Channel, Error> {
     let dialler = Dialler::new(address, tls)?;
-    endpoint(settings)
-        .connect_with_connector(dialler.into_service())
+    connect_now(endpoint(settings), dialler)
         .await
         .map_err(|source| Error::Unreachable {
             address: address.clone(),
             source,
         })
+}
+
+fn connect_now(
+    endpoint: Endpoint,
+    dialler: Dialler,
+) -> crate::task::Boxed<'static, Result<Channel, tonic::transport::Error>> {
+    Box::pin(async move {
+        endpoint
+            .connect_with_connector(dialler.into_service())
+            .await
+    })
 }
 
 /// A server with the windows and pings of a link. TLS, if any, is the [`Listener`]'s.

@@ -45,7 +45,7 @@ impl Counter {
     /// A counter that passes its counts to `report`.
     pub fn reporting(report: impl Fn(u64) + Send + 'static) -> Self {
         let shared = Arc::new(Shared::default());
-        let task = tokio::spawn({
+        let task = crate::task::spawn({
             let shared = Arc::clone(&shared);
             async move {
                 loop {

@@ -170,10 +170,10 @@ fn follow_with(
             port,
             settings: settings.clone(),
         };
-        tokio::spawn(follower.run(Arc::clone(&known_origins), Arc::clone(&look_up)));
+        crate::task::spawn(follower.run(Arc::clone(&known_origins), Arc::clone(&look_up)));
     }
     // Keeps the sender alive: dropping it would wake the receivers.
-    tokio::spawn(async move { known_origins.known.closed().await });
+    crate::task::spawn(async move { known_origins.known.closed().await });
     receiver
 }
 

@@ -167,7 +167,7 @@ fn on_signals_or(
 ) -> io::Result<JoinHandle<()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    Ok(tokio::spawn(async move {
+    Ok(crate::task::spawn(async move {
         let mut next = async move || {
             tokio::select! {
                 _ = terminate.recv() => ("SIGTERM", 143),

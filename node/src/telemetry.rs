@@ -230,7 +230,7 @@ impl Guard {
     /// Exports the remaining spans off the runtime's threads, for at most three seconds.
     pub async fn shutdown(mut self) {
         if let Some(provider) = self.provider.take() {
-            let ended = tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH));
+            let ended = crate::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH));
             if let Ok(Err(error)) = ended.await {
                 tracing::warn!(%error, "the last traces may be lost");
             }

@@ -180,7 +180,7 @@ trait Reload: Send + Sync + 'static {
 /// Checks the files periodically until `kept` is dropped. Must be called within a tokio runtime.
 fn watch<T: Reload>(kept: &Arc<T>, every: Duration) -> JoinHandle<()> {
     let weak = Arc::downgrade(kept);
-    tokio::spawn(async move {
+    crate::task::spawn(async move {
         loop {
             tokio::time::sleep(every).await;
             let Some(kept) = weak.upgrade() else {
@@ -189,7 +189,7 @@ fn watch<T: Reload>(kept: &Arc<T>, every: Duration) -> JoinHandle<()> {
             let Some(file) = kept.file().map(|file| file.display().to_string()) else {
                 return;
             };
-            let Ok(reloaded) = tokio::task::spawn_blocking(move || kept.reload()).await else {
+            let Ok(reloaded) = crate::task::spawn_blocking(move || kept.reload()).await else {
                 return;
             };
             match reloaded {

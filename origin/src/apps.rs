@@ -170,8 +170,8 @@ impl Apps {
             is_ending: watch::Sender::default(),
             is_known: watch::Sender::default(),
         }));
-        tokio::spawn(follow(WeakApps(Arc::downgrade(&apps.0))));
-        tokio::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
+        node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0))));
+        node::task::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
         apps
     }
 
@@ -195,7 +195,7 @@ impl Apps {
             let scripts =
                 Scripts::files(deployments::unpack(files).map_err(Status::invalid_argument)?);
             let name = app.clone();
-            let checking = tokio::task::spawn_blocking(move || library::check(&name, &scripts));
+            let checking = node::task::spawn_blocking(move || library::check(&name, &scripts));
             let checked = checking
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?;
@@ -288,7 +288,7 @@ impl Apps {
         let _ = inbox.send(event);
         instances.insert(at.clone(), inbox.clone());
         drop(instances);
-        tokio::spawn(self.clone().begin(at.clone(), inbox.clone(), receiver));
+        node::task::spawn(self.clone().begin(at.clone(), inbox.clone(), receiver));
         Some(inbox)
     }
 

@@ -96,7 +96,7 @@ impl Films {
         };
         // It goes on if the edge does not wait.
         let films = self.clone();
-        let found = tokio::spawn(async move { films.open(name).await });
+        let found = node::task::spawn(async move { films.open(name).await });
         match tokio::time::timeout(PATIENCE, found).await {
             Ok(found) => found.unwrap_or(Found::Nothing),
             Err(_) => Found::Preparing,
@@ -105,7 +105,7 @@ impl Films {
 
     async fn open(&self, name: String) -> Found {
         let shelf = self.0.clone();
-        let located = tokio::task::spawn_blocking(move || locate(&shelf.folder, &name));
+        let located = node::task::spawn_blocking(move || locate(&shelf.folder, &name));
         let Ok(Some(stamp)) = located.await else {
             return Found::Nothing;
         };
@@ -115,7 +115,7 @@ impl Films {
         let indexing = async {
             let _turn = self.0.indexing.acquire().await.map_err(drop)?;
             let stamp = stamp.clone();
-            let indexed = tokio::task::spawn_blocking(move || index(&stamp));
+            let indexed = node::task::spawn_blocking(move || index(&stamp));
             indexed.await.map_err(drop)
         };
         match self.0.films.get_or_insert_async(&stamp, indexing).await {
@@ -147,7 +147,7 @@ impl Films {
             })?;
             data.map(|data| data.concat().into()).ok_or_else(missing)
         };
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = node::task::spawn_blocking(read).await;
         Some(read.unwrap_or_else(|error| Err(io::Error::other(error))))
     }
 }

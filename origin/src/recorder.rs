@@ -201,13 +201,13 @@ impl Recorder {
             move || known.orders.all(),
             async move |theirs| {
                 let (recorder, hub) = (recorder.clone(), hub.clone());
-                let learned = tokio::task::spawn_blocking(move || recorder.order(&hub, theirs));
+                let learned = node::task::spawn_blocking(move || recorder.order(&hub, theirs));
                 if let Ok(Err(error)) = learned.await {
                     orders::complain(&error);
                 }
             },
         );
-        lock(&this.exchange).spawn(exchange);
+        lock(&this.exchange).spawn(node::task::boxed(exchange));
         Ok(this)
     }
 
@@ -363,7 +363,7 @@ impl Recorder {
         self.shared.is_over.store(true, Ordering::Relaxed);
         self.shared.wake_reader();
         let threads = std::mem::take(&mut *lock(&self.threads));
-        let ended = tokio::task::spawn_blocking(move || {
+        let ended = node::task::spawn_blocking(move || {
             for thread in threads {
                 let _ = thread.join();
             }
@@ -373,7 +373,7 @@ impl Recorder {
         }
         let files = lock(&self.files).take();
         if let Some(thread) = files {
-            let ended = tokio::task::spawn_blocking(move || thread.join());
+            let ended = node::task::spawn_blocking(move || thread.join());
             if tokio::time::timeout(files::STOP_TIMEOUT, ended)
                 .await
                 .is_err()

@@ -61,7 +61,7 @@ fn run(flags: &Flags) -> Result<(), Failure> {
 async fn accept(listener: TcpListener, joined: mpsc::Sender<Socket>) {
     while let Ok((tcp, _)) = listener.accept().await {
         let joined = joined.clone();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             // A player that fails to join is reported by the players' process.
             if let Ok(Some((_, Admitted::Player(socket)))) = admit(tcp).await {
                 let _ = joined.send(socket);

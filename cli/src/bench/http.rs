@@ -238,7 +238,7 @@ async fn watch(
         let at = began + Duration::from_secs(1) * index / flags.ramp;
         tokio::time::sleep_until(at.into()).await;
         let (tally, stream) = (tally.clone(), index % flags.streams);
-        watching.push(tokio::task::spawn_local(async move {
+        watching.push(node::task::spawn_local(async move {
             // Only the server ends a connection.
             let _ = players::watch(&tally, protocol, stream).await;
             tally.lost.set(tally.lost.get() + 1);

@@ -73,7 +73,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         r#"{"allow":true}"#
     };
     let router = Router::new().fallback(answer);
-    tokio::task::spawn_local(async move { axum::serve(listener, router).await });
+    node::task::spawn_local(async move { axum::serve(listener, router).await });
     let mut variants = variants(folder.path(), back_end).map_err(here)?;
 
     let mut origin = Command::new(this_program()?);

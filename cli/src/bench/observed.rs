@@ -185,7 +185,7 @@ impl Sink {
         let serving = link::server(&link::Settings::default())
             .add_routes(tonic::service::Routes::from(router))
             .serve_with_incoming(listener.incoming());
-        tokio::task::spawn_local(serving);
+        node::task::spawn_local(serving);
         Ok(Self { addr, spans })
     }
 

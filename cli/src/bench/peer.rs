@@ -195,7 +195,7 @@ impl Peer {
                 }
             }
             // Later output must not fill the pipe.
-            tokio::task::spawn_local(
+            node::task::spawn_local(
                 async move { while let Ok(Some(_)) = lines.next_line().await {} },
             );
             Some((addr?, http))

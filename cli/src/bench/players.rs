@@ -104,7 +104,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
             }
             None => PlayStart::LiveOrRecorded,
         };
-        watching.push(tokio::task::spawn_local(async move {
+        watching.push(node::task::spawn_local(async move {
             let error = viewer::watch(&tally, (&stream, start), closely).await;
             tally.lost.borrow_mut().push(error.to_string());
         }));

@@ -15,8 +15,9 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use node::task::spawn_local;
 use tokio::process::Command;
-use tokio::task::{JoinHandle, LocalSet, spawn_local};
+use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::sleep;
 
 use self::client::{Client, Purpose, SharedState};

@@ -166,7 +166,7 @@ async fn fan_out(ours: &ours::Selvage, flags: &Flags) -> Result<(), Failure> {
     let alone = ours.fan_out(0, value, writes, EVERY).await?;
     let mut fanout = ours.fan_out(subscribers, value, writes, EVERY).await?;
     let floor = move || floor::fan_out(subscribers, value, writes, EVERY);
-    let floor = tokio::task::spawn_blocking(floor)
+    let floor = node::task::spawn_blocking(floor)
         .await
         .map_err(|error| Failure::Ended(error.to_string()))?
         .map_err(|source| here("cannot measure the floor", source))?;

@@ -76,7 +76,7 @@ impl Origins {
                 killer: Mutex::default(),
             });
             let ended = member.start().await?;
-            tasks.spawn(keep(member.clone(), ended));
+            tasks.spawn(node::task::boxed(keep(member.clone(), ended)));
             members.push(member);
         }
         Ok(Self { members, tasks })

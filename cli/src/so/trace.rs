@@ -57,7 +57,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             () = sleep_until(until) => return object.close().await,
             event = object.next() => object.print(&event?)?,
             _ = clock.tick() => {
-                writes.spawn(stamp(object.mc.clone(), path.clone()));
+                writes.spawn(node::task::boxed(stamp(object.mc.clone(), path.clone())));
             }
             Some(written) = writes.join_next() => match written {
                 // Without a server, each new time replaces the last one.

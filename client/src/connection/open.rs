@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
+use std::pin::Pin;
 use std::time::Instant;
 
 use amf::Value;
@@ -62,27 +63,34 @@ impl Connection {
         Err(Error::Disconnected)
     }
 
-    async fn open_one(target: &Target, options: &Options, own: UdpOptions) -> Result<Self, Error> {
-        if target.scheme.without_datagrams().is_none() {
-            let io = dial::dial(target, options).await?;
-            return Self::over(io, target, options).await;
-        }
-        let addrs = dial::resolve(target).await?;
-        let error = match Datagrams::open(target, &addrs, options, own).await {
-            Ok(datagrams) => {
-                let wire = Wire::Flows(Box::new(datagrams));
-                return Self::begin(wire, target, options).await;
+    // Boxed: the body of an `async fn` is compiled again in each crate that awaits it.
+    fn open_one<'a>(
+        target: &'a Target,
+        options: &'a Options,
+        own: UdpOptions,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, Error>> + Send + 'a>> {
+        Box::pin(async move {
+            if target.scheme.without_datagrams().is_none() {
+                let io = dial::dial(target, options).await?;
+                return Self::over(io, target, options).await;
             }
-            Err(error) => error,
-        };
-        let Some(to) = options.fallback_of(target) else {
-            return Err(error);
-        };
-        let io = dial::dial(&to, options).await?;
-        let mut connection = Self::over(io, &to, options).await?;
-        let why = error.to_string();
-        connection.fell_back = Some(Box::new(FellBack { to, why }));
-        Ok(connection)
+            let addrs = dial::resolve(target).await?;
+            let error = match Datagrams::open(target, &addrs, options, own).await {
+                Ok(datagrams) => {
+                    let wire = Wire::Flows(Box::new(datagrams));
+                    return Self::begin(wire, target, options).await;
+                }
+                Err(error) => error,
+            };
+            let Some(to) = options.fallback_of(target) else {
+                return Err(error);
+            };
+            let io = dial::dial(&to, options).await?;
+            let mut connection = Self::over(io, &to, options).await?;
+            let why = error.to_string();
+            connection.fell_back = Some(Box::new(FellBack { to, why }));
+            Ok(connection)
+        })
     }
 
     /// As [`Self::open`], over an open byte stream. The target only supplies the parameters of

@@ -271,11 +271,11 @@ impl BackEnd {
         };
         if about == About::Recorded {
             // The next publisher need not wait for it.
-            self.0.runtime.spawn(async move {
+            self.0.runtime.spawn(node::task::boxed(async move {
                 let _place = place;
                 tokio::time::sleep(RECORDED_AFTER).await;
                 inner.tell(&question, about).await;
-            });
+            }));
             return;
         }
         let line = Line::of(&question);

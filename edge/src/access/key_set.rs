@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// one stays. Must be called within a tokio runtime.
 pub(super) fn follow(address: Address) -> watch::Receiver<String> {
     let (sender, receiver) = watch::channel(String::new());
-    tokio::spawn(async move {
+    node::task::spawn(async move {
         let mut is_reported = false;
         while !sender.is_closed() {
             let host = address.host();

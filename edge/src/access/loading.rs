@@ -63,7 +63,7 @@ pub(super) fn follow(
     let mut servers = Servers::new(&config)?;
     let rules = in_force(&config, &files, &servers, &issued)?;
     let (sender, receiver) = watch::channel(Arc::new(rules));
-    tokio::spawn(async move {
+    node::task::spawn(async move {
         let mut is_reported = false;
         loop {
             let has_files = configured.borrow().files().next().is_some();
@@ -130,7 +130,7 @@ where
 {
     // The disk may be slow.
     let read = || async {
-        let reading = tokio::task::spawn_blocking(read.clone());
+        let reading = node::task::spawn_blocking(read.clone());
         reading.await.unwrap_or_else(|_| read())
     };
     let mut now = read().await?;

@@ -261,7 +261,7 @@ async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
             }
             for action in &actions {
                 if let Some(Action::Pipe(number)) = action.action {
-                    tokio::spawn(pipe::open(client.clone(), shared.tunnels.clone(), number));
+                    node::task::spawn(pipe::open(client.clone(), shared.tunnels.clone(), number));
                 }
             }
             if !actions.is_empty() {

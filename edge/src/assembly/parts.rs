@@ -197,18 +197,20 @@ impl Parts {
         .with_groups(&peers);
         status.watch(&metrics, edge_metrics.clone());
         status.watch_streams(&metrics, config.metrics);
-        tasks.spawn(status.clone().report_load(load));
+        tasks.spawn(node::task::boxed(status.clone().report_load(load)));
         let condition = health.condition("an origin is reachable");
-        tasks.spawn(watch_origins(origins, condition));
+        tasks.spawn(node::task::boxed(watch_origins(origins, condition)));
 
         let condition = health.condition("no other edge has its name");
         let (addresses, check) = name_check::once_free(link.clone(), addresses, condition);
-        tasks.spawn(check);
+        tasks.spawn(node::task::boxed(check));
 
         let decisions = Decisions::new(link.clone(), access.clone(), status.clone(), requests);
-        tasks.spawn(decisions.run(addresses.clone()));
+        tasks.spawn(node::task::boxed(decisions.run(addresses.clone())));
 
-        tasks.spawn(tunnels.run(link.clone(), addresses.clone()));
+        tasks.spawn(node::task::boxed(
+            tunnels.run(link.clone(), addresses.clone()),
+        ));
 
         let witness = Witness {
             status: status.clone(),
@@ -223,7 +225,7 @@ impl Parts {
             clients,
             (tunnels.clone(), witness.into_answers()),
         );
-        tasks.spawn(apps_task.run());
+        tasks.spawn(node::task::boxed(apps_task.run()));
 
         let peers_task = Peers::new(
             (config.rtmfp.clone(), access.clone()),
@@ -233,7 +235,7 @@ impl Parts {
             addresses.clone(),
         );
         peers_task.watch(&metrics);
-        tasks.spawn(peers_task.run());
+        tasks.spawn(node::task::boxed(peers_task.run()));
 
         let (events, log) = mpsc::unbounded_channel();
         let mut ledger = ledger::replica::Setup::new(id, seed);
@@ -268,7 +270,7 @@ impl Parts {
             Arc::new(shards.iter().cloned().collect()),
             reachable,
         );
-        tasks.spawn(streams_task.run());
+        tasks.spawn(node::task::boxed(streams_task.run()));
         Ok(Self {
             seed,
             permits,
@@ -279,7 +281,7 @@ impl Parts {
             threads,
             streams,
             peers,
-            replica: tokio::spawn(replica_task.run()),
+            replica: node::task::spawn(replica_task.run()),
             tasks,
         })
     }

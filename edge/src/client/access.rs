@@ -154,7 +154,7 @@ impl Client {
     /// Keeps a place, until another client wants it and this one is not alive.
     fn keep(self: &Rc<Self>, mut place: Place) -> AbortHandle {
         let client = Rc::downgrade(self);
-        let keeping = tokio::task::spawn_local(async move {
+        let keeping = node::task::spawn_local(async move {
             loop {
                 let news = place.news().await;
                 let Some(client) = client.upgrade() else {
@@ -193,7 +193,7 @@ impl Client {
     /// Closes the connection when the back end does not allow a stream any more.
     fn check(self: &Rc<Self>, stream: StreamId, check: Check) -> AbortHandle {
         let client = Rc::downgrade(self);
-        let checking = tokio::task::spawn_local(async move {
+        let checking = node::task::spawn_local(async move {
             let media_time = || {
                 let client = client.upgrade();
                 client.map_or(0, |client| client.state.borrow().media_time(stream))
@@ -265,7 +265,7 @@ impl State {
                 };
                 self.wait(stream, Asking { request, asked });
                 let (client, places) = (own.clone(), own.context.settings.access.places().clone());
-                tokio::task::spawn_local(async move {
+                node::task::spawn_local(async move {
                     let place = places.take_in_time(&wanted).await;
                     client.handle_place((request, stream), place);
                 });
@@ -286,7 +286,7 @@ impl State {
         let key = asked.key.clone();
         self.wait(stream, Asking { request, asked });
         let client = own.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             let answer = back_end.ask(key, question).await;
             client.handle_answer((request, stream), answer);
         });
@@ -362,7 +362,7 @@ impl State {
         }
         self.questions += 1;
         let client = own.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             tokio::time::sleep(delay).await;
             client.update(|state, now| {
                 state.questions -= 1;

@@ -37,7 +37,7 @@ impl Client {
         go_on: impl FnOnce(&Rc<Self>, &mut State, Found, Instant) + 'static,
     ) {
         let (client, key) = (self.clone(), key.clone());
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             let found = client.context.settings.library.find_newest(&key).await;
             client.update(|state, now| {
                 if state.ending.is_none() {
@@ -51,7 +51,7 @@ impl Client {
     fn load(self: &Rc<Self>, id: StreamId, key: StreamKey, piece: Piece) {
         let client = Rc::downgrade(self);
         let library = self.context.settings.library.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             let content = library.load(&key, &piece).await;
             let Some(client) = client.upgrade() else {
                 return;
@@ -68,7 +68,7 @@ impl Client {
     fn grow(self: &Rc<Self>, id: StreamId, key: StreamKey, after: Duration) {
         let client = Rc::downgrade(self);
         let library = self.context.settings.library.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             tokio::time::sleep(after).await;
             let found = library.find_newest(&key).await;
             let Some(client) = client.upgrade() else {
@@ -150,7 +150,7 @@ impl State {
         }
         let (client, key) = (Rc::downgrade(own), key.clone());
         let library = own.context.settings.library.clone();
-        tokio::task::spawn_local(async move {
+        node::task::spawn_local(async move {
             let mut patience = LIVE_PATIENCE;
             loop {
                 tokio::time::sleep(patience).await;

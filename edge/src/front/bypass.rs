@@ -76,11 +76,11 @@ impl Bypass {
         // Tasks of their own: one is woken for each picture, the other hardly ever. They are dropped with the body when the
         // client has left.
         let mut tasks = JoinSet::new();
-        tasks.spawn(end);
-        tasks.spawn(async move {
+        tasks.spawn(node::task::boxed(end));
+        tasks.spawn(node::task::boxed(async move {
             self.turn.begins.notified().await;
             write(Chunks { to: self, alive }).await;
-        });
+        }));
         let written = async move {
             turn.is_wanted.store(true, Ordering::Relaxed);
             tasks.join_next().await;

@@ -127,10 +127,10 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
                 let (body, ending) = abortable((format.encode)(reader));
                 // Checked in a task of its own, so that media does not pass through the check.
                 let mut check = JoinSet::new();
-                check.spawn(async move {
+                check.spawn(node::task::boxed(async move {
                     admitted.refused().await;
                     ending.abort();
-                });
+                }));
                 let body = body.map(move |bytes| {
                     // Held until the response ends.
                     let _ = (&place, &check);

@@ -327,7 +327,7 @@ impl Feed {
             sound: Notify::new(),
         });
         let mut sound = JoinSet::new();
-        sound.spawn(release_sound(shared.clone()));
+        sound.spawn(node::task::boxed(release_sound(shared.clone())));
         Self {
             _subscription: streams.subscribe_with(wanted, shared.clone(), None),
             shared,

@@ -96,7 +96,7 @@ impl Attach {
     /// Attaches to one of the addresses. Must be called within a tokio runtime.
     pub(super) fn new(setup: LinkSetup, addresses: watch::Receiver<Addresses>) -> Self {
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
-        let task = tokio::spawn(keep(setup, addresses.clone(), sender));
+        let task = node::task::spawn(keep(setup, addresses.clone(), sender));
         Self {
             addresses,
             events,

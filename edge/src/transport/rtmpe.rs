@@ -41,7 +41,7 @@ pub(super) async fn open(
     let (pipe, mut ours) = tokio::io::duplex(PIPE);
     ours.write_u8(VERSION).await?;
     ours.write_all(&[0; BLOCK_LEN]).await?;
-    tokio::spawn(carry(client, ours, ciphers));
+    node::task::spawn(carry(client, ours, ciphers));
     Ok(pipe)
 }
 

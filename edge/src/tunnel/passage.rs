@@ -191,7 +191,7 @@ impl Passage {
                     return;
                 };
                 let (out, response) = (out.clone(), serve(request));
-                tokio::spawn(async move {
+                node::task::spawn(async move {
                     let _place = place;
                     let body = Some(Body::Response(response.await));
                     let _ = out.send(TunnelMessage { edge, id, body }).await;

@@ -132,7 +132,7 @@ impl Tunnels {
             asked: Mutex::new(Instant::now()),
         });
         lock(&self.0.sessions).insert(name.clone(), session);
-        tokio::spawn(forget(self.clone(), name.clone()));
+        node::task::spawn(forget(self.clone(), name.clone()));
         Some(name)
     }
 

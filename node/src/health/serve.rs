@@ -19,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::limits::{ACCEPT_PAUSE, HTTP_CONNECTIONS, HTTP_SILENCE};
+use crate::task::Boxed;
 
 /// A bound HTTP listener that does not answer yet.
 #[derive(Debug)]
@@ -55,15 +56,22 @@ impl Server {
     /// # Errors
     /// The listener fails.
     pub async fn run(self, stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+        self.serve(Box::pin(stop)).await
+    }
+
+    /// Not generic, so that the HTTP server is compiled once.
+    fn serve(self, stop: Boxed<'static, ()>) -> Boxed<'static, io::Result<()>> {
         let bounded = Bounded {
             listener: self.listener,
             places: Arc::new(Semaphore::new(HTTP_CONNECTIONS)),
         };
         let router = self.router;
         let service = router.into_make_service_with_connect_info::<ClientAddr>();
-        axum::serve(bounded, service)
-            .with_graceful_shutdown(stop)
-            .await
+        Box::pin(
+            axum::serve(bounded, service)
+                .with_graceful_shutdown(stop)
+                .into_future(),
+        )
     }
 }
 

@@ -122,9 +122,11 @@ impl Listener {
         let (accepted, connections) = mpsc::channel(limits::ACCEPTED_WAITING);
         let tls = self.tls.map(TlsAcceptor::from);
         let accepting = match self.socket {
-            Socket::Tcp(listener, _) => tokio::spawn(accept_tcp(listener, tls, accepted)),
-            Socket::Unix(listener, file) => tokio::spawn(accept_unix(listener, file, accepted)),
-            Socket::Duplex(listener) => tokio::spawn(accept_duplex(listener, accepted)),
+            Socket::Tcp(listener, _) => crate::task::spawn(accept_tcp(listener, tls, accepted)),
+            Socket::Unix(listener, file) => {
+                crate::task::spawn(accept_unix(listener, file, accepted))
+            }
+            Socket::Duplex(listener) => crate::task::spawn(accept_duplex(listener, accepted)),
         };
         Incoming {
             connections,
@@ -200,7 +202,12 @@ async fn accept_tcp(listener: TcpListener, tls: Option<TlsAcceptor>, accepted: m
             None => room.send(Io::tcp(io).at(place)),
             Some(tls) => {
                 drop(room);
-                handshakes.spawn(handshake(tls.clone(), io, place, accepted.clone()));
+                handshakes.spawn(crate::task::boxed(handshake(
+                    tls.clone(),
+                    io,
+                    place,
+                    accepted.clone(),
+                )));
             }
         }
     }

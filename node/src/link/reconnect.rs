@@ -232,9 +232,10 @@ impl PerAddress {
         self.by_address.retain(|_, task| !task.is_finished());
         for address in listed.iter() {
             if !self.by_address.contains_key(address) {
-                let task = self
-                    .tasks
-                    .spawn(start(address.clone(), self.listed.clone()));
+                let task = self.tasks.spawn(crate::task::boxed(start(
+                    address.clone(),
+                    self.listed.clone(),
+                )));
                 self.by_address.insert(address.clone(), task);
             }
         }

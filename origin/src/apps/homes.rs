@@ -133,7 +133,7 @@ impl Homes {
             match &holder {
                 // It was written.
                 None => {
-                    tokio::spawn(watch(at.clone(), own, news, inbox));
+                    node::task::spawn(watch(at.clone(), own, news, inbox));
                     return Ok(Home::Here(Lease { _member: member }));
                 }
                 Some(other) => debug!(instance = %at, ?before, ?other, "another origin was faster"),

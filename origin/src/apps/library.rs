@@ -59,13 +59,13 @@ impl Library {
             // Edges must know from the beginning.
             library.look();
             let follower = Arc::downgrade(&library.0);
-            tokio::spawn(async move {
+            node::task::spawn(async move {
                 loop {
                     tokio::time::sleep(EVERY).await;
                     let Some(inner) = follower.upgrade() else {
                         return;
                     };
-                    let looking = tokio::task::spawn_blocking(move || Self(inner).look());
+                    let looking = node::task::spawn_blocking(move || Self(inner).look());
                     let _ = looking.await;
                 }
             });

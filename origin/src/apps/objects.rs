@@ -99,7 +99,9 @@ impl Objects {
         let inbox = inbox.get_or_insert_with(|| {
             let (inbox, requests) = mpsc::unbounded_channel();
             let raft = self.0.raft.clone();
-            self.0.runtime.spawn(Task::run(raft, requests));
+            self.0
+                .runtime
+                .spawn(node::task::boxed(Task::run(raft, requests)));
             inbox
         });
         let _ = inbox.send(request);

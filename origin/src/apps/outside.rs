@@ -175,7 +175,10 @@ impl Outside {
         F: Future<Output = ()> + Send + 'static,
     {
         let (orders, receiver) = mpsc::unbounded_channel();
-        let task = self.runtime.spawn(task(receiver)).abort_handle();
+        let task = self
+            .runtime
+            .spawn(node::task::boxed(task(receiver)))
+            .abort_handle();
         Running {
             orders,
             task: Some(task),
@@ -201,7 +204,7 @@ impl Outside {
                 }
                 Some(Connection::Http(gateway)) => {
                     let call = gateway.call(self.web.clone(), self.reporter(), call, method, args);
-                    self.runtime.spawn(call);
+                    self.runtime.spawn(node::task::boxed(call));
                 }
                 None => {}
             },
@@ -241,14 +244,14 @@ impl Outside {
             } => {
                 let reporter = self.reporter();
                 let sent = self.web.clone().send(method, address, headers, body);
-                self.runtime.spawn(async move {
+                self.runtime.spawn(node::task::boxed(async move {
                     let (status, body) = sent.await;
                     reporter.say(Event::Http {
                         request,
                         status,
                         body,
                     });
-                });
+                }));
             }
             Action::OpenSocket {
                 socket,

@@ -86,7 +86,7 @@ impl Pipes {
             return Err(Status::not_found("nobody waits for this connection"));
         }
         let (read, mut write) = tokio::io::split(ours);
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             while let Ok(Some(PipeData { data, .. })) = incoming.message().await {
                 if write.write_all(&data).await.is_err() {
                     return;

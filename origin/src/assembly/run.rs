@@ -32,7 +32,11 @@ impl Origin {
     ///
     /// # Errors
     /// A listener failed, or the log.
-    pub async fn run(self, drain: Drain) -> Result<(), RunError> {
+    pub fn run(self, drain: Drain) -> node::task::Boxed<'static, Result<(), RunError>> {
+        Box::pin(self.serve_until(drain))
+    }
+
+    async fn serve_until(self, drain: Drain) -> Result<(), RunError> {
         let Self {
             id,
             config,
@@ -59,8 +63,8 @@ impl Origin {
             Some((server, health, not_ready)) => {
                 health.started();
                 let condition = health.condition("up to date with the cluster");
-                tokio::spawn(watch_readiness(lead.clone(), raft.clone(), condition));
-                let server = tokio::spawn(server.run(stopped.draining()));
+                node::task::spawn(watch_readiness(lead.clone(), raft.clone(), condition));
+                let server = node::task::spawn(server.run(stopped.draining()));
                 (Some(server), not_ready)
             }
             None => (None, Drain::new()),
@@ -68,11 +72,15 @@ impl Origin {
         // In sets, so that the tasks end with this future.
         let mut admin_server = JoinSet::new();
         if let Some(server) = admin {
-            admin_server.spawn(server.run(stopped.draining()));
+            admin_server.spawn(node::task::boxed(server.run(stopped.draining())));
         }
         let mut membership = JoinSet::new();
         let leaving = either(drain.draining(), admin_drain.draining());
-        membership.spawn(raft_task.run(log, leaving, stopped.draining()));
+        membership.spawn(node::task::boxed(raft_task.run(
+            log,
+            leaving,
+            stopped.draining(),
+        )));
 
         let recorder = Recorder::start(&config, &hub, &raft).map_err(RunError::Recorder)?;
         let apps = Apps::new(
@@ -86,10 +94,10 @@ impl Origin {
             let parts = (raft.clone(), hub.clone());
             let cluster =
                 fms::Cluster::new(parts, (apps.clone(), witnesses.clone()), metrics.clone());
-            admin_server.spawn(async move {
+            admin_server.spawn(node::task::boxed(async move {
                 port.serve(cluster).await;
                 Ok(())
-            });
+            }));
         }
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());

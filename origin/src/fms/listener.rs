@@ -40,12 +40,12 @@ pub(super) async fn serve(listener: TcpListener, service: Service) {
         match listener.accept().await {
             Ok((socket, peer)) => {
                 let service = service.clone();
-                clients.spawn(async move {
+                clients.spawn(node::task::boxed(async move {
                     let _place = place;
                     if let Err(error) = answer(socket, peer, service).await {
                         debug!(%peer, %error, "a client of the administration API was interrupted");
                     }
-                });
+                }));
             }
             Err(error) => {
                 warn!(%error, "cannot accept a client of the administration API");

@@ -53,7 +53,7 @@ impl Logs {
             is_live,
             (stream, self.sink.clone()),
         );
-        let task = tokio::spawn(follow).abort_handle();
+        let task = node::task::spawn(follow).abort_handle();
         if let Some(before) = self.followed.insert(stream, task) {
             before.abort();
         }

@@ -425,7 +425,7 @@ impl Methods {
         let own = self.cluster.apps().clone();
         let name = app.clone();
         // It reads files, and evaluates them.
-        let here = tokio::task::spawn_blocking(move || own.reload(&name)).await;
+        let here = node::task::spawn_blocking(move || own.reload(&name)).await;
         let here = here.map_err(|error| failed(error.to_string()))?;
         let here = here.map_err(|failure| failed(failure.to_string()))?;
         let reload = AppReload {

@@ -82,7 +82,7 @@ impl Users {
             // It is never closed.
             let _turn = self.0.checks.acquire().await.ok()?;
             let users = self.clone();
-            let checking = tokio::task::spawn_blocking(move || users.check(&name, &password));
+            let checking = node::task::spawn_blocking(move || users.check(&name, &password));
             checking.await.ok()?
         };
         let rights = check.await;

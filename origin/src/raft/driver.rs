@@ -161,7 +161,7 @@ impl Driver {
             return Err(ended.err().unwrap_or(Error::Unknown));
         }
         // The thread may be in a sync, which cannot be interrupted.
-        let log = tokio::task::spawn_blocking(move || worker.finish()).await;
+        let log = node::task::spawn_blocking(move || worker.finish()).await;
         ended.map(|ended| (ended, log.ok().flatten()))
     }
 
@@ -357,7 +357,7 @@ impl Driver {
                     self.worker.submit(Job::Save(record::snapshot(state)));
                 }
                 Output::Discarded(state) => {
-                    tokio::task::spawn_blocking(move || drop(state));
+                    node::task::spawn_blocking(move || drop(state));
                 }
                 // The log keeps the entries behind its older snapshot, which are more.
                 Output::Compacted { .. } => {}

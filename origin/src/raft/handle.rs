@@ -338,7 +338,7 @@ impl RaftHandle {
         if let Some(known) = known.filter(|(of, _)| *of == state.index()) {
             return Ok(known);
         }
-        let digest = tokio::task::spawn_blocking(move || (state.index(), state.digest()));
+        let digest = node::task::spawn_blocking(move || (state.index(), state.digest()));
         let digest = digest.await.map_err(|_| shutting_down())?;
         *known = Some(digest);
         Ok(digest)

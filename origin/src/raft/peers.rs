@@ -248,7 +248,7 @@ impl Peers {
         }
         peer.snapshots += 1;
         let nth = peer.snapshots;
-        peer.snapshot = Some(tokio::spawn(async move {
+        peer.snapshot = Some(node::task::spawn(async move {
             tracing::info!(%to, index, "sending a snapshot");
             let delivered = match addresses.find(to) {
                 Some(address) => deliver(&connector, &address, hello, message, index, state).await,
@@ -297,7 +297,7 @@ impl Peers {
             );
             Peer {
                 queue,
-                task: tokio::spawn(stream),
+                task: node::task::spawn(stream),
                 snapshot: None,
                 snapshots: 0,
             }
@@ -378,7 +378,7 @@ async fn deliver(
     // it need not be held in memory as a whole.
     let measured = Arc::clone(&state);
     let measured =
-        tokio::task::spawn_blocking(move || measure(measured.as_ref(), &mut || Ok(()))).await;
+        node::task::spawn_blocking(move || measure(measured.as_ref(), &mut || Ok(()))).await;
     let Ok(Ok((bytes, crc32c))) = measured else {
         return Err(tonic::Status::aborted("this origin is shutting down"));
     };
@@ -398,7 +398,7 @@ async fn deliver(
         ..SnapshotPiece::default()
     };
     let (pieces, sent) = tokio::sync::mpsc::channel(PIECES_AHEAD);
-    tokio::task::spawn_blocking(move || {
+    node::task::spawn_blocking(move || {
         // It fails if the call has ended, which returns the reason.
         let _ = state.write::<()>(&mut |part| {
             for data in part.chunks(SNAPSHOT_PIECE_BYTES) {

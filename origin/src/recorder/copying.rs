@@ -58,7 +58,7 @@ impl Copying {
         let (pieces, queue) = mpsc::unbounded_channel::<(StreamKey, Finished)>();
         let shared = Arc::new(Shared::default());
         let known = shared.clone();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             let queue = UnboundedReceiverStream::new(queue);
             let copied = queue.for_each_concurrent(COPIES, async |(key, finished)| {
                 let piece = finished.piece;

@@ -77,7 +77,7 @@ impl Notices {
             elsewhere,
         };
         let (notices, queue) = mpsc::channel(NOTICES_MAX);
-        let task = tokio::spawn(run(Arc::new(server), queue));
+        let task = node::task::spawn(run(Arc::new(server), queue));
         Ok((Self(Some(notices)), Sending(Some(task))))
     }
 
@@ -106,7 +106,7 @@ async fn run(server: Arc<Server>, mut queue: mpsc::Receiver<(StreamKey, Epoch, E
             break;
         };
         let server = server.clone();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             server.tell(&key, epoch, &event).await;
             drop(place);
         });

@@ -44,7 +44,7 @@ impl Uploading {
             bucket,
             wake: Notify::new(),
         });
-        let task = tokio::spawn(run(mover.clone()));
+        let task = node::task::spawn(run(mover.clone()));
         Self {
             mover,
             task: Mutex::new(Some(task)),
@@ -148,6 +148,6 @@ pub(crate) fn plain(error: object_store::Error) -> io::Error {
 async fn in_thread<T: Send + 'static>(
     act: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let done = tokio::task::spawn_blocking(act).await;
+    let done = node::task::spawn_blocking(act).await;
     done.map_err(io::Error::other)?
 }

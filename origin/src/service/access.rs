@@ -173,7 +173,7 @@ impl access_server::Access for Service {
         let (mut access, mut lead) = (self.raft.access(), self.lead.clone());
         let have = request.get_ref().have;
         let (sender, messages) = mpsc::channel(AHEAD);
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             let mut told: Option<(Access, bool)> = None;
             loop {
                 let behind = lead.borrow_and_update().state != MemberState::UpToDate;

@@ -180,7 +180,7 @@ impl AppsService for Service {
                 sent = out.send(Ok(message)).await;
             }
         };
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             tokio::select! {
                 () = service.read(link, incoming) => {}
                 () = write => {}
@@ -208,7 +208,7 @@ impl AppsService for Service {
         let (out, questions) = mpsc::channel(OUT_QUEUE);
         let (witnesses, stopped) = (self.witnesses.clone(), self.stopped.clone());
         let incoming = request.into_inner();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             tokio::select! {
                 () = witnesses.attend(incoming, out) => {}
                 () = stopped.draining() => {}
@@ -234,7 +234,7 @@ impl AppsService for Service {
         }
         let apps = self.apps.clone();
         // It reads files, and evaluates them.
-        let reloaded = tokio::task::spawn_blocking(move || apps.reload(&app)).await;
+        let reloaded = node::task::spawn_blocking(move || apps.reload(&app)).await;
         match reloaded {
             Ok(Ok(instances)) => Ok(Response::new(AppReloaded { instances })),
             Ok(Err(failure)) => Err(Status::failed_precondition(failure.to_string())),

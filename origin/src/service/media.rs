@@ -55,7 +55,9 @@ impl Media for Service {
         let shared = (Arc::clone(&self.hub), self.recorder.clone());
         let session = Session::new(self.id.clone(), shared, link, outbox.clone());
         // The task ends with the link: dropping the writer ends the outbox.
-        tokio::spawn(read(session, Arc::clone(&outbox), request.into_inner()).instrument(span));
+        node::task::spawn(
+            read(session, Arc::clone(&outbox), request.into_inner()).instrument(span),
+        );
         let writer = Writer::new(self.id.clone(), Arc::clone(&self.hub), link, outbox);
         Ok(Response::new(Box::pin(writer.into_stream())))
     }
@@ -84,7 +86,7 @@ async fn read(mut session: Session, outbox: Arc<Outbox>, mut incoming: Streaming
     if let Some(until) = session.close(now()) {
         // The names stay reserved for their publishers until then.
         let hub = Arc::downgrade(&hub);
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             tokio::time::sleep_until(until.into()).await;
             if let Some(hub) = hub.upgrade() {
                 hub.expire(until);

@@ -179,7 +179,7 @@ impl Peers for Service {
             link
         };
         let (shared, mut incoming) = (self.shared.clone(), request.into_inner());
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             let outcome = tokio::select! {
                 outcome = read(&shared, link, &mut incoming) => outcome,
                 // It was replaced or silent, or this origin shuts down.

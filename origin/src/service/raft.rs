@@ -124,7 +124,7 @@ impl Raft for Service {
         // Data that the new state shares with the current one is not stored twice.
         let like = self.raft.state().await?;
         let (pieces, mut waiting) = mpsc::channel(PIECES_AHEAD);
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = node::task::spawn_blocking(move || {
             State::read(&mut || waiting.blocking_recv(), Some(&like))
         });
         let (mut bytes, mut crc32c) = (0, 0);

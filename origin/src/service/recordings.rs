@@ -75,7 +75,7 @@ impl Service {
         act: impl FnOnce(&Recorder) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
         let recorder = self.recorder.clone();
-        let done = tokio::task::spawn_blocking(move || act(&recorder)).await;
+        let done = node::task::spawn_blocking(move || act(&recorder)).await;
         done.map_err(|_| Status::internal("reading recordings failed"))?
             .map_err(|error| status(&error))
     }

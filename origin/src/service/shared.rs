@@ -56,7 +56,7 @@ impl Shared for Service {
         tracing::debug!(attach = attach.0, "edge attaches");
         let (raft, mut incoming, reading) =
             (self.raft.clone(), request.into_inner(), queue.clone());
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             let end = tokio::select! {
                 end = read(&raft, attach, &mut incoming) => end,
                 () = reading.ended() => QueueEnd::Finished,

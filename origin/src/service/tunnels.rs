@@ -102,7 +102,7 @@ impl Tunnels for Service {
         };
         self.edges().insert(edge.clone(), queue.clone());
         let service = self.clone();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             tokio::select! {
                 () = service.read(&edge, &queue, incoming) => {}
                 () = queue.out.closed() => {}

@@ -9,10 +9,11 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use model::StreamKey;
+use node::task::spawn_local;
 use rtmp::{Carrier, Message, MessageKind};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 
 use super::client::{Admitted, STREAM, Socket, admit, chunk_size};
 use crate::exit::{self, Failure};

@@ -87,7 +87,7 @@ pub(super) async fn join_and_leave(
     let mut tasks = Vec::new();
     for _ in 0..parallel {
         let (tally, done, name) = (Rc::clone(tally), Rc::clone(&done), name.clone());
-        tasks.push(tokio::task::spawn_local(async move {
+        tasks.push(node::task::spawn_local(async move {
             while Instant::now() < until {
                 let Ok(mut link) = Link::open(&tally, &name).await else {
                     continue;

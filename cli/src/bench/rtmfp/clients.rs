@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use tokio::task::{LocalSet, spawn_local};
+use node::task::spawn_local;
+use tokio::task::LocalSet;
 
 use super::client::{Purpose, SharedState};
 use super::{LONG, client, print, publish};

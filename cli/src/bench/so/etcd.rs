@@ -153,7 +153,7 @@ impl Etcd {
                 continue;
             };
             let key = Bytes::from(format!("bench/writer-{writer}"));
-            tasks.spawn(async move {
+            tasks.spawn(node::task::boxed(async move {
                 let mut sample = Sample::default();
                 let mut turn = 0_u64;
                 while Instant::now() < window.until {
@@ -165,7 +165,7 @@ impl Etcd {
                     sample.note(begun, window);
                 }
                 Ok(sample)
-            });
+            }));
         }
         Sample::collect(tasks, window, self.pids()).await
     }

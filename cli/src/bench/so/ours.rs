@@ -146,7 +146,7 @@ impl Selvage {
         let window = Window::new(seconds);
         let mut tasks = JoinSet::new();
         for (nc, (object, mut events)) in objects {
-            tasks.spawn(async move {
+            tasks.spawn(node::task::boxed(async move {
                 let _open = nc;
                 let mut sample = Sample::default();
                 let mut turn = 0_u64;
@@ -159,7 +159,7 @@ impl Selvage {
                     sample.note(begun, window);
                 }
                 Ok(sample)
-            });
+            }));
         }
         Sample::collect(tasks, window, self.pids()).await
     }
@@ -180,7 +180,7 @@ impl Selvage {
             let nc = self.connect(subscriber).await?;
             let (object, mut events) = use_object(&nc, &name).await?;
             let delivered = delivered.clone();
-            tasks.spawn(async move {
+            tasks.spawn(node::task::boxed(async move {
                 let _open = (nc, object);
                 while let Ok(event) = events.next().await {
                     if let ObjectEvent::Sync(sync) = event
@@ -189,7 +189,7 @@ impl Selvage {
                         return;
                     }
                 }
-            });
+            }));
         }
         let nc = self.connect(0).await?;
         let (object, mut events) = use_object(&nc, &name).await?;

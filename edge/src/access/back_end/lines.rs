@@ -59,7 +59,7 @@ impl Lines {
             waiting.insert(line.clone(), VecDeque::new());
         }
         let lines = self.clone();
-        runtime.spawn(async move {
+        runtime.spawn(node::task::boxed(async move {
             loop {
                 job.await;
                 match lines.next(&line) {
@@ -67,7 +67,7 @@ impl Lines {
                     None => return,
                 }
             }
-        });
+        }));
     }
 
     /// The next request in a line, which ends if there is none.

@@ -125,14 +125,14 @@ impl Observer {
             let Some(mut client) = clients.get(address).cloned() else {
                 continue;
             };
-            asked.spawn(async move {
+            asked.spawn(node::task::boxed(async move {
                 let request = StatusRequest {
                     live: true,
                     ..StatusRequest::default()
                 };
                 let answer = tokio::time::timeout(PATIENCE, client.status(request)).await;
                 Some(answer.ok()?.ok()?.into_inner())
-            });
+            }));
         }
         asked.join_all().await.into_iter().flatten().collect()
     }

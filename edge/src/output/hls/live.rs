@@ -79,7 +79,7 @@ impl Lives {
         });
         by_key.insert(key.clone(), live.clone());
         drop(by_key);
-        tokio::spawn(forget(self.clone(), key.clone(), live.clone()));
+        node::task::spawn(forget(self.clone(), key.clone(), live.clone()));
         Some(live)
     }
 }

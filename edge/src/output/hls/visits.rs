@@ -129,7 +129,7 @@ impl Visits {
             visits.push(visit.clone());
         }
         let by_player = self.by_player.clone();
-        tokio::spawn(async move {
+        node::task::spawn(async move {
             tokio::select! {
                 () = admitted.refused() => {}
                 () = visit.until_idle() => {}

@@ -218,7 +218,7 @@ impl Running {
             Action::Record { name, mode, .. } => {
                 let recordings = self.recordings();
                 let order = async move { recordings.order(&name, !mode.is_empty()).await };
-                self.outside.runtime().spawn(order);
+                self.outside.runtime().spawn(node::task::boxed(order));
             }
             Action::Play { .. }
             | Action::Stop { .. }
