@@ -1,1 +1,13 @@
-"""Makes the modules of this folder importable from the folders below."""
+"""Makes the modules of this folder importable from the folders below, and fails a required run that skips a test."""
+
+import os
+
+import pytest
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    is_required = os.environ.get("CI") or os.environ.get("SELVAGE_PODS") == "required"
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if is_required and reporter and reporter.stats.get("skipped"):
+        reporter.write_line("\nSkipped tests are failures, because CI or SELVAGE_PODS=required is set.", red=True)
+        session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED

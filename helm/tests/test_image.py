@@ -23,18 +23,19 @@ def last_stage(name):
 
 
 def test_the_image_contains_only_the_program():
+    """And the libraries of its player page."""
     compiled, ready = last_stage("Containerfile"), last_stage("Containerfile.program")
     for stage in (compiled, ready):
         assert stage[0] == "FROM scratch"
-        assert [line.split()[0] for line in stage[1:]] == ["COPY", "USER", "ENTRYPOINT"]
-        assert stage[1].split()[-1] == "/selvage"
-        assert stage[3] == 'ENTRYPOINT ["/selvage"]'
-    assert compiled[2:] == ready[2:], "both Containerfiles must result in the same image"
+        assert [line.split()[0] for line in stage[1:]] == ["COPY", "COPY", "USER", "ENTRYPOINT"]
+        assert [line.split()[-1] for line in stage[1:3]] == ["/usr/share/selvage/web", "/selvage"]
+        assert stage[4] == 'ENTRYPOINT ["/selvage"]'
+    assert compiled[3:] == ready[3:], "both Containerfiles must result in the same image"
 
 
 def test_the_image_and_the_chart_have_the_same_user():
     pod = render().origins()["spec"]["template"]["spec"]
-    user, group = last_stage("Containerfile.program")[2].split()[1].split(":")
+    user, group = last_stage("Containerfile.program")[3].split()[1].split(":")
     assert int(user) == pod["securityContext"]["runAsUser"]
     assert int(group) == pod["securityContext"]["runAsGroup"]
 
@@ -51,8 +52,7 @@ def test_the_program_is_compiled_from_the_lock_file_without_the_network():
 def test_the_image_is_compiled_with_the_toolchain_of_the_sources():
     """With another version, or with rust-toolchain.toml, rustup would download a second toolchain."""
     channel = re.search(r'channel = "(.*)"', (chart.ROOT / "rust-toolchain.toml").read_text()).group(1)
-    begin = instructions("Containerfile")[0]
-    assert begin == f"FROM docker.io/library/rust:{channel}-bookworm AS fetched"
+    assert f"FROM docker.io/library/rust:{channel}-bookworm AS fetched" in instructions("Containerfile")
     assert "rust-toolchain.toml" not in allowed()
 
 

@@ -25,6 +25,8 @@ NAMESPACE, DOMAIN = "media", "cluster.local"
 SERVICES = "10.96.0"
 # Responses must return through the same NAT, also between pods.
 MASQUERADE = "-m conntrack --ctstate DNAT -j MASQUERADE".split()
+# Until a pod has become ready, it is probed at this interval in seconds, and not at that of its template.
+EAGER = 0.3
 
 
 def until(what, condition, within=60):
@@ -352,15 +354,16 @@ class Pod:
                 failures += 1
                 if failures >= probe["failureThreshold"]:
                     self.become(False)
-            self.pause(probe["periodSeconds"])
+            self.pause(probe["periodSeconds"] if self.ready_since else EAGER)
 
     def asked_until_started(self, probe):
-        for _ in range(probe["failureThreshold"]):
+        end = time.monotonic() + probe["failureThreshold"] * probe["periodSeconds"]
+        while time.monotonic() < end:
             if self.ending or self.abandoned:
                 return False
             if self.ask("startupProbe", probe):
                 return True
-            self.pause(probe["periodSeconds"])
+            self.pause(EAGER)
         raise Failed(f"{self.name} does not start")
 
     def stay_alive(self):

@@ -47,7 +47,7 @@ def why_not():
     if os.geteuid() != 0:
         return "pods need root, for network namespaces and mounts"
     if packages := missing():
-        return f"pods need Debian's {' '.join(packages)}"
+        return f"pods need Debian's {' '.join(packages)}: run cluster-tests/peers/install-system pods"
     probe = subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, text=True, check=False)
     if probe.returncode != 0:
         return f"pods need the right to make namespaces: {probe.stderr.strip()}"
@@ -170,7 +170,3 @@ network_config_dir = "{self.folder}/networks"
             if mount.startswith(f"{self.folder}/"):
                 subprocess.run(["umount", "--lazy", mount], check=False)
         shutil.rmtree(self.folder, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    print(*missing())

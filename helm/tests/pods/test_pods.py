@@ -14,12 +14,14 @@ from chart import merged, render, values_of
 from kubernetes import until
 from load import Load
 
-def test_the_image_contains_one_static_file_and_runs_unprivileged(engine, program):
-    """Any other file would need updates."""
+def test_the_image_contains_one_static_file_and_runs_unprivileged(engine, program, libraries):
+    """Beside it are only the libraries of the player page. Any other file would need updates."""
     image = render().origins()["spec"]["template"]["spec"]["containers"][0]["image"]
     container = engine.command(["buildah", "from", image]).stdout.strip()
     root = chart.pathlib.Path(engine.command(["buildah", "mount", container]).stdout.strip())
-    assert [str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()] == ["selvage"]
+    web = {f"usr/share/selvage/web/{path.relative_to(libraries)}" for path in libraries.rglob("*") if path.is_file()}
+    assert {"usr/share/selvage/web/hls.js/LICENSE", "usr/share/selvage/web/mpegts.js/LICENSE"} < web
+    assert {str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()} == {"selvage", *web}
     engine.command(["buildah", "rm", container])
     told = json.loads(engine.run("image", "inspect", image))[0]["Config"]
     assert told["Entrypoint"] == ["/selvage"] and told["User"] == "65532:65532" and "Cmd" not in told
@@ -199,7 +201,7 @@ def ended_well(pods):
         assert pod.exit_code == 0 and pod.took < grace, f"{pod.name}: {pod.exit_code} after {pod.took:.1f} s of {grace} s\n{pod.said[-2000:]}"
 
 
-def test_publishers_need_a_key_which_changes_without_a_restart(engine, fabric):
+def test_publishers_need_a_key_which_changes_without_a_restart(engine, fabric, libraries):
     fabric.install({})
     load, secret = fabric.load, "demo-selvage-publish-key"
     first = load.publish("one")
@@ -227,6 +229,7 @@ def test_publishers_need_a_key_which_changes_without_a_restart(engine, fabric):
     viewer = load.watch("three")
     until("a key that an origin has issued publishes", lambda: viewer.bytes > 10_000)
     (edge,) = fabric.release.edges.pods
+    assert edge.get("/selvage/hls.js", 1935) == (200, (libraries / "hls.js/dist/hls.light.min.js").read_text())
     assert not fabric.release.edges.ended and engine.inspect(edge.full_name())["RestartCount"] == 0
 
 
