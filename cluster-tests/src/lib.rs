@@ -6,9 +6,9 @@
 //! * [`judge`]: checks that shared objects behaved like a single object on one server.
 //! * [`nemesis`]: injects faults into a cluster.
 //! * `tests/cluster/architecture.rs`: the dependencies between crates, and other checks of the sources.
-//! * `tests/lab_*.rs`: one file per guarantee of the product.
+//! * `tests/cluster`: one module per topic, and in it one file per guarantee of the product.
 //!
-//! `cluster-tests/run` installs the foreign programs and runs everything. No test sleeps, uses a
+//! `cluster-tests/run` installs the foreign programs and runs a [tier](lab::tier) of tests. No test sleeps, uses a
 //! fixed port, or is skipped if something is missing: it fails and says what to install.
 #![allow(
     clippy::unwrap_used,

@@ -41,6 +41,5 @@ pub use live::{Live, Pace, Viewer};
 pub use process::{Finished, Process};
 pub use settings::Settings;
 pub use until::{
-    PLAYER, SOON, pace, stays, stays_async, until, until_async, until_costly, until_seen,
-    until_some,
+    PLAYER, SOON, stays, stays_async, until, until_async, until_costly, until_seen, until_some,
 };

@@ -120,9 +120,3 @@ pub async fn stays_async(what: &str, period: Duration, mut holds: impl AsyncFnMu
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
-
-/// Pauses a peer that is intentionally slow, between two reads or writes. Never use it to wait
-/// for a condition.
-pub fn pace(pause: Duration) {
-    std::thread::sleep(pause);
-}

@@ -393,12 +393,19 @@ fn no_file_is_too_long() {
 #[test]
 fn no_test_is_ignored_and_no_lab_test_sleeps() {
     let ignored = ["#[", "ignore"].concat();
-    let sleep = ["sleep", "("].concat();
+    let sleeps = [["sleep", "("], ["sleep_", "until("], ["park_", "timeout("]].map(|s| s.concat());
+    // These files poll a condition or shape load. None of them offers a pause to its callers.
+    let waiting = ["cadence", "crowd", "facade", "objects", "process", "until"]
+        .map(|name| root().join(format!("cluster-tests/src/lab/{name}.rs")));
     let mut wrong = Vec::new();
     for path in sources() {
-        let is_lab = path.starts_with(root().join("cluster-tests/tests"));
+        let is_lab = ["cluster-tests/tests", "cluster-tests/src"]
+            .iter()
+            .any(|folder| path.starts_with(root().join(folder)))
+            && !waiting.contains(&path);
         for (number, line) in lines_of(&path).iter().enumerate() {
-            if line.contains(&ignored) || is_lab && line.contains(&sleep) {
+            let is_sleep = sleeps.iter().any(|sleep| line.contains(sleep));
+            if line.contains(&ignored) || is_lab && is_sleep {
                 wrong.push(format!(
                     "{}:{}: {}",
                     path.display(),
@@ -409,6 +416,36 @@ fn no_test_is_ignored_and_no_lab_test_sleeps() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Each test program is linked separately, with all dependencies of its crate.
+#[test]
+fn a_crate_has_at_most_one_integration_test_program() {
+    for (id, name) in ours() {
+        let targets = metadata()[&id].targets.iter();
+        let programs = targets.filter(|target| target.is_test()).count();
+        assert!(programs <= 1, "{name} has {programs} test programs");
+    }
+}
+
+/// `cluster-tests/mutants/run` takes too long for CI, but a patch that no longer applies is noticed here.
+#[test]
+fn every_mutant_applies() {
+    let patches = tree(&root().join("cluster-tests/mutants"), |path| {
+        name_of(path).ends_with(".patch")
+    });
+    assert!(!patches.is_empty());
+    for patch in patches {
+        let mut git = std::process::Command::new("git");
+        let run = git
+            .current_dir(root())
+            .args(["apply", "--check"])
+            .arg(&patch)
+            .output();
+        let run = run.expect("git starts");
+        let said = String::from_utf8_lossy(&run.stderr);
+        assert!(run.status.success(), "{}: {said}", patch.display());
+    }
 }
 
 // Packages.
@@ -520,7 +557,7 @@ fn tree(folder: &Path, wanted: impl Fn(&Path) -> bool + Copy) -> Vec<PathBuf> {
         let path = entry.unwrap().path();
         if matches!(
             name_of(&path),
-            "target" | ".git" | "corpus" | "artifacts" | "coverage"
+            "target" | "node_modules" | ".git" | "corpus" | "artifacts" | "coverage"
         ) {
             continue;
         }
