@@ -1,8 +1,4 @@
 //! Player and publisher with a server session, over pipes and TLS.
-#![allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test looks for the one variant it expects, and its helpers fail loudly"
-)]
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,8 +1,4 @@
 //! Clients that follow a server's reconnect request.
-#![allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test looks for the one variant it expects, and its helpers fail loudly"
-)]
 
 use std::cell::Cell;
 use std::convert::Infallible;

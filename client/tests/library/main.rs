@@ -5,6 +5,10 @@
     clippy::panic,
     reason = "tests fail by panicking, in their helpers too"
 )]
+#![allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "a test names the variant that it expects"
+)]
 
 mod exchange;
 mod following;

@@ -2,10 +2,7 @@
 //! codes. What is listed here is never removed or renamed; what moves keeps a re-export.
 //!
 //! The functions without `#[test]` are not called: it is enough that they compile.
-#![allow(
-    dead_code,
-    reason = "tests fail by panicking; most functions only have to compile"
-)]
+#![allow(dead_code, reason = "most functions only have to compile")]
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,9 +1,5 @@
 //! Shared objects, calls and publishes over several connections and servers, which share a ledger
 //! in the test.
-#![allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test looks for the one variant it expects, and its helpers fail loudly"
-)]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

@@ -57,7 +57,7 @@ impl Fixture {
     #[track_caller]
     pub fn path(self) -> PathBuf {
         cached(&format!("{self:?}.flv").to_lowercase(), |path| {
-            self.make(path)
+            self.make(path);
         })
     }
 

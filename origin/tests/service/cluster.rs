@@ -1,9 +1,5 @@
 //! Three origins in this process, with disks in memory that lose unsynced data, and edges that use
 //! the wire protocol.
-#![allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "tests fail by panicking, in their helpers too"
-)]
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,11 +1,6 @@
 //! The origin as edges see it: a real gRPC link over an in-process pipe, and an edge that
 //! sends exactly the messages of a test.
 
-#![allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test names the message it expects and fails on every other"
-)]
-
 // The attribute tells clippy that this, too, is test code.
 #[cfg(test)]
 use std::time::Duration;

@@ -506,7 +506,7 @@ fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
                 for _ in 0..5 {
                     scope.spawn(|| one_after_another(count / 5));
                 }
-            })
+            });
         };
         // More spans than the queue holds, and then as many again.
         calls(40_000);

@@ -390,8 +390,11 @@ fn audio_is_complete_and_late_video_is_dropped() {
     });
 }
 
-/// Plays a stream over several paths. `judge` gets the path's name, and what was sent and received.
-fn play_on_bad_paths(stream: Stream, judge: fn(&str, &[Message], &[(Duration, Message)])) {
+/// Gets the name of a path, and what was sent and received over it.
+type Judge = fn(&str, &[Message], &[(Duration, Message)]);
+
+/// Plays a stream over several paths.
+fn play_on_bad_paths(stream: Stream, judge: Judge) {
     let mut dev = Dev::start(1, 2);
     let (clean, far) = (dev.rtmp(0), rtmfp(&mut dev, 1));
     let narrow = Impairment {

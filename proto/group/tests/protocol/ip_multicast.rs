@@ -1,14 +1,5 @@
 //! Groups with IP multicast, in a simulated network.
-#![allow(
-    clippy::print_stdout,
-    reason = "a test fails by panicking, and the figures are of interest"
-)]
-#![allow(
-    clippy::cast_possible_truncation,
-    clippy::wildcard_enum_match_arm,
-    unreachable_pub,
-    reason = "numbers are small here, most events do not matter, and the module is shared with another test"
-)]
+#![allow(clippy::print_stdout, reason = "the figures are of interest")]
 
 use std::net::IpAddr;
 use std::ops::Range;

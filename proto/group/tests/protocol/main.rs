@@ -5,6 +5,11 @@
     clippy::panic,
     reason = "tests fail by panicking, in their helpers too"
 )]
+#![allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "a test names the variant that it expects"
+)]
+#![allow(clippy::cast_possible_truncation, reason = "numbers are small here")]
 
 mod corpus;
 mod ip_multicast;

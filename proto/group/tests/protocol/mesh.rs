@@ -1,11 +1,5 @@
 //! Thousands of members in a simulated network.
 #![allow(clippy::print_stdout, reason = "the figures are of interest")]
-#![allow(
-    clippy::cast_possible_truncation,
-    clippy::wildcard_enum_match_arm,
-    unreachable_pub,
-    reason = "numbers are small here, most events do not matter, and the module is only for this test"
-)]
 
 use std::collections::BTreeMap;
 use std::time::Duration;

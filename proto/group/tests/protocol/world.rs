@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 /// How the network treats messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub(crate) struct Weather {
     /// Of a thousand fragments, so many do not arrive.
     pub lost: u64,
     /// The longest time that a message takes.
@@ -76,7 +76,7 @@ struct Node {
     pub events: Vec<(Instant, Event)>,
 }
 
-pub struct World {
+pub(crate) struct World {
     start: Instant,
     pub now: Instant,
     spec: GroupSpec,
@@ -101,13 +101,13 @@ pub struct World {
     pub founders: usize,
 }
 
-pub fn peer(number: usize) -> PeerId {
+pub(crate) fn peer(number: usize) -> PeerId {
     Sha256::digest(number.to_be_bytes()).into()
 }
 
 impl World {
     #[expect(clippy::disallowed_methods, reason = "any instant is a start")]
-    pub fn new(spec: GroupSpec, weather: Weather, seed: u64) -> Self {
+    pub(crate) fn new(spec: GroupSpec, weather: Weather, seed: u64) -> Self {
         let now = Instant::now();
         Self {
             start: now,
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    pub fn roll(&mut self, end: u64) -> u64 {
+    pub(crate) fn roll(&mut self, end: u64) -> u64 {
         self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.dice ^ (self.dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -138,11 +138,11 @@ impl World {
     }
 
     /// A member joins, and its neighbours on the ring are told of it.
-    pub fn join(&mut self) -> usize {
+    pub(crate) fn join(&mut self) -> usize {
         self.join_with(self.spec.clone())
     }
 
-    pub fn join_with(&mut self, spec: GroupSpec) -> usize {
+    pub(crate) fn join_with(&mut self, spec: GroupSpec) -> usize {
         let number = self.nodes.len();
         let (peer, seed) = (peer(number), self.roll(u64::MAX));
         let member = Member::new(spec, peer, seed, self.now);
@@ -169,7 +169,7 @@ impl World {
     }
 
     /// Gives a member IP multicast. Returns its address on the subnet.
-    pub fn plug(&mut self, number: usize, subnet: u8) -> Ipv4Addr {
+    pub(crate) fn plug(&mut self, number: usize, subnet: u8) -> Ipv4Addr {
         let at = Ipv4Addr::new(10, 1, subnet, number as u8 + 1);
         self.nodes[number].as_mut().unwrap().plugged = Some(at);
         let source = self.spec.ip_multicast().first().and_then(|it| it.source);
@@ -182,12 +182,12 @@ impl World {
         at
     }
 
-    pub fn take_casts(&mut self) -> Vec<Bytes> {
+    pub(crate) fn take_casts(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.casts)
     }
 
     /// A datagram arrives at all who listen on the site, or on a subnet.
-    pub fn cast(&mut self, from: Ipv4Addr, reach: Reach, datagram: &Bytes) {
+    pub(crate) fn cast(&mut self, from: Ipv4Addr, reach: Reach, datagram: &Bytes) {
         for (to, node) in self.nodes.iter().enumerate() {
             let plugged = node.as_ref().and_then(|node| node.plugged);
             let is_near = plugged.is_some_and(|at| at.octets()[2] == from.octets()[2]);
@@ -207,7 +207,7 @@ impl World {
     }
 
     /// A member leaves without a word.
-    pub fn crash(&mut self, number: usize) {
+    pub(crate) fn crash(&mut self, number: usize) {
         if let Some(node) = self.nodes[number].take() {
             for (other, session) in node.sessions {
                 self.time_out(other, number, session);
@@ -218,7 +218,7 @@ impl World {
     }
 
     /// Cuts these members off from the others, for longer than sessions survive.
-    pub fn partition(&mut self, apart: BTreeSet<usize>) {
+    pub(crate) fn partition(&mut self, apart: BTreeSet<usize>) {
         self.apart = apart;
         for at in self.present() {
             for (other, session) in self.nodes[at].as_ref().unwrap().sessions.clone() {
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.apart.clear();
     }
 
@@ -247,7 +247,7 @@ impl World {
     }
 
     /// How many members are not connected to the next one on the ring.
-    pub fn gaps(&self) -> usize {
+    pub(crate) fn gaps(&self) -> usize {
         let mut ring = self.present();
         ring.sort_by_key(|at| self.member(*at).address());
         let pairs = ring.iter().zip(ring.iter().cycle().skip(1));
@@ -257,11 +257,11 @@ impl World {
     }
 
     /// The number of a member.
-    pub fn number(&self, peer: &PeerId) -> usize {
+    pub(crate) fn number(&self, peer: &PeerId) -> usize {
         self.places[peer]
     }
 
-    pub fn present(&self) -> Vec<usize> {
+    pub(crate) fn present(&self) -> Vec<usize> {
         let present = self.nodes.iter().enumerate();
         present
             .filter(|(_, node)| node.is_some())
@@ -269,26 +269,30 @@ impl World {
             .collect()
     }
 
-    pub fn member(&self, number: usize) -> &Member {
+    pub(crate) fn member(&self, number: usize) -> &Member {
         &self.nodes[number].as_ref().unwrap().member
     }
 
     /// Calls a member as its program does.
-    pub fn with<T>(&mut self, number: usize, act: impl FnOnce(&mut Member, Instant) -> T) -> T {
+    pub(crate) fn with<T>(
+        &mut self,
+        number: usize,
+        act: impl FnOnce(&mut Member, Instant) -> T,
+    ) -> T {
         let done = act(&mut self.nodes[number].as_mut().unwrap().member, self.now);
         self.settle(number);
         done
     }
 
     /// Takes the events of a member.
-    pub fn events(&mut self, number: usize) -> Vec<(Instant, Event)> {
+    pub(crate) fn events(&mut self, number: usize) -> Vec<(Instant, Event)> {
         let node = self.nodes[number].as_mut();
         node.map(|node| std::mem::take(&mut node.events))
             .unwrap_or_default()
     }
 
     /// Lets time pass.
-    pub fn run(&mut self, time: Duration) {
+    pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(Reverse((at, id, to))) =
             self.queue.peek().copied().filter(|it| it.0.0 <= end)
@@ -304,7 +308,7 @@ impl World {
     }
 
     /// How many members can be reached from the first one over neighbours.
-    pub fn reachable(&self) -> usize {
+    pub(crate) fn reachable(&self) -> usize {
         let Some(first) = self.present().first().copied() else {
             return 0;
         };
