@@ -146,6 +146,8 @@ class Cluster:
             pods = list(self.pods)
         for pod in pods:
             pod.abandoned = True
+        # Removing a running pod takes seconds longer than stopping and then removing it.
+        self.podman.run("pod", "stop", "--all", "--time", "0", check=False)
         self.podman.run("pod", "rm", "--force", "--all", "--time", "0")
         self.podman.run("volume", "rm", "--force", "--all")
         for chain in ("PREROUTING", "OUTPUT"):
@@ -563,6 +565,7 @@ class Release:
             pod.play()
             code = int(self.cluster.podman.run("wait", pod.full_name()))
             said += pod.logs()
+            self.cluster.podman.run("pod", "stop", "--time", "0", pod.name, check=False)
             self.cluster.podman.run("pod", "rm", "--force", "--time", "0", pod.name)
             if code != 0:
                 return False, f"{container['name']} ends with {code}: {said}"
