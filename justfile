@@ -12,8 +12,9 @@ dev *args:
 check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
+    tools/lint/run
 
-# Every test, after installing the programs that the tests talk to.
+# The tests that need no root; `just test --tier all` runs every test.
 test *args:
     cluster-tests/run {{args}}
 
