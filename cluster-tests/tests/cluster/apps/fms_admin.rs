@@ -131,8 +131,9 @@ fn list(answer: &BTreeMap<String, String>, path: &str) -> Vec<String> {
 #[test]
 fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
     let started = Instant::now();
-    // No time that a server reports can be longer than the test.
-    let seconds = || started.elapsed().as_secs_f64() + 1.0;
+    // No time that a server reports can be longer than the test. The start of a process is the sum of two
+    // times in whole seconds, so it may be up to 2 s early.
+    let seconds = || started.elapsed().as_secs_f64() + 2.5;
     let administered = Administered::start(3, 2);
     let edges = &administered.cluster.edges;
     let live = Live::publish(edges[0].addr, "live", "a", Pace::real());
