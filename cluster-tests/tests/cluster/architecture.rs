@@ -306,6 +306,10 @@ fn crates_inherit_lints_versions_and_metadata_from_the_workspace() {
                 .into_iter()
                 .flatten()
             {
+                // A crate depends on itself to turn on a feature for its tests.
+                if *dependency == format!("selvage-{name}") {
+                    continue;
+                }
                 let inherited = value.get("workspace").and_then(toml::Value::as_bool);
                 assert_eq!(
                     inherited,
