@@ -8,9 +8,9 @@ use selvage_cluster_tests::lab::{Cluster, PLAYER, until};
 
 use super::outage::{Show, owner};
 
-/// A film of 36 s in which all pictures differ, with a key frame every second.
+/// A film of 40 s in which all pictures differ, with a key frame every second.
 const FILM: &str = "-f lavfi -i testsrc2=size=160x90:rate=25 -f lavfi -i sine=frequency=440:sample_rate=48000 \
-                    -t 36 -c:v libx264 -preset veryfast -g 25 -c:a aac";
+                    -t 40 -c:v libx264 -preset veryfast -g 25 -c:a aac";
 
 /// The files of a folder, whose names sort by time.
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -23,7 +23,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 #[test]
 fn all_files_have_every_picture_once_though_origins_are_killed_between_them() {
     let temporary = tempfile::tempdir().unwrap();
-    let film = encoded("distinct-36s", FILM);
+    let film = encoded("distinct-40s", FILM);
     let folder = temporary.path().join("files");
     let config = temporary.path().join("origin.toml");
     let text = format!(
@@ -35,15 +35,18 @@ fn all_files_have_every_picture_once_though_origins_are_killed_between_them() {
     let mut cluster = Cluster::start_configured(3, &args, 1, &[]);
     let mut show = Show::start(&cluster, &film);
     let written = folder.join("live/a");
-    show.run_to(21);
+    // Segment boundaries depend on when frames arrive, so the stream goes on until the file is there.
+    let mut second = 0;
     until("the first file is written", PLAYER, || {
+        second += 1;
+        show.run_to(second);
         files(&written)
             .iter()
             .any(|it| it.extension().unwrap() == "mp4")
     });
     show.restart(owner(&mut cluster));
-    // The second file has 12 s to 24 s. It is written when the next one has a part, at 30 s.
-    show.run_to(27);
+    // The second file ends about 6 s later, and is written 6 s after that, when the next one has a segment.
+    show.run_to(second + 9);
     show.restart(owner(&mut cluster));
     show.finish();
     let mut decoded = Vec::new();
