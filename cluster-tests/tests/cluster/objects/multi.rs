@@ -252,6 +252,11 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
         "a message came twice"
     );
 
+    // Another task records the facade's events. Each writer's message follows its writes.
+    until_async("the facade has every message", SOON, || {
+        told.lock().unwrap().messages.len() >= 8
+    })
+    .await;
     // For the facade, no version and no write was repeated or went back.
     let told = told.lock().unwrap();
     let mut last = 0;
