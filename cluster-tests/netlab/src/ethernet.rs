@@ -1,6 +1,6 @@
 //! Ethernet addresses and frames.
 
-/// The number of a host in its lab. 0 is the outside host.
+/// The number of a host in its lab.
 pub(crate) type Port = u8;
 
 /// An Ethernet address.

@@ -10,8 +10,7 @@ use crate::error::Error;
 use crate::ethernet::Port;
 use crate::system;
 
-/// A host: a network namespace with one interface. The outside host is an additional interface
-/// of this process's own namespace. Valid as long as its lab.
+/// A host: a network namespace with one interface. Valid as long as its lab.
 #[derive(Debug, Clone)]
 pub struct Host(Arc<Identity>);
 
@@ -23,8 +22,7 @@ pub(crate) struct Identity {
     pub(crate) addr: Ipv4Addr,
     pub(crate) addr6: Option<Ipv6Addr>,
     pub(crate) interface: String,
-    /// `None` for the outside host.
-    pub(crate) namespace: Option<String>,
+    pub(crate) namespace: String,
 }
 
 impl Host {
@@ -66,14 +64,8 @@ impl Host {
     /// Moves a command, with its arguments, environment and folder, to this host.
     #[must_use]
     pub fn place(&self, command: &Command) -> Command {
-        let mut placed = match &self.0.namespace {
-            Some(namespace) => {
-                let mut launcher = system::launcher(&system::path_of(namespace));
-                launcher.arg(command.get_program());
-                launcher
-            }
-            None => Command::new(command.get_program()),
-        };
+        let mut placed = system::launcher(self.namespace().as_ref());
+        placed.arg(command.get_program());
         placed.args(command.get_args());
         for (name, value) in command.get_envs() {
             match value {
@@ -96,16 +88,13 @@ impl Host {
     /// # Panics
     /// `work` panics.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Error> {
-        match &self.0.namespace {
-            Some(namespace) => system::inside(&system::path_of(namespace), work),
-            None => Ok(work()),
-        }
+        system::inside(self.namespace().as_ref(), work)
     }
 
-    /// The path of the namespace (for `nsenter --net=…`); `None` for the outside host.
+    /// The path of the namespace (for `nsenter --net=…`).
     #[must_use]
-    pub fn namespace(&self) -> Option<impl AsRef<Path> + use<>> {
-        self.0.namespace.as_deref().map(system::path_of)
+    pub fn namespace(&self) -> impl AsRef<Path> + use<> {
+        system::path_of(&self.0.namespace)
     }
 
     pub(crate) fn identity(&self) -> &Identity {

@@ -1,7 +1,7 @@
 //! The lab: its hosts, and the links between them.
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::error::Error;
 use crate::ethernet::Port;
@@ -11,10 +11,10 @@ use crate::limits::{HOSTS_MAX, NAME_BYTES_MAX};
 use crate::link::Link;
 use crate::nat::Nat;
 use crate::switch::Switch;
-use crate::system::{self, Number};
+use crate::system::{self, Number, Visit};
 use crate::wires::Wires;
 
-/// The name of the outside host.
+/// The name of the test's host.
 const HERE: &str = "here";
 
 /// A virtual network. Dropping it kills the processes on its hosts and removes namespaces and
@@ -26,6 +26,8 @@ pub struct Netlab {
     hosts: Mutex<Vec<Host>>,
     /// The number of translators. They use the last addresses.
     translators: Mutex<usize>,
+    /// The stay of the test's thread on the host [`HERE`].
+    visit: OnceLock<Visit>,
     /// Dropped before the number, so that no other lab takes that while the switch still runs.
     switch: Option<Switch>,
     number: Number,
@@ -45,6 +47,7 @@ impl Netlab {
             wires,
             hosts: Mutex::new(Vec::new()),
             translators: Mutex::new(0),
+            visit: OnceLock::new(),
             switch,
             number,
         })
@@ -70,19 +73,13 @@ impl Netlab {
             return wrong("a name is a short word of a-z, 0-9 and -");
         }
         if name == HERE {
-            return wrong("that is the outside host");
+            return wrong("that is the host of the test");
         }
         let mut hosts = self.hosts();
         if hosts.iter().any(|host| host.name() == name) {
             return wrong("it is taken");
         }
-        let namespace = self.number.namespace(name);
-        system::add_namespace(&namespace)?;
-        let made = self.make(&mut hosts, name, Some(namespace.clone()));
-        if made.is_err() {
-            system::remove_namespace(&namespace);
-        }
-        made
+        self.add(&mut hosts, name)
     }
 
     /// Creates several hosts.
@@ -100,18 +97,23 @@ impl Netlab {
         })
     }
 
-    /// Returns the outside host: this process and its network namespace. The first call creates
-    /// an interface here; traffic from here to the lab's hosts then passes the switch.
+    /// Returns the host of the test. The first call creates it, and moves the calling thread there
+    /// until the lab is dropped. Threads and programs that this thread starts afterwards are on
+    /// that host, too.
+    ///
+    /// The machine's own network is never changed: Chromium aborts its requests whenever an
+    /// address appears or disappears there, so browser tests would fail beside a lab.
     ///
     /// # Errors
     /// The system fails.
     pub fn here(&self) -> Result<Host, Error> {
         let mut hosts = self.hosts();
-        let known = hosts.iter().find(|host| host.name() == HERE);
-        match known {
-            Some(host) => Ok(host.clone()),
-            None => self.make(&mut hosts, HERE, None),
+        if let Some(host) = hosts.iter().find(|host| host.name() == HERE) {
+            return Ok(host.clone());
         }
+        let host = self.add(&mut hosts, HERE)?;
+        let _ = self.visit.set(Visit::begin(host.namespace().as_ref())?);
+        Ok(host)
     }
 
     /// Puts some hosts behind a NAT, and returns its address. Other hosts reach them only
@@ -251,12 +253,17 @@ impl Netlab {
         }
     }
 
-    fn make(
-        &self,
-        hosts: &mut Vec<Host>,
-        name: &str,
-        namespace: Option<String>,
-    ) -> Result<Host, Error> {
+    fn add(&self, hosts: &mut Vec<Host>, name: &str) -> Result<Host, Error> {
+        let namespace = self.number.namespace(name);
+        system::add_namespace(&namespace)?;
+        let made = self.make(hosts, name, namespace.clone());
+        if made.is_err() {
+            system::remove_namespace(&namespace);
+        }
+        made
+    }
+
+    fn make(&self, hosts: &mut Vec<Host>, name: &str, namespace: String) -> Result<Host, Error> {
         let full = Error::Full {
             what: "hosts",
             max: HOSTS_MAX,
@@ -267,13 +274,9 @@ impl Netlab {
             .ok_or(full)?;
         let addr = self.number.addr(port);
         let addr6 = system::has_ipv6().then(|| self.number.addr6(port));
-        let interface = match namespace {
-            Some(_) => "eth0".to_owned(),
-            None => self.number.uplink(),
-        };
-        let path = namespace.as_deref().map(system::path_of);
-        let tap = system::open_tap(path.as_deref(), &interface)?;
-        system::configure(namespace.as_deref(), &interface, port, addr, addr6)?;
+        let interface = "eth0".to_owned();
+        let tap = system::open_tap(&system::path_of(&namespace), &interface)?;
+        system::configure(&namespace, &interface, port, addr, addr6)?;
         let host = Host::new(Identity {
             name: name.to_owned(),
             lab: self.number.get(),
@@ -322,10 +325,9 @@ impl Drop for Netlab {
         let hosts = std::mem::take(&mut *self.hosts());
         // The interfaces are removed with the switch.
         self.switch = None;
+        drop(self.visit.take());
         for host in hosts {
-            if let Some(namespace) = &host.identity().namespace {
-                system::remove_namespace(namespace);
-            }
+            system::remove_namespace(&host.identity().namespace);
         }
     }
 }

@@ -2,9 +2,9 @@
 //! failures.
 //!
 //! ```text
-//!   namespace o1       namespace o2       namespace e1      this process
+//!   namespace o1       namespace o2       namespace e1      the test
 //!   198.18.0.1         198.18.0.2         198.18.0.3        198.18.0.4  (here)
-//!       eth0               eth0               eth0            selvage0
+//!       eth0               eth0               eth0             eth0
 //!         │ TAP              │ TAP              │ TAP            │ TAP
 //!   ┌─────┴──────────────────┴──────────────────┴────────────────┴─────┐
 //!   │  the switch: one thread of this process; one wire for each       │
@@ -33,7 +33,7 @@
 //! lab.isolate(&o3);
 //! lab.heal();
 //!
-//! let here = lab.here()?; // this process' own sockets reach o1.addr()
+//! let here = lab.here()?; // sockets of this thread reach o1.addr()
 //! lab.cut_between(&here, &o1);
 //! # server.kill()?;
 //! # Ok(())

@@ -4,8 +4,10 @@ use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::thread::ThreadId;
 
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -69,11 +71,6 @@ impl Number {
     /// The name of a host's namespace.
     pub(crate) fn namespace(&self, host: &str) -> String {
         format!("{}{host}", prefix(self.number))
-    }
-
-    /// The name of the outside host's interface.
-    pub(crate) fn uplink(&self) -> String {
-        format!("selvage{}", self.number)
     }
 
     pub(crate) fn addr(&self, port: Port) -> Ipv4Addr {
@@ -151,27 +148,20 @@ pub(crate) fn remove_namespace(namespace: &str) {
     let _left = ip(&["netns", "del", namespace], None);
 }
 
-/// Creates a TAP interface, in a namespace or here. It exists as long as the value.
-pub(crate) fn open_tap(namespace: Option<&Path>, name: &str) -> Result<Tap, Error> {
-    let what = || match namespace {
-        Some(path) => format!("making the interface {name} in {}", path.display()),
-        None => format!("making the interface {name}"),
-    };
+/// Creates a TAP interface in a namespace. It exists as long as the value.
+pub(crate) fn open_tap(namespace: &Path, name: &str) -> Result<Tap, Error> {
+    let what = || format!("making the interface {name} in {}", namespace.display());
     let open = || -> io::Result<Tap> {
         let mut tap = Tap::new_named(Interface::new(name)?)?;
         tap.set_nonblocking(true)?;
         Ok(tap)
     };
-    let opened = match namespace {
-        None => open(),
-        Some(path) => inside(path, open)?,
-    };
-    opened.map_err(|error| Error::system(what(), error))
+    inside(namespace, open)?.map_err(|error| Error::system(what(), error))
 }
 
 /// Sets the addresses of an interface, and enables it.
 pub(crate) fn configure(
-    namespace: Option<&str>,
+    namespace: &str,
     interface: &str,
     port: Port,
     addr: Ipv4Addr,
@@ -185,9 +175,6 @@ pub(crate) fn configure(
         lines += &format!("addr add {addr6}/64 dev {interface} nodad\n");
     }
     lines += &format!("link set dev {interface} up\n");
-    let Some(namespace) = namespace else {
-        return ip(&["-batch", "-"], Some(&lines)).map(drop);
-    };
     lines += "link set dev lo up\n";
     // For multicast and for 255.255.255.255.
     lines += &format!("route add default dev {interface}\n");
@@ -206,9 +193,7 @@ pub(crate) fn inside<T: Send>(
 ) -> Result<T, Error> {
     let what = || format!("entering {}", namespace.display());
     let entered = || -> io::Result<T> {
-        let file = File::open(namespace)?;
-        let network = Some(LinkNameSpaceType::Network);
-        move_into_link_name_space(std::os::fd::AsFd::as_fd(&file), network)?;
+        enter(&File::open(namespace)?)?;
         Ok(work())
     };
     let done = std::thread::scope(|scope| scope.spawn(entered).join());
@@ -216,6 +201,40 @@ pub(crate) fn inside<T: Send>(
         Ok(done) => done.map_err(|error| Error::system(what(), error)),
         Err(panic) => std::panic::resume_unwind(panic),
     }
+}
+
+/// The stay of a thread in a namespace. The thread returns when it drops this value.
+#[derive(Debug)]
+pub(crate) struct Visit {
+    thread: ThreadId,
+    before: File,
+}
+
+impl Visit {
+    /// Moves the calling thread into a namespace.
+    pub(crate) fn begin(namespace: &Path) -> Result<Self, Error> {
+        let begin = || -> io::Result<Self> {
+            let before = File::open("/proc/thread-self/ns/net")?;
+            enter(&File::open(namespace)?)?;
+            let thread = std::thread::current().id();
+            Ok(Self { thread, before })
+        };
+        begin().map_err(|error| Error::system(format!("entering {}", namespace.display()), error))
+    }
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        if self.thread == std::thread::current().id() {
+            // The thread could enter a namespace before, so it can now.
+            let _ = enter(&self.before);
+        }
+    }
+}
+
+fn enter(namespace: &File) -> io::Result<()> {
+    let network = Some(LinkNameSpaceType::Network);
+    Ok(move_into_link_name_space(namespace.as_fd(), network)?)
 }
 
 /// The command that starts programs in a namespace. Unlike `ip netns exec`, it does not mount

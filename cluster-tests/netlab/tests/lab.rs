@@ -147,6 +147,24 @@ mod needs_system {
     }
 
     #[test]
+    fn the_network_of_the_machine_is_not_changed() {
+        let interfaces = |of: &str| {
+            let table = std::fs::read_to_string(format!("/proc/{of}/net/dev")).unwrap();
+            let names = table.lines().filter_map(|line| line.split_once(':'));
+            names.map(|(name, _)| name.to_owned()).collect::<Vec<_>>()
+        };
+        let namespace = || std::fs::read_link("/proc/thread-self/ns/net").unwrap();
+        let parent = std::os::unix::process::parent_id().to_string();
+        let (before, machine) = (interfaces(&parent), namespace());
+        let lab = Netlab::new(13).unwrap();
+        lab.here().unwrap();
+        assert_eq!(interfaces(&parent), before);
+        assert_ne!(namespace(), machine);
+        drop(lab);
+        assert_eq!(namespace(), machine);
+    }
+
+    #[test]
     fn a_program_runs_on_its_host_and_ends_with_the_lab() {
         let lab = Netlab::new(3).unwrap();
         // The next lab with this number must not have a namespace of the same name.
@@ -163,7 +181,7 @@ mod needs_system {
         assert!(said.contains("\nkept\n/\n"), "{said}");
 
         let mut stays = b.command("sleep").arg("1000").spawn().unwrap();
-        let namespace = b.namespace().unwrap().as_ref().to_owned();
+        let namespace = b.namespace().as_ref().to_owned();
         assert!(namespace.exists());
         // It is on its host once the launcher has become it.
         until("the program runs", || {
@@ -313,7 +331,7 @@ mod needs_system {
         });
         let next = Netlab::new(11).unwrap();
         assert!(!left.exists());
-        assert!(host.namespace().unwrap().as_ref().exists());
+        assert!(host.namespace().as_ref().exists());
         let same = next.host("living").unwrap();
         assert_ne!(same.addr(), host.addr());
         assert!(reaches(&next, &same, &next.here().unwrap()));
