@@ -1,5 +1,6 @@
 //! Puts an edge together: binds all listeners first, and serves when it runs.
 
+mod flags;
 mod parts;
 mod sockets;
 
@@ -20,20 +21,22 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+pub use self::flags::{Flags, main};
 use self::parts::Parts;
 use self::sockets::Sockets;
-use crate::accept::Acceptor;
 use crate::access::{AccessError, Rules};
-use crate::apps::{self, Apps};
+use crate::admin::status::Operators;
+use crate::cluster::apps::{self, Apps};
+use crate::cluster::library::{Dialling, Library};
+use crate::cluster::streams;
 use crate::config::{Config, Exchange, Unusable, load_exchanges};
-use crate::groups;
-use crate::library::{Dialling, Library};
+use crate::egress::Readers;
+use crate::http::{self, Console, Hls, PlayerLibraries, Trials, UnreadableLibrary, Web};
+use crate::jobs::groups;
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
-use crate::output::{self, Console, Hls, PlayerLibraries, Readers, Trials, UnreadableLibrary, Web};
-use crate::shard::ToShard;
-use crate::status::Operators;
-use crate::streams;
-use crate::tunnel::Tunnels;
+use crate::session::shard::ToShard;
+use crate::transport::accept::Acceptor;
+use crate::transport::tunnel::Tunnels;
 
 /// How long clients wait for the keys of operators and the names of applications when the edge starts.
 const KEYS_PATIENCE: Duration = Duration::from_secs(1);
@@ -175,7 +178,7 @@ impl Edge {
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };
         if config.http.streams == Some(true) {
-            routes = routes.merge(output::routes(&web, HTTP_STREAMS_MAX));
+            routes = routes.merge(http::routes(&web, HTTP_STREAMS_MAX));
         }
         let http = Server::bind(config.listen.http, routes)
             .await
@@ -269,7 +272,7 @@ impl Edge {
         let is_local = rtmp.1.ip().is_loopback();
         // Connections there are limited already.
         let is_served = self.config.http.streams != Some(false);
-        let http = is_served.then(|| output::routes(&self.web, Semaphore::MAX_PERMITS));
+        let http = is_served.then(|| http::routes(&self.web, Semaphore::MAX_PERMITS));
         let tunnels = self.web.tunnels.clone();
         let pass = groups::make_pass();
         let exchanges_shown = groups::Exchanges::default();
@@ -317,7 +320,11 @@ impl Edge {
         let acceptor = |tls, seed| Acceptor {
             tls,
             permits: parts.permits.clone(),
-            shards: parts.shards.clone(),
+            shards: parts
+                .shards
+                .iter()
+                .map(|it| Arc::new(it.clone()) as _)
+                .collect(),
             seed,
             metrics: parts.metrics.clone(),
             // Networks that cannot be parsed admit no clients. The configuration was validated.

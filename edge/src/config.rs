@@ -4,6 +4,7 @@ mod access;
 mod coalesce;
 mod groups;
 mod name;
+mod proxy;
 mod validation;
 
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Style, To
 pub use self::coalesce::Coalesce;
 pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};
-use crate::proxy::Trust;
+pub use self::proxy::Trust;
 
 /// The configuration of an edge. Every key except `origins` has a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]

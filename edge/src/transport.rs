@@ -4,11 +4,16 @@
 //! A shard writes media to many clients in one go, so writing works without a waker. A client's own
 //! task waits for room when its socket is full.
 
+pub(crate) mod accept;
 mod outbox;
 mod pages;
+pub(crate) mod permits;
+pub(crate) mod proxy;
+pub(crate) mod rtmfp;
 mod rtmpe;
 mod shared;
 mod socket;
+pub(crate) mod tunnel;
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -27,9 +32,9 @@ pub(crate) use self::pages::{PageFile, Pages};
 use self::shared::Shared;
 use self::socket::Socket;
 use crate::limits::{OUTBOX_HIGH_WATER, READ_BUFFER, WRITE_SLICES};
-use crate::metrics::Protocol;
-use crate::permits::Permit;
-use crate::rtmfp::Flows;
+use crate::observe::metrics::Protocol;
+use crate::transport::permits::Permit;
+use crate::transport::rtmfp::Flows;
 
 /// An accepted TCP connection on its way to a shard.
 pub(crate) struct Accepted {
@@ -51,7 +56,7 @@ pub(crate) struct Accepted {
 pub(crate) enum Incoming {
     /// A socket that is not registered with a reactor yet.
     Tcp(std::net::TcpStream),
-    /// A [tunnel](crate::tunnel).
+    /// A [tunnel](crate::transport::tunnel).
     Pipe(Protocol, DuplexStream),
 }
 

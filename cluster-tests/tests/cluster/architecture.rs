@@ -22,7 +22,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("group", &["rtmfp"]),
     ("flv", &["amf", "model"]),
     ("proxy", &[]),
-    ("access", &[]),
+    ("access", &["model"]),
     // Pure machines.
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["model"]),

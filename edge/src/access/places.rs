@@ -16,8 +16,8 @@ use relay::PublicationId;
 use relay::placement::ToLog;
 use tokio::sync::mpsc;
 
-use crate::ids::FIRST_PLACE;
-use crate::replica::{Request, StreamEvent, WeakHandle};
+use crate::cluster::replica::{Request, StreamEvent, WeakHandle};
+use crate::runtime::ids::FIRST_PLACE;
 
 /// See the [module](self). Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -265,8 +265,8 @@ impl Drop for Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::is_place;
-    use crate::replica;
+    use crate::cluster::replica;
+    use crate::runtime::ids::is_place;
 
     fn of(request: Option<Request>) -> ToLog {
         match request {

@@ -18,21 +18,24 @@ use tracing::warn;
 
 use super::BuildError;
 use crate::access::Rules;
-use crate::apps::{self, Apps};
+use crate::admin::decisions::Decisions;
+use crate::admin::status::{Status, Witness};
+use crate::cluster::apps::{self, Apps};
+use crate::cluster::library::Library;
+use crate::cluster::link::{LinkSetup, name_check};
+use crate::cluster::peers::{self, Peers};
+use crate::cluster::replica;
+use crate::cluster::streams::{self, Reachable};
 use crate::config::Config;
-use crate::decisions::Decisions;
-use crate::library::Library;
-use crate::link::{LinkSetup, name_check};
-use crate::metrics::EdgeMetrics;
-use crate::output::Web;
-use crate::peers::{self, Peers};
-use crate::permits::Permits;
-use crate::rates::AddressRate;
-use crate::rtmfp::{self, Forwarding};
-use crate::shard::{self, Inbox, ShardHandle, ToShard};
-use crate::status::{Status, Witness};
-use crate::streams::{self, Reachable};
-use crate::{context, replica, trace, viewers};
+use crate::egress::viewers;
+use crate::http::Web;
+use crate::observe::metrics::EdgeMetrics;
+use crate::observe::trace;
+use crate::runtime::rates::AddressRate;
+use crate::session::context;
+use crate::session::shard::{self, Inbox, ShardHandle, ToShard};
+use crate::transport::permits::Permits;
+use crate::transport::rtmfp::{self, Forwarding};
 
 /// How long shards may take to close their clients.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -223,12 +226,17 @@ impl Parts {
             link.clone(),
             addresses.clone(),
             clients,
-            (tunnels.clone(), witness.into_answers()),
+            (
+                Arc::new(move || tunnels.enter_ours()),
+                witness.into_answers(),
+            ),
         );
         tasks.spawn(node::task::boxed(apps_task.run()));
 
+        let rules = access.clone();
+        let is_restricted = Box::new(move || rules.now().governs(access::Verb::Peer));
         let peers_task = Peers::new(
-            (config.rtmfp.clone(), access.clone()),
+            (config.rtmfp.clone(), is_restricted),
             peers_inbox,
             shards.iter().cloned().collect(),
             link.clone(),

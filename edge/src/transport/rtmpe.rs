@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Du
 
 use super::Connection;
 use crate::limits::WRITE_STALL;
-use crate::random::SystemRandom;
+use crate::runtime::random::SystemRandom;
 
 /// Bytes that wait in the pipe, in each direction: as much as one write takes.
 const PIPE: usize = 256 * 1024;

@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::Connection;
 use super::pages::Pages;
-use crate::metrics::Protocol;
+use crate::observe::metrics::Protocol;
 
 /// Longest read from TLS: one record.
 const TLS_READ: usize = 16 * 1024;

@@ -15,6 +15,7 @@ pub mod name;
 pub mod object;
 pub mod recording;
 pub mod time;
+pub mod url;
 
 pub use frame::{Class, FourCc, Frame, Kind, Position, Sequenced, Slot};
 pub use id::{EdgeId, EdgeLife, Epoch, LogIndex, NodeId, OriginId, SessionId};

@@ -1,0 +1,4 @@
+//! What operators ask of an edge, and what they decide for all edges.
+
+pub(crate) mod decisions;
+pub(crate) mod status;

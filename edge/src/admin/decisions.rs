@@ -1,0 +1,300 @@
+//! Decisions of operators that hold at all edges: keys and bans. The origins have them.
+//!
+//! The edge follows one origin at a time. Its last decisions stay in force while no origin answers.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use access::issued::{Hash, IssuedKey};
+use access::{Pattern, Verb};
+use fabric::v1::access_client::AccessClient;
+use fabric::v1::{AccessKey, AccessState, AccessWatch};
+use node::failure::Failure;
+use node::link::{Address, Backoff, Reconnect};
+use node::metrics::Timed;
+use node::resolve::Addresses;
+use relay::route::preference;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Streaming};
+use tracing::{Level, debug, warn};
+
+use crate::access::Rules;
+use crate::admin::status::{Refused, Status, ToOrigin};
+use crate::cluster::link::LinkSetup;
+
+const RECONNECT: Reconnect = Reconnect {
+    link: "keys and bans",
+    level: Level::DEBUG,
+    backoff: Backoff {
+        first: Duration::from_millis(50),
+        longest: Duration::from_secs(1),
+    },
+    timeout: Duration::from_secs(3),
+};
+
+/// How long an origin may take to carry out a change: the log needs a majority.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a change may take until it is in force at this edge. The others have it at about the same time.
+const HERE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long the edge stays with an origin that is behind the cluster: all are while there is no leader.
+const BEHIND_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How often origins of an earlier release are asked again. They may have been updated.
+const UNKNOWN_PAUSE: Duration = Duration::from_secs(10);
+
+/// Follows the decisions.
+pub(crate) struct Decisions {
+    setup: LinkSetup,
+    rules: Rules,
+    status: Status,
+    /// What is known, by its newest entry of the log.
+    known: Mutex<Known>,
+    requests: Mutex<mpsc::Receiver<ToOrigin>>,
+    /// The newest entry whose keys and bans are in force.
+    entry: watch::Sender<u64>,
+}
+
+/// What is known.
+#[derive(Default)]
+struct Known {
+    /// The newest entry that changed keys or bans; `None` before the first answer.
+    changed: Option<u64>,
+    /// The newest ban that was carried out.
+    ban: u64,
+}
+
+type Client = AccessClient<Timed<Channel>>;
+
+impl Decisions {
+    pub(crate) fn new(
+        setup: LinkSetup,
+        rules: Rules,
+        status: Status,
+        requests: mpsc::Receiver<ToOrigin>,
+    ) -> Self {
+        Self {
+            setup,
+            rules,
+            status,
+            known: Mutex::default(),
+            requests: Mutex::new(requests),
+            entry: watch::Sender::default(),
+        }
+    }
+
+    /// Follows one of the origins at these addresses.
+    pub(crate) async fn run(self, mut addresses: watch::Receiver<Addresses>) {
+        loop {
+            let candidates = || {
+                let mut candidates: Vec<_> = addresses.borrow().iter().cloned().collect();
+                let edge = self.setup.edge.as_str();
+                candidates.sort_by_cached_key(|address| preference(edge, &address.to_string()));
+                candidates
+            };
+            RECONNECT
+                .run(
+                    candidates,
+                    |address| self.connect(address),
+                    |(client, states)| self.follow(client, states),
+                )
+                .await;
+            // No address is known.
+            if addresses.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn connect(&self, address: Address) -> Result<(Client, Streaming<AccessState>), Failure> {
+        let setup = &self.setup;
+        let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
+        let mut client = AccessClient::new(setup.calls.timed(channel))
+            .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+        let have = self.known.lock().await.changed.unwrap_or_default();
+        match client.watch(AccessWatch { have }).await {
+            Ok(states) => Ok((client, states.into_inner())),
+            Err(status) => {
+                if status.code() == Code::Unimplemented {
+                    self.rules.set_known();
+                    // An origin of an earlier release has no keys.
+                    tokio::time::sleep(UNKNOWN_PAUSE.min(RECONNECT.timeout / 2)).await;
+                }
+                Err(status.into())
+            }
+        }
+    }
+
+    async fn follow(
+        &self,
+        client: Client,
+        mut states: Streaming<AccessState>,
+    ) -> Result<(), Failure> {
+        let mut requests = self.requests.lock().await;
+        let mut whole = None;
+        let mut leave_at = None;
+        loop {
+            let leave = async {
+                match leave_at {
+                    Some(time) => tokio::time::sleep_until(time).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                state = states.message() => match state? {
+                    Some(state) => {
+                        leave_at = state.behind.then(|| Instant::now() + BEHIND_PATIENCE);
+                        let mut known = self.known.lock().await;
+                        let is_older = known.changed.is_some_and(|known| state.changed < known);
+                        if state.behind && is_older {
+                            return Err("the origin is behind what this edge knows".into());
+                        }
+                        self.handle(state, &mut known, &mut whole);
+                    }
+                    None => return Ok(()),
+                },
+                () = leave => return Err("the origin is behind the cluster".into()),
+                Some(request) = requests.recv() => {
+                    node::task::spawn(answer(client.clone(), request, self.entry.subscribe()));
+                }
+            }
+        }
+    }
+
+    /// Takes over a state, or a change of it. `whole` has the names of its keys while a whole state arrives.
+    fn handle(&self, state: AccessState, known: &mut Known, whole: &mut Option<HashSet<String>>) {
+        if state.whole {
+            *whole = Some(HashSet::new());
+        }
+        let mut keys = Vec::with_capacity(state.keys.len());
+        for key in state.keys {
+            if let Some(whole) = whole {
+                whole.insert(key.name.clone());
+            }
+            match issued(key) {
+                Ok(key) => keys.push(key),
+                Err(name) => warn!(
+                    name,
+                    "this release does not know such a key: it is not valid here"
+                ),
+            }
+        }
+        let mut revoked = state.revoked;
+        if let (false, Some(names)) = (state.more, whole.as_ref()) {
+            revoked.extend(self.rules.issued_names(|name| !names.contains(name)));
+        }
+        self.rules.change_issued(|issued| {
+            let mut is_less = false;
+            for name in &revoked {
+                is_less |= issued.revoke(name);
+            }
+            for key in keys {
+                is_less |= issued.insert(key);
+            }
+            is_less
+        });
+        if state.more {
+            // If the rest does not arrive, everything is sent again.
+            known.changed = known.changed.map(|_| 0);
+            return;
+        }
+        *whole = None;
+        let is_first = known.changed.replace(state.changed).is_none();
+        self.entry.send_replace(state.changed);
+        debug!(entry = state.changed, "keys and bans are up to date");
+        let mut bans = state.bans;
+        bans.sort_by_key(|ban| ban.at);
+        for ban in bans {
+            if ban.at <= known.ban {
+                continue;
+            }
+            known.ban = ban.at;
+            let time = Duration::from_secs(ban.seconds);
+            let status = self.status.clone();
+            // Clients that were there before this edge started are not here.
+            node::task::spawn(async move { status.enforce(&ban, time, is_first).await });
+        }
+        self.rules.set_known();
+    }
+}
+
+/// Passes an operator's request to the origin.
+async fn answer(client: Client, request: ToOrigin, mut entry: watch::Receiver<u64>) {
+    let (asked, reply) = match request {
+        ToOrigin::List(reply) => (
+            tokio::time::timeout(CHANGE_TIMEOUT, list(client)).await,
+            reply,
+        ),
+        ToOrigin::Change(change, reply) => {
+            let mut client = client;
+            let change = async move {
+                let changed = client.change(change).await?.into_inner().changed;
+                // An operator who has a new key can use it at this edge.
+                let is_here = entry.wait_for(|entry| *entry >= changed);
+                let _ = tokio::time::timeout(HERE_PATIENCE, is_here).await;
+                Ok(String::new())
+            };
+            (tokio::time::timeout(CHANGE_TIMEOUT, change).await, reply)
+        }
+    };
+    let answer = match asked {
+        Ok(answer) => answer.map_err(|status| Refused {
+            is_unknown: status.code() == Code::NotFound,
+            why: status.message().to_owned(),
+        }),
+        Err(_) => Err(Refused::now("the origins do not answer in time")),
+    };
+    let _ = reply.send(answer);
+}
+
+/// All keys, as JSON.
+async fn list(mut client: Client) -> Result<String, tonic::Status> {
+    let mut states = client.watch(AccessWatch::default()).await?.into_inner();
+    let mut keys = Vec::new();
+    while let Some(state) = states.message().await? {
+        keys.extend(state.keys);
+        if !state.more {
+            break;
+        }
+    }
+    keys.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(fabric::access::list(keys.iter()))
+}
+
+/// Reads a key. The error is its name.
+fn issued(key: AccessKey) -> Result<IssuedKey, String> {
+    let hash = |bytes: &[u8]| Hash::try_from(bytes).ok();
+    let seconds = Duration::from_secs;
+    let bits = [
+        (1, Verb::Publish),
+        (2, Verb::Play),
+        (4, Verb::Read),
+        (8, Verb::Write),
+        (16, Verb::Peer),
+    ];
+    let may = bits.into_iter().filter(|(bit, _)| key.may & bit != 0);
+    let on = match key.on.as_str() {
+        "" => Ok(Pattern::everything()),
+        on => on.parse(),
+    };
+    let (Some(secret), Ok(on)) = (hash(&key.hash), on) else {
+        return Err(key.name);
+    };
+    let until = key.until.map(seconds);
+    let former_until = seconds(key.former_until);
+    let former = hash(&key.former).map(|former| {
+        let until = until.map_or(former_until, |until| until.min(former_until));
+        (former, Some(until))
+    });
+    Ok(IssuedKey {
+        may: may.map(|(_, verb)| verb).collect(),
+        on,
+        public: Some(key.public).filter(|public| !public.is_empty()),
+        secrets: std::iter::once((secret, until)).chain(former).collect(),
+        at_once: Some(key.at_once).filter(|most| *most > 0),
+        name: key.name,
+    })
+}

@@ -1,0 +1,354 @@
+//! The state of a running edge: for operators, metrics and origins.
+//!
+//! Shards are asked for their part by a [`Query`].
+
+mod clients;
+mod decisions;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fabric::v1::{Audience, Load};
+use model::{EdgeId, StreamKey};
+use node::admin::{Admin, KeyCommand, NotFollowed};
+use node::metrics::{About, Metrics, Named, PerStream};
+use node::shutdown::Drain;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::MissedTickBehavior;
+
+pub(crate) use self::clients::Witness;
+pub(crate) use self::decisions::{Refused, ToOrigin};
+use crate::access::Rules;
+use crate::cluster::peers::{self, GroupCounts};
+use crate::cluster::streams::Reachable;
+use crate::http::Web;
+use crate::jobs::groups::Exchanges;
+use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
+use crate::observe::metrics::{EdgeMetrics, Totals};
+use crate::observe::trace::Request;
+use crate::runtime::mailbox::Shards;
+use crate::session::shard::Query;
+use crate::transport::permits::Permits;
+
+/// Answers questions about a running edge. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Status {
+    shards: Arc<Shards<Query>>,
+    /// Has clients, too.
+    web: Web,
+    permits: Permits,
+    origins: watch::Receiver<Reachable>,
+    access: Rules,
+    /// Requests of operators that an origin answers.
+    to_origins: mpsc::Sender<ToOrigin>,
+    groups: Arc<GroupCounts>,
+    exchanges: Exchanges,
+}
+
+/// How often the load is reported to origins, if it has changed.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Streams whose viewers are reported: some 50 KiB for each origin.
+const AUDIENCE_MAX: usize = 1000;
+
+impl Status {
+    pub(crate) fn new(
+        (shards, web): (Shards<Query>, Web),
+        permits: Permits,
+        origins: watch::Receiver<Reachable>,
+        access: Rules,
+        to_origins: mpsc::Sender<ToOrigin>,
+    ) -> Self {
+        let shards = Arc::new(shards);
+        Self {
+            shards,
+            web,
+            permits,
+            origins,
+            access,
+            to_origins,
+            groups: Arc::default(),
+            exchanges: Exchanges::default(),
+        }
+    }
+
+    /// Shows these groups, too.
+    pub(crate) fn with_groups(mut self, peers: &peers::Handle) -> Self {
+        self.groups = peers.groups().clone();
+        self
+    }
+
+    /// Shows these exchanges with groups, too.
+    pub(crate) fn with_exchanges(mut self, exchanges: Exchanges) -> Self {
+        self.exchanges = exchanges;
+        self
+    }
+
+    /// Asks every shard. One that has ended does not reply.
+    fn ask<T>(&self, query: impl Fn(oneshot::Sender<T>) -> Query) -> Vec<oneshot::Receiver<T>> {
+        let mut replies = Vec::new();
+        self.shards.send_each(|| {
+            let (sender, reply) = oneshot::channel();
+            replies.push(reply);
+            query(sender)
+        });
+        replies
+    }
+
+    /// The totals, and how many clients play each stream.
+    async fn totals(&self) -> (Totals, HashMap<StreamKey, usize>) {
+        let mut totals = Totals::default();
+        // Several shards may watch the same stream.
+        let mut watched = HashMap::new();
+        for reply in self.ask(Query::Report) {
+            let report = reply.await.unwrap_or_default();
+            totals.published += report.published;
+            totals.backlog += report.backlog;
+            totals.handshakes += report.handshakes;
+            for (key, viewers) in report.audience {
+                totals.viewers += viewers;
+                *watched.entry(key).or_default() += viewers;
+            }
+        }
+        for (key, viewers) in self.web.audience() {
+            totals.viewers += viewers;
+            *watched.entry(key).or_default() += viewers;
+        }
+        totals.watched = watched.len();
+        (totals, watched)
+    }
+
+    async fn load(&self) -> Load {
+        let (totals, watched) = self.totals().await;
+        Load {
+            connections: self.permits.held() as u64,
+            viewers: totals.viewers as u64,
+            published: totals.published as u64,
+            watched: totals.watched as u64,
+            audience: audience(watched),
+        }
+    }
+
+    /// Keeps the load that links report up to date.
+    pub(crate) async fn report_load(self, load: watch::Sender<Load>) {
+        let mut due = tokio::time::interval(REPORT_INTERVAL);
+        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            due.tick().await;
+            let now = self.load().await;
+            load.send_if_modified(|load| {
+                let is_other = *load != now;
+                *load = now;
+                is_other
+            });
+        }
+    }
+
+    /// Updates the metrics at every scrape.
+    pub(crate) fn watch(&self, metrics: &Metrics, edge_metrics: EdgeMetrics) {
+        let status = self.clone();
+        metrics.on_scrape(move || {
+            let (status, edge_metrics) = (status.clone(), edge_metrics.clone());
+            async move {
+                edge_metrics.set_origins(status.origins.borrow().len());
+                edge_metrics.set_totals(&status.totals().await.0);
+            }
+        });
+    }
+
+    /// Updates the metrics of single streams at every scrape, if they are enabled.
+    pub(crate) fn watch_streams(&self, metrics: &Metrics, settings: node::metrics::Settings) {
+        let about = [About {
+            name: "selvage_stream_viewers",
+            help: "Clients of this edge that play the stream.",
+            grows: false,
+        }];
+        let Some(streams) = PerStream::new(metrics, settings, about).map(Arc::new) else {
+            return;
+        };
+        let status = self.clone();
+        metrics.on_scrape(move || {
+            let (streams, status) = (Arc::clone(&streams), status.clone());
+            async move {
+                let mut present = BTreeMap::new();
+                for (key, viewers) in status.totals().await.1 {
+                    let named = Named {
+                        vhost: key.at.vhost.to_string(),
+                        app: key.at.app.to_string(),
+                        instance: key.at.instance.to_string(),
+                        stream: key.name.to_string(),
+                    };
+                    present.insert(named, [viewers as u64]);
+                }
+                streams.show(&present);
+            }
+        });
+    }
+}
+
+/// The streams with the most viewers, the first [`AUDIENCE_MAX`] of them.
+fn audience(watched: HashMap<StreamKey, usize>) -> Vec<Audience> {
+    let mut watched: Vec<_> = watched.into_iter().collect();
+    // The same order every time, so that a load that stays the same is not reported again.
+    watched.sort_by(|(a, most), (b, more)| more.cmp(most).then_with(|| a.cmp(b)));
+    watched.truncate(AUDIENCE_MAX);
+    let audience = watched.iter().map(|(key, viewers)| Audience {
+        key: Some(key.into()),
+        viewers: *viewers as u64,
+    });
+    audience.collect()
+}
+
+/// What operators can ask and do. The listener for them is bound before the edge runs.
+#[derive(Clone)]
+pub(crate) struct Operators {
+    id: EdgeId,
+    drain: Drain,
+    status: Arc<OnceLock<Status>>,
+}
+
+impl Operators {
+    pub(crate) fn new(id: EdgeId, drain: Drain) -> Self {
+        let status = Arc::default();
+        Self { id, drain, status }
+    }
+
+    /// The edge runs.
+    pub(crate) fn start(&self, status: Status) {
+        // This is called once.
+        let _ = self.status.set(status);
+    }
+
+    /// The operators' interface.
+    pub(crate) fn admin(&self) -> Admin {
+        let (status, clients, traces) = (self.clone(), self.clone(), self.clone());
+        let (kicks, keys) = (self.clone(), self.clone());
+        Admin {
+            drain: self.drain.clone(),
+            left: Arc::new(move || {
+                let status = clients.status.get();
+                status.map_or(0, |status| status.permits.held())
+            }),
+            status: Arc::new(move || {
+                let status = status.clone();
+                Box::pin(async move { status.describe().await })
+            }),
+            follow: Some(Arc::new(move |stream, frames| {
+                let traces = traces.clone();
+                Box::pin(async move { traces.trace(stream, frames).await })
+            })),
+            kick: Some(Arc::new(move |what, time| {
+                let kicks = kicks.clone();
+                Box::pin(async move { kicks.kick(what, time).await })
+            })),
+            keys: Arc::new(move |command| {
+                let keys = keys.clone();
+                Box::pin(async move { keys.keys(command).await })
+            }),
+            recordings: None,
+            apps: None,
+        }
+    }
+
+    async fn describe(&self) -> String {
+        let Some(status) = self.status.get() else {
+            return format!("{}\n", json!({"error": "this edge starts"}));
+        };
+        let load = status.load().await;
+        let origins: Vec<Value> = status
+            .origins
+            .borrow()
+            .iter()
+            .map(|origin| json!({"name": origin.as_str(), "link": "up"}))
+            .collect();
+        let text = json!({
+            "node": self.id.as_str(),
+            "role": "edge",
+            "draining": self.drain.is_draining(),
+            "connections": load.connections,
+            "viewers": load.viewers,
+            "published": load.published,
+            "watched": load.watched,
+            "groups": status.groups.groups.load(Ordering::Relaxed),
+            "members": status.groups.members.load(Ordering::Relaxed),
+            "origins": origins,
+            "exchanges": status.exchanges.describe(),
+        });
+        format!("{text}\n")
+    }
+
+    async fn kick(&self, what: String, time: Duration) -> Result<String, NotFollowed> {
+        let Some(status) = self.status.get() else {
+            return Err(NotFollowed::Late("this edge starts".into()));
+        };
+        status.ban(&what, time).await
+    }
+
+    async fn keys(&self, command: KeyCommand) -> Result<String, NotFollowed> {
+        match self.status.get() {
+            Some(status) => status.keys(command).await,
+            None => Err(NotFollowed::Late("this edge starts".into())),
+        }
+    }
+
+    /// Traces the next key frames of a stream. Returns the IDs of their traces.
+    async fn trace(&self, stream: String, frames: u32) -> Result<String, NotFollowed> {
+        if !node::telemetry::is_traced() {
+            let why =
+                "this edge exports no traces: set trace.endpoint, or OTEL_EXPORTER_OTLP_ENDPOINT";
+            return Err(NotFollowed::Wrong(why.into()));
+        }
+        if !(1..=TRACE_FRAMES_MAX).contains(&frames) {
+            let why = format!("frames: {frames} is not a number from 1 to {TRACE_FRAMES_MAX}");
+            return Err(NotFollowed::Wrong(why));
+        }
+        let (sender, mut ids) = mpsc::unbounded_channel();
+        let stream: Arc<str> = stream.into();
+        let replies = self.status.get().map_or_else(Vec::new, |status| {
+            status.ask(|reply| Query::Trace {
+                stream: stream.clone(),
+                request: Request {
+                    frames,
+                    reply: sender.clone(),
+                },
+                reply,
+            })
+        });
+        drop(sender);
+        let mut is_accepted = false;
+        for reply in replies {
+            is_accepted |= reply.await.unwrap_or_default();
+        }
+        if !is_accepted {
+            let why = format!(
+                "{stream} is not published at {}, or too many ask for it; selvage status at an \
+                 origin says where each stream is published",
+                self.id
+            );
+            return Err(NotFollowed::Unknown(why));
+        }
+        let mut traces = Vec::new();
+        let all = async {
+            while let Some(trace) = ids.recv().await {
+                traces.push(trace);
+                if traces.len() >= frames as usize {
+                    return;
+                }
+            }
+        };
+        // After the timeout, the traces so far are returned.
+        let in_time = tokio::time::timeout(TRACE_TIMEOUT, all).await;
+        if traces.is_empty() {
+            let why = match in_time {
+                Ok(()) => format!("the publisher of {stream} has left"),
+                Err(_) => format!("no key frame of {stream} in {TRACE_TIMEOUT:?}"),
+            };
+            return Err(NotFollowed::Late(why));
+        }
+        let text = json!({"stream": &*stream, "traces": traces});
+        Ok(format!("{text}\n"))
+    }
+}

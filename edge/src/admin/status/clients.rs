@@ -1,0 +1,95 @@
+//! Answers to origins that ask about the clients of this edge, for operators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fabric::v1::{EdgeAnswer, EdgeQuestion, InstanceFigures, Machine};
+use model::AppInstance;
+use node::metrics::Metrics;
+
+use super::{Query, Status};
+use crate::cluster::apps;
+use crate::limits::INSTANCES_LISTED_BYTES;
+use crate::observe::metrics::EdgeMetrics;
+use crate::observe::tally::Counts;
+use crate::session::client::{ClientsReport, millis};
+
+/// Answers origins. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Witness {
+    pub(crate) status: Status,
+    pub(crate) metrics: Metrics,
+    pub(crate) edge_metrics: EdgeMetrics,
+}
+
+impl Witness {
+    /// This witness as a callback.
+    pub(crate) fn into_answers(self) -> apps::Witness {
+        Arc::new(move |question| {
+            let witness = self.clone();
+            Box::pin(async move { witness.answer(question).await })
+        })
+    }
+
+    /// Answers a question, and does what it asks for.
+    pub(crate) async fn answer(&self, question: EdgeQuestion) -> EdgeAnswer {
+        let metrics = match question.metrics {
+            true => self.metrics.brief().await,
+            false => String::new(),
+        };
+        let mut report = ClientsReport::default();
+        // Before the clients: one that leaves meanwhile is counted later, and not twice.
+        let mut counted: BTreeMap<AppInstance, Counts> =
+            self.edge_metrics.tally().read().into_iter().collect();
+        let question = Arc::new(question);
+        let replies = self.status.ask(|reply| Query::Clients {
+            question: question.clone(),
+            reply,
+        });
+        for reply in replies {
+            report.add(reply.await.unwrap_or_default());
+        }
+        for (at, traffic) in report.traffic {
+            if let Some(counts) = counted.get_mut(&at) {
+                counts.traffic += traffic;
+            }
+        }
+        EdgeAnswer {
+            meant: report.meant,
+            clients: report.listed,
+            instances: instances(counted),
+            metrics,
+            machine: Some(machine()),
+            ..EdgeAnswer::default()
+        }
+    }
+}
+
+/// The instances with the most clients, as many as fit.
+fn instances(counted: BTreeMap<AppInstance, Counts>) -> Vec<InstanceFigures> {
+    let mut counted: Vec<_> = counted.into_iter().collect();
+    counted.sort_by_key(|(_, counts)| std::cmp::Reverse(counts.accepted - counts.left));
+    let mut bytes = 0;
+    let fits = |(at, _): &&(AppInstance, Counts)| {
+        bytes += 100 + at.app.as_str().len() + at.instance.as_str().len();
+        bytes <= INSTANCES_LISTED_BYTES
+    };
+    counted.iter().take_while(fits).map(figures).collect()
+}
+
+fn figures((at, counts): &(AppInstance, Counts)) -> InstanceFigures {
+    InstanceFigures {
+        at: Some(at.into()),
+        since_ms: millis(counts.since),
+        accepted: counts.accepted,
+        rejected: counts.rejected,
+        left: counts.left,
+        traffic: Some(counts.traffic.into()),
+    }
+}
+
+/// The machine that this process runs on.
+fn machine() -> Machine {
+    let node::process::Machine { id, cpus, memory } = node::process::machine();
+    Machine { id, cpus, memory }
+}

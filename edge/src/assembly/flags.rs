@@ -1,0 +1,155 @@
+//! The command line of an edge, shared by `selvage-edge` and `selvage edge`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use node::config::{Loaded, Sources};
+use node::limits::CONFIGURATION_FILE;
+use node::shutdown::Drain;
+use tracing::{info, warn};
+
+use super::{Edge, Origins};
+use crate::access::{READ_EVERY, Rules, read_whole};
+use crate::config::Access;
+use crate::config::Config;
+
+/// Flags override variables, which override the file.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(after_help = HELP)]
+pub struct Flags {
+    /// TOML file.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "SELVAGE_CONFIG",
+        hide_env_values = true
+    )]
+    pub config: Option<PathBuf>,
+    /// Name, unique in the cluster [default: edge-HOST-PORT].
+    #[arg(long)]
+    pub id: Option<String>,
+    /// Origins: HOST:PORT, unix:/PATH or dns:NAME:PORT, separated by commas.
+    #[arg(long, value_name = "ADDR,...", value_delimiter = ',')]
+    pub origins: Option<Vec<String>>,
+    /// Address for RTMP; port 0 takes a free port [default: 0.0.0.0:1935].
+    #[arg(long, value_name = "ADDR")]
+    pub rtmp: Option<String>,
+    /// Address for RTMPS.
+    #[arg(long, value_name = "ADDR")]
+    pub rtmps: Option<String>,
+    /// Address for RTMFP, over UDP [default: that of RTMP].
+    #[arg(long, value_name = "ADDR")]
+    pub rtmfp: Option<String>,
+    /// Address for probes and metrics [default: 127.0.0.1:8080].
+    #[arg(long, value_name = "ADDR")]
+    pub http: Option<String>,
+    /// Address for `selvage status`, `trace` and `drain`.
+    #[arg(long, value_name = "ADDR")]
+    pub admin: Option<String>,
+    /// Make a certificate for this run, for trials.
+    #[arg(long)]
+    pub tls_self_signed: bool,
+    /// Time for which media is collected, in ms [default: sound waits for the next picture].
+    #[arg(long, value_name = "MS")]
+    pub coalesce_ms: Option<u32>,
+}
+
+const HELP: &str = "\
+The file takes all keys, and so do variables: SELVAGE_PLAY__COALESCE=40ms sets play.coalesce.
+Variables win over the file, and flags over both. Exit code 64 is a refused configuration, 1 a failure.";
+
+impl Flags {
+    /// Loads the configuration.
+    ///
+    /// # Errors
+    /// Names the key, its value and what is expected.
+    pub fn load(&self) -> Result<Loaded<Config>, node::config::Error> {
+        let mut sources = Sources::new()
+            .environment()
+            .ignore_variable("SELVAGE_CONFIG");
+        if let Some(path) = &self.config {
+            sources = sources.file(path);
+        }
+        sources
+            .flag("id", "--id", &self.id)
+            .flag("origins", "--origins", &self.origins)
+            .flag("listen.rtmp", "--rtmp", &self.rtmp)
+            .flag("listen.rtmps", "--rtmps", &self.rtmps)
+            .flag("listen.rtmfp", "--rtmfp", &self.rtmfp)
+            .flag("listen.http", "--http", &self.http)
+            .flag("admin.listen", "--admin", &self.admin)
+            .flag(
+                "tls.self_signed",
+                "--tls-self-signed",
+                self.tls_self_signed.then_some(true),
+            )
+            .flag(
+                "play.coalesce",
+                "--coalesce-ms",
+                self.coalesce_ms.map(|ms| format!("{ms}ms")),
+            )
+            .load()
+    }
+}
+
+/// Loads the access rules again when the configuration file changes. Everything else needs a restart.
+async fn follow_access(flags: Flags, path: PathBuf, mut access: Access, rules: Rules) {
+    let mut before = None;
+    loop {
+        let reading = path.clone();
+        let read = move || node::text::read(&reading, CONFIGURATION_FILE).map(Some);
+        match read_whole(&before, read).await {
+            Ok(text) if text != before => {
+                let is_first = before.is_none();
+                before = text;
+                match flags.load() {
+                    Ok(loaded) if loaded.value.access_rules() != access => {
+                        access = loaded.value.access_rules();
+                        rules.replace(access.clone());
+                    }
+                    Ok(_) if is_first => {}
+                    Ok(_) => info!(
+                        "the configuration file has changed, but not its access rules: restart the edge to use it"
+                    ),
+                    Err(error) => {
+                        let error: &dyn std::error::Error = &error;
+                        warn!(error, "the changed configuration file is not used");
+                    }
+                }
+            }
+            // It may just be replaced.
+            Ok(_) | Err(_) => {}
+        }
+        tokio::time::sleep(READ_EVERY).await;
+    }
+}
+
+/// Runs an edge until it receives a signal. Exit code 64 is an invalid configuration, 1 a failed start.
+pub fn main(flags: &Flags) -> ExitCode {
+    let mut loaded = match flags.load() {
+        Ok(loaded) => loaded,
+        Err(error) => return node::process::refuse(&error),
+    };
+    loaded.value.settle_name();
+    let setup = node::process::Setup {
+        service: "selvage-edge",
+        node: loaded.value.id.clone(),
+        log: loaded.value.log.clone(),
+        trace: loaded.value.trace.clone(),
+        threads: Some(1),
+    };
+    node::process::run(&setup, async {
+        info!("configuration\n{loaded}");
+        let drain = Drain::new();
+        node::shutdown::on_signals(drain.clone())?;
+        let access = loaded.value.access_rules();
+        let edge = Edge::build(loaded.value, Origins::Configured, &drain).await?;
+        edge.listeners().announce();
+        if let Some(path) = flags.config.clone() {
+            let rules = edge.access().clone();
+            node::task::spawn(follow_access(flags.clone(), path, access, rules));
+        }
+        edge.run(drain).await?;
+        Ok(())
+    })
+}

@@ -1,0 +1,8 @@
+//! The edge as a part of the cluster: its links to origins, and everything that travels on them.
+
+pub(crate) mod apps;
+pub(crate) mod library;
+pub(crate) mod link;
+pub(crate) mod peers;
+pub(crate) mod replica;
+pub(crate) mod streams;

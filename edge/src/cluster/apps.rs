@@ -1,0 +1,249 @@
+//! Applications with scripts: takes what clients do to the origin where their instance runs, and brings back what the
+//! script wants.
+//!
+//! [`table`] decides which origin that is. One task per edge drives it, with a link to each origin.
+
+mod attending;
+mod link;
+mod operators;
+mod pipe;
+mod table;
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric::v1::{EdgeAnswer, EdgeQuestion, to_app};
+use model::{AppInstance, AppName};
+use node::resolve::Addresses;
+use tokio::io::DuplexStream;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use self::link::{FromLink, Links};
+use self::operators::Origins;
+use self::table::{Output, Table};
+use crate::cluster::link::LinkSetup;
+use crate::limits::INBOX_BATCH;
+use crate::runtime::mailbox::Shards;
+use crate::runtime::timer::sleep_until;
+
+/// Answers an origin that asks about the clients of this edge.
+pub(crate) type Witness =
+    Arc<dyn Fn(EdgeQuestion) -> Pin<Box<dyn Future<Output = EdgeAnswer> + Send>> + Send + Sync>;
+
+/// Opens the connection of a script to this edge; `None` if there is no room for it.
+pub(crate) type Connector = Arc<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
+
+/// What a client does.
+pub(crate) enum Request {
+    /// It connects to an instance. Answered by [`Wish::Accept`] or [`Wish::Reject`].
+    Enter(Box<Entering>),
+    /// Anything else.
+    Event(to_app::Event),
+}
+
+/// A client that connects.
+pub(crate) struct Entering {
+    /// Where it connects to.
+    pub(crate) at: AppInstance,
+    /// Its properties, as an AMF0 object.
+    pub(crate) about: Bytes,
+    /// The arguments of `connect`, AMF0.
+    pub(crate) args: Bytes,
+}
+
+/// What the script wants of a client.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Wish {
+    /// Accepts the client, which may use these folders of shared objects.
+    Accept(Folders),
+    /// Changes these folders.
+    Grant(Folders),
+    /// Rejects the client.
+    Reject {
+        description: String,
+        /// An AMF0 value for the client, or empty.
+        application: Bytes,
+        /// The address to connect to instead, or empty.
+        redirect: String,
+    },
+    /// Media that it is sent at most, in bytes a second.
+    Limit(u64),
+    /// Closes its connection.
+    Close(String),
+    /// Calls a method of the client. The response has this number, if it is not 0.
+    Call {
+        request: u64,
+        method: String,
+        args: Bytes,
+    },
+    /// The response to a call of the client.
+    Answer {
+        request: u64,
+        is_result: bool,
+        value: Bytes,
+    },
+    /// Adds data to a stream that the client publishes.
+    Insert { name: String, data: Bytes },
+    /// The instance goes on elsewhere, and knows nothing of the calls that it has made before.
+    Forget,
+}
+
+/// Folders of shared objects, as in `Client.readAccess`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Folders {
+    pub(crate) read: String,
+    pub(crate) write: String,
+}
+
+/// What a client learns from its application.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ClientEvent {
+    pub(crate) client: u64,
+    pub(crate) wish: Wish,
+}
+
+/// The applications, as clients see them. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Apps {
+    inbox: mpsc::UnboundedSender<(u64, Request)>,
+    with_script: Arc<RwLock<BTreeSet<String>>>,
+    /// Whether an origin has said which applications there are.
+    is_known: watch::Receiver<bool>,
+    origins: Origins,
+}
+
+/// The receiving end, for [`Task::new`].
+pub(crate) struct Inbox {
+    requests: mpsc::UnboundedReceiver<(u64, Request)>,
+    with_script: Arc<RwLock<BTreeSet<String>>>,
+    is_known: watch::Sender<bool>,
+    origins: Origins,
+}
+
+pub(crate) fn channel() -> (Apps, Inbox) {
+    let (inbox, requests) = mpsc::unbounded_channel();
+    let (sender, is_known) = watch::channel(false);
+    let with_script = Arc::<RwLock<BTreeSet<String>>>::default();
+    let apps = Apps {
+        inbox,
+        with_script: with_script.clone(),
+        is_known,
+        origins: Origins::default(),
+    };
+    let inbox = Inbox {
+        requests,
+        with_script,
+        is_known: sender,
+        origins: apps.origins.clone(),
+    };
+    (apps, inbox)
+}
+
+impl Apps {
+    /// Whether an application has a script.
+    pub(crate) fn has(&self, app: &AppName) -> bool {
+        let with_script = self.with_script.read();
+        let with_script = with_script.unwrap_or_else(PoisonError::into_inner);
+        !with_script.is_empty() && with_script.contains(app.as_str())
+    }
+
+    /// Queues what a client does. The session limits its calls, and the socket is not read while too much waits.
+    pub(crate) fn send(&self, client: u64, request: Request) {
+        let _ = self.inbox.send((client, request));
+    }
+
+    /// Resolves when an origin has said which applications there are.
+    pub(crate) async fn until_known(&self) {
+        let mut is_known = self.is_known.clone();
+        let _ = is_known.wait_for(|is_known| *is_known).await;
+    }
+}
+
+/// How long clients wait for an origin that runs their application.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The task of the edge's applications.
+pub(crate) struct Task {
+    table: Table,
+    inbox: Inbox,
+    links: Links,
+    clients: Shards<ClientEvent>,
+}
+
+impl Task {
+    pub(crate) fn new(
+        inbox: Inbox,
+        setup: LinkSetup,
+        addresses: watch::Receiver<Addresses>,
+        clients: Shards<ClientEvent>,
+        (connector, witness): (Connector, Witness),
+    ) -> Self {
+        Self {
+            table: Table::new(PATIENCE),
+            links: Links::new(
+                setup,
+                addresses,
+                (connector, inbox.origins.clone(), witness),
+            ),
+            inbox,
+            clients,
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(mut self) {
+        let mut batch = Vec::with_capacity(INBOX_BATCH);
+        loop {
+            let deadline = self.table.deadline().map(Instant::from_std);
+            tokio::select! {
+                count = self.inbox.requests.recv_many(&mut batch, INBOX_BATCH) => {
+                    if count == 0 {
+                        return;
+                    }
+                    for (client, request) in batch.drain(..) {
+                        self.table.handle_request(client, request, now());
+                    }
+                }
+                event = self.links.next() => self.handle_link(event),
+                () = sleep_until(deadline) => self.table.handle_timeout(now()),
+            }
+            self.carry_out();
+        }
+    }
+
+    fn handle_link(&mut self, event: FromLink) {
+        match event {
+            FromLink::Apps(link, apps) => {
+                self.table.handle_apps(link, apps, now());
+                let names = self.table.names();
+                let with_script = self.inbox.with_script.write();
+                *with_script.unwrap_or_else(PoisonError::into_inner) = names;
+                self.inbox.is_known.send_replace(true);
+            }
+            FromLink::Actions(link, actions) => {
+                for action in actions {
+                    self.table.handle_action(link, action, now());
+                }
+            }
+            FromLink::Lost(link) => self.table.handle_lost(link, now()),
+        }
+    }
+
+    fn carry_out(&mut self) {
+        while let Some(output) = self.table.poll_output() {
+            match output {
+                Output::ToOrigin(link, event) => self.links.push(link, event),
+                Output::ToClient(event) => self.clients.send_to(event.client, event),
+            }
+        }
+        self.links.flush();
+    }
+}
+
+fn now() -> std::time::Instant {
+    Instant::now().into_std()
+}

@@ -1,0 +1,288 @@
+//! The links to the origins that run applications.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use fabric::v1::apps_client::AppsClient;
+use fabric::v1::{AppList, FromApp, FromApps, ToApp, ToApps, from_app::Action};
+use node::failure::Failure;
+use node::link::{Address, Backoff, PerAddress, Reconnect};
+use node::resolve::Addresses;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Streaming};
+use tracing::{Level, warn};
+
+use super::Connector;
+use super::Witness;
+use super::attending;
+use super::operators::Origins;
+use super::pipe::{self, Client};
+use super::table::{Known, LinkId};
+use crate::cluster::link::LinkSetup;
+
+/// Messages in front of HTTP/2. What waits behind a short queue leaves together.
+const OUT_QUEUE: usize = 4;
+
+/// Events of one message.
+const EVENTS_MAX: usize = 1024;
+
+/// Events that wait for an origin. One that does not take them is as good as lost.
+const WAITING_MAX: usize = 65_536;
+
+const RECONNECT: Reconnect = Reconnect {
+    link: "applications",
+    level: Level::DEBUG,
+    backoff: Backoff {
+        first: Duration::from_millis(50),
+        longest: Duration::from_secs(1),
+    },
+    timeout: Duration::from_secs(5),
+};
+
+/// How long an origin of an earlier release, which has no applications, is left alone.
+const UNKNOWN_PAUSE: Duration = Duration::from_secs(4);
+
+/// What happens at a link.
+pub(super) enum FromLink {
+    /// The applications that the origin has; none if it does not know of any.
+    Apps(LinkId, Known),
+    /// What scripts want.
+    Actions(LinkId, Vec<FromApp>),
+    /// The link is over.
+    Lost(LinkId),
+}
+
+/// A message of the task of a link.
+enum Event {
+    Open(LinkId, mpsc::Sender<ToApps>, Client),
+    Said(FromLink),
+}
+
+struct Link {
+    out: mpsc::Sender<ToApps>,
+    waiting: Vec<ToApp>,
+}
+
+/// All links.
+pub(super) struct Links {
+    addresses: PerAddress,
+    setup: Shared,
+    events: mpsc::Receiver<Event>,
+    open: BTreeMap<LinkId, Link>,
+    origins: Origins,
+}
+
+#[derive(Clone)]
+struct Shared {
+    setup: LinkSetup,
+    numbers: Arc<AtomicU64>,
+    events: mpsc::Sender<Event>,
+    connector: Connector,
+    witness: Witness,
+}
+
+impl Links {
+    pub(super) fn new(
+        setup: LinkSetup,
+        addresses: watch::Receiver<Addresses>,
+        (connector, origins, witness): (Connector, Origins, Witness),
+    ) -> Self {
+        let (sender, events) = mpsc::channel(64);
+        let setup = Shared {
+            setup,
+            numbers: Arc::default(),
+            events: sender,
+            connector,
+            witness,
+        };
+        let mut links = Self {
+            addresses: PerAddress::new(addresses),
+            setup,
+            events,
+            open: BTreeMap::new(),
+            origins,
+        };
+        links.update();
+        links
+    }
+
+    fn update(&mut self) {
+        let setup = self.setup.clone();
+        self.addresses
+            .update(|address, listed| keep(setup.clone(), address, listed));
+    }
+
+    /// Waits for the next event, and sends what there is room for meanwhile. Cancel safe.
+    pub(super) async fn next(&mut self) -> FromLink {
+        loop {
+            let full = self.open.values().find(|link| !link.waiting.is_empty());
+            let room = full.map(|link| link.out.clone());
+            tokio::select! {
+                Some(event) = self.events.recv() => match event {
+                    Event::Open(id, out, client) => {
+                        self.origins.add(id, client);
+                        let waiting = Vec::new();
+                        self.open.insert(id, Link { out, waiting });
+                    }
+                    Event::Said(said) => {
+                        if let FromLink::Lost(id) = said {
+                            self.open.remove(&id);
+                            self.origins.remove(id);
+                        }
+                        return said;
+                    }
+                },
+                () = self.addresses.changed() => self.update(),
+                () = has_room(room) => self.flush(),
+            }
+        }
+    }
+
+    /// Queues an event. One for a link that is lost is dropped: the clients are presented elsewhere.
+    pub(super) fn push(&mut self, link: LinkId, event: ToApp) {
+        let Some(open) = self.open.get_mut(&link) else {
+            return;
+        };
+        open.waiting.push(event);
+        if open.waiting.len() > WAITING_MAX {
+            warn!("an origin does not take what clients of applications do: leaving it");
+            // Its task sees that, and reports the loss.
+            self.open.remove(&link);
+        }
+    }
+
+    /// Sends what there is room for.
+    pub(super) fn flush(&mut self) {
+        for link in self.open.values_mut() {
+            while !link.waiting.is_empty()
+                && let Ok(room) = link.out.try_reserve()
+            {
+                let count = link.waiting.len().min(EVENTS_MAX);
+                room.send(ToApps {
+                    // The first message had it.
+                    edge: String::new(),
+                    events: link.waiting.drain(..count).collect(),
+                });
+            }
+        }
+    }
+}
+
+/// Resolves when one more message can be sent.
+async fn has_room(out: Option<mpsc::Sender<ToApps>>) {
+    match out {
+        Some(out) if out.reserve().await.is_ok() => {}
+        // An event reports that the link is over.
+        Some(_) | None => std::future::pending().await,
+    }
+}
+
+/// Stays connected to an origin while it is listed.
+async fn keep(shared: Shared, address: Address, listed: watch::Receiver<Addresses>) {
+    let candidates = || listed.borrow().contains(&address).then(|| address.clone());
+    RECONNECT
+        .run(
+            candidates,
+            |address| connect(&shared, address),
+            |link| serve(&shared, link),
+        )
+        .await;
+}
+
+struct Connected {
+    id: LinkId,
+    out: mpsc::Sender<ToApps>,
+    incoming: Streaming<FromApps>,
+    client: Client,
+}
+
+async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure> {
+    let setup = &shared.setup;
+    let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
+    let mut client = AppsClient::new(setup.calls.timed(channel))
+        .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
+        .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
+    let id = LinkId(shared.numbers.fetch_add(1, Ordering::Relaxed));
+    let (out, outgoing) = mpsc::channel(OUT_QUEUE);
+    let hello = ToApps {
+        edge: setup.edge.to_string(),
+        events: Vec::new(),
+    };
+    out.send(hello).await?;
+    match client.serve(ReceiverStream::new(outgoing)).await {
+        Ok(response) => Ok(Connected {
+            id,
+            out,
+            incoming: response.into_inner(),
+            client,
+        }),
+        Err(status) => {
+            if status.code() == Code::Unimplemented {
+                let none = FromLink::Apps(id, Known::default());
+                shared.events.send(Event::Said(none)).await?;
+                shared.events.send(Event::Said(FromLink::Lost(id))).await?;
+                tokio::time::sleep(UNKNOWN_PAUSE).await;
+            }
+            Err(status.into())
+        }
+    }
+}
+
+async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
+    let Connected {
+        id,
+        out,
+        mut incoming,
+        client,
+    } = connected;
+    let closed = out.downgrade();
+    shared
+        .events
+        .send(Event::Open(id, out, client.clone()))
+        .await?;
+    let served = async {
+        while let Some(FromApps { apps, actions }) = incoming.message().await? {
+            if let Some(apps) = apps {
+                let AppList {
+                    origin,
+                    names,
+                    ending,
+                } = apps;
+                let known = Known {
+                    origin,
+                    names: BTreeSet::from_iter(names),
+                    is_ending: ending,
+                };
+                let said = FromLink::Apps(id, known);
+                shared.events.send(Event::Said(said)).await?;
+            }
+            for action in &actions {
+                if let Some(Action::Pipe(number)) = action.action {
+                    node::task::spawn(pipe::open(client.clone(), shared.connector.clone(), number));
+                }
+            }
+            if !actions.is_empty() {
+                let said = FromLink::Actions(id, actions);
+                shared.events.send(Event::Said(said)).await?;
+            }
+            if closed.upgrade().is_none() {
+                return Err("the edge has left".into());
+            }
+        }
+        Ok(())
+    };
+    let attending = attending::attend(
+        client.clone(),
+        shared.setup.edge.to_string(),
+        &shared.witness,
+    );
+    let served = tokio::select! {
+        served = served => served,
+        never = attending => match never {},
+    };
+    shared.events.send(Event::Said(FromLink::Lost(id))).await?;
+    served
+}

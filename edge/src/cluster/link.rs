@@ -1,0 +1,402 @@
+//! Links to origins: one gRPC stream each, which carries all media between the edge and the origin.
+//!
+//! A link's task connects, greets, and then writes commands in batches while it passes on what the
+//! origin sends: frames to their [`Stream`], grants and credit to the publisher, everything else to the
+//! placement of streams. When the stream breaks, the task connects again. Each connection has its own
+//! [`LinkHandle`], so that nothing meant for the old one reaches the new one.
+
+pub(crate) mod name_check;
+mod subscription;
+mod traffic;
+mod uplink;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric::v1::{self, media_client::MediaClient, to_edge, to_origin};
+use model::{EdgeId, Epoch, OriginId, RecordMode, StreamKey};
+use node::failure::Failure;
+use node::link::{Address, Backoff, Reconnect};
+use node::metrics::Calls;
+use node::resolve::Addresses;
+use node::telemetry::{Phase, SpanPlace};
+use relay::publisher::{Grant, Uplink as _};
+use relay::{LinkId, Parting, PublicationId, Reason, SubscriptionId, ToPublisher, Vacancy};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{Instrument as _, Level, info, info_span};
+
+pub(crate) use self::uplink::Uplink;
+use crate::observe::trace::{SentSample, Spans};
+use crate::runtime::mailbox::Shards;
+
+/// A stream that this edge subscribes to.
+pub(crate) type Stream = relay::Stream<Spans>;
+
+/// Sends commands to a connected origin.
+#[derive(Clone, Debug)]
+pub(crate) struct LinkHandle {
+    id: LinkId,
+    commands: mpsc::UnboundedSender<Command>,
+}
+
+impl LinkHandle {
+    /// The connection's number.
+    pub(crate) fn id(&self) -> LinkId {
+        self.id
+    }
+
+    /// Queues a command; a broken link drops it. The publish's credit bounds queued frames, and the
+    /// number of streams at an edge everything else.
+    pub(crate) fn send(&self, command: Command) {
+        let _ = self.commands.send(command);
+    }
+}
+
+/// A message to an origin.
+#[derive(Debug)]
+pub(crate) enum Command {
+    /// Asks the origin to carry a publish.
+    Publish {
+        /// The number on the link.
+        id: u32,
+        /// Which publish.
+        publication: PublicationId,
+        /// The stream.
+        key: StreamKey,
+        /// The epoch that the log granted, and the next frame number.
+        resume: (Epoch, u64),
+        /// The epoch from which on viewers see one stream.
+        began: Epoch,
+        /// The span of the origin that carried it before.
+        follows: Option<SpanPlace>,
+        /// Whether the client wants a recording.
+        record: Option<RecordMode>,
+        /// Ends with the response.
+        phase: Phase,
+    },
+    /// Frames of a granted publish.
+    Frames {
+        /// In wire form, with their ids.
+        frames: Vec<v1::Frame>,
+        /// When the oldest of them was read: microseconds since 1970.
+        ingest_micros: u64,
+        /// Those among them that are traced.
+        traced: Vec<SentSample>,
+    },
+    /// Ends a publish at this origin.
+    Unpublish {
+        /// The number on the link.
+        id: u32,
+        /// What viewers are told.
+        how: Parting,
+    },
+    /// Subscribes to a stream.
+    Subscribe {
+        /// The number on the link.
+        id: u32,
+        /// Where frames go.
+        stream: Arc<Stream>,
+        /// How old the key frame may be at which the subscription joins.
+        join: Duration,
+        /// Ends with the first response.
+        phase: Phase,
+    },
+    /// Ends a subscription.
+    Unsubscribe {
+        /// The number on the link.
+        id: u32,
+    },
+    /// Returns credit of a subscription.
+    Credit {
+        /// The number on the link.
+        id: u32,
+        /// How many bytes.
+        bytes: u64,
+    },
+    /// Reports the load of the edge.
+    Load(v1::Load),
+}
+
+/// What the placement of streams learns from links.
+#[derive(Debug)]
+pub(crate) enum LinkEvent {
+    /// A link is connected.
+    Up {
+        /// Sends commands.
+        link: LinkHandle,
+        /// The origin's name.
+        origin: OriginId,
+    },
+    /// A link is broken.
+    Down {
+        /// Which.
+        link: LinkId,
+    },
+    /// The origin drains: it must get nothing more.
+    Draining {
+        /// Which.
+        link: LinkId,
+    },
+    /// The origin carries a publish. The publisher has been given the [`Uplink`].
+    Granted {
+        /// The link.
+        link: LinkId,
+        /// The number on it.
+        id: u32,
+        /// Which publish.
+        publication: PublicationId,
+        /// The origin's span of the publish.
+        span: Option<SpanPlace>,
+    },
+    /// The origin refuses a publish.
+    Refused {
+        /// The link.
+        link: LinkId,
+        /// The number on it.
+        id: u32,
+        /// Which publish.
+        publication: PublicationId,
+        /// Why.
+        reason: Reason,
+    },
+    /// The origin ends a granted publish.
+    Ended {
+        /// The link.
+        link: LinkId,
+        /// The number on it.
+        id: u32,
+        /// Which publish.
+        publication: PublicationId,
+        /// Why.
+        reason: Reason,
+    },
+    /// A subscribed stream is not, or no longer, published at this origin.
+    Vacant {
+        /// The link.
+        link: LinkId,
+        /// Which subscription.
+        subscription: SubscriptionId,
+        /// The epoch that the origin reported last.
+        epoch: Epoch,
+        /// Why.
+        how: Vacancy,
+    },
+}
+
+/// What a publisher at one of the shards learns of its publish.
+#[derive(Debug)]
+pub(crate) enum PublishEvent {
+    /// An origin carries it.
+    Granted(
+        Uplink,
+        Grant,
+        /// The payload of the last cut of the stream, or empty.
+        Bytes,
+    ),
+    /// The origin returns credit.
+    Credit {
+        /// Which link.
+        link: LinkId,
+        /// How many bytes.
+        bytes: u64,
+    },
+    /// Whether the origin records it.
+    Recorded(v1::recorded::State),
+    /// A decision of the placement.
+    Placement(ToPublisher),
+}
+
+impl PublishEvent {
+    /// The publisher is gone: a grant is returned. Viewers continue to wait for the publisher, because an
+    /// encoder that reconnects over a bad network may need several attempts.
+    pub(crate) fn reject(self) {
+        if let Self::Granted(uplink, ..) = self {
+            uplink.unpublish(Parting::Lost);
+        }
+    }
+}
+
+/// The publishers of all shards.
+pub(crate) type Publishers = Shards<(PublicationId, PublishEvent)>;
+
+/// What all links of an edge share.
+#[derive(Clone, Debug)]
+pub(crate) struct LinkSetup {
+    /// This edge.
+    pub(crate) edge: EdgeId,
+    /// Drawn once per process.
+    pub(crate) incarnation: u64,
+    /// Windows and timeouts.
+    pub(crate) settings: node::link::Settings,
+    /// This edge's certificate, and the roots of the origins'.
+    pub(crate) tls: Option<node::link::ClientTls>,
+    /// Measures calls.
+    pub(crate) calls: Calls,
+    /// The load of the edge.
+    pub(crate) load: watch::Receiver<v1::Load>,
+}
+
+/// The receivers of what origins send.
+#[derive(Clone)]
+pub(crate) struct Receivers {
+    /// The placement of streams.
+    pub(crate) events: mpsc::UnboundedSender<LinkEvent>,
+    /// The publishers.
+    pub(crate) publishers: Arc<Publishers>,
+}
+
+/// The first and the longest pause between two attempts to connect.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(50),
+    longest: Duration::from_secs(1),
+};
+
+/// An origin must greet within this time after it has accepted the stream.
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// gRPC messages queued in front of HTTP/2. A long queue would hide latency.
+const OUT_QUEUE: usize = 8;
+
+/// Commands taken at once.
+const COMMAND_BATCH: usize = 256;
+
+/// Keeps a link to one address until the future is dropped, or until the link is down and the address
+/// is no longer listed.
+pub(crate) async fn keep(
+    setup: LinkSetup,
+    address: Address,
+    listed: watch::Receiver<Addresses>,
+    ids: Arc<AtomicU64>,
+    receivers: Receivers,
+) {
+    let reconnect = Reconnect {
+        link: "media",
+        level: Level::WARN,
+        backoff: BACKOFF,
+        timeout: setup.settings.connect_timeout + WELCOME_TIMEOUT,
+    };
+    let candidates = || {
+        let listed = listed.borrow().get(&address).cloned();
+        listed.filter(|_| !receivers.events.is_closed())
+    };
+    reconnect
+        .run(
+            candidates,
+            |address| connect(&setup, address),
+            |connection| serve(&setup, connection, &ids, &receivers),
+        )
+        .await;
+}
+
+/// A connection to an origin that has greeted.
+struct Connection {
+    origin: OriginId,
+    out: mpsc::Sender<v1::ToOrigin>,
+    incoming: tonic::Streaming<v1::ToEdge>,
+}
+
+async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Failure> {
+    let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
+    let mut client = MediaClient::new(setup.calls.timed(channel))
+        .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
+        .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
+    let (out, outgoing) = mpsc::channel(OUT_QUEUE);
+    out.send(v1::ToOrigin {
+        body: Some(to_origin::Body::Hello(v1::Hello {
+            edge: setup.edge.to_string(),
+            incarnation: setup.incarnation,
+        })),
+    })
+    .await?;
+    let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
+    // The span covers the greeting, not the life of the link.
+    let span = info_span!("fabric.link", otel.kind = "client", edge = %setup.edge, %address);
+    span.in_scope(|| node::telemetry::inject(request.metadata_mut()));
+    let greet = async {
+        let mut incoming = client.link(request).await?.into_inner();
+        let first = incoming.message().await?.and_then(|m| m.body);
+        let Some(to_edge::Body::Welcome(welcome)) = first else {
+            return Err(Failure::from("the origin did not greet"));
+        };
+        Ok((OriginId::new(&welcome.origin)?, incoming))
+    };
+    let (origin, incoming) = greet.instrument(span).await?;
+    info!(%origin, %address, "link to origin is up");
+    Ok(Connection {
+        origin,
+        out,
+        incoming,
+    })
+}
+
+/// Passes on commands and messages until the link breaks.
+async fn serve(
+    setup: &LinkSetup,
+    connection: Connection,
+    ids: &AtomicU64,
+    receivers: &Receivers,
+) -> Result<(), Failure> {
+    let Connection {
+        origin,
+        out,
+        mut incoming,
+    } = connection;
+    let (commands, mut inbox) = mpsc::unbounded_channel();
+    let id = LinkId(ids.fetch_add(1, Ordering::Relaxed));
+    let link = LinkHandle { id, commands };
+    receivers.events.send(LinkEvent::Up {
+        link: link.clone(),
+        origin: origin.clone(),
+    })?;
+    let routes = Mutex::new(traffic::Routes::default());
+    let ends = traffic::Ends {
+        edge: setup.edge.clone(),
+        origin,
+    };
+    let result = tokio::select! {
+        result = traffic::write(&mut inbox, &out, &routes, &link, &ends) => result,
+        () = report_load(setup.load.clone(), &link) => Ok(()),
+        result = traffic::read(&mut incoming, &routes, &link, &ends, receivers) => result,
+    };
+    receivers.events.send(LinkEvent::Down { link: id })?;
+    result
+}
+
+/// Reports the load now and whenever it changes.
+async fn report_load(mut load: watch::Receiver<v1::Load>, link: &LinkHandle) {
+    load.mark_changed();
+    while load.changed().await.is_ok() {
+        let now = load.borrow_and_update().clone();
+        link.send(Command::Load(now));
+    }
+    // The edge is ending, and its links with it.
+    std::future::pending::<()>().await;
+}
+
+/// Reads the reason for which an origin refuses or ends a publish.
+fn reason(wire: v1::refused::Reason) -> Reason {
+    match wire {
+        v1::refused::Reason::InUse => Reason::InUse,
+        v1::refused::Reason::Superseded => Reason::Superseded,
+        v1::refused::Reason::Limit => Reason::Limit,
+        v1::refused::Reason::Draining => Reason::Draining,
+        v1::refused::Reason::Invalid => Reason::Invalid,
+        v1::refused::Reason::Unspecified => Reason::Unspecified,
+    }
+}
+
+/// A reason as spans name it.
+pub(crate) fn reason_name(reason: Reason) -> &'static str {
+    let wire = match reason {
+        Reason::InUse => v1::refused::Reason::InUse,
+        Reason::Superseded => v1::refused::Reason::Superseded,
+        Reason::Limit => v1::refused::Reason::Limit,
+        Reason::Draining => v1::refused::Reason::Draining,
+        Reason::Invalid => v1::refused::Reason::Invalid,
+        Reason::Unspecified => v1::refused::Reason::Unspecified,
+    };
+    wire.as_str_name()
+}

@@ -1,0 +1,406 @@
+//! Streams at this edge: subscriptions for outputs, and publishes of clients.
+//!
+//! An output implements [`relay::Output`] and subscribes with [`Handle::subscribe`]. That is all it needs:
+//! which origin carries the stream, and what happens when an origin or a publisher is lost, is decided
+//! here. Each stream is subscribed once, however many outputs it has.
+//!
+//! One task per edge drives [`relay::Placement`], which decides, and carries out its actions. Only control
+//! messages pass through the task. Frames go straight from a publisher's shard to a link, and from a link
+//! to the stream and its outputs.
+
+mod telemetry;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use model::{OriginId, RecordMode, StreamKey};
+use node::link::PerAddress;
+use node::resolve::Addresses;
+use node::telemetry::{Kind, Phase, SpanPlace};
+use relay::placement::{Action, Placement, Request, Settings, ToLog};
+use relay::{LinkId, OnLink, Output, OutputId, PublicationId, Reach, ToPlacement, ToPublisher};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::cluster::link::{self, LinkEvent, LinkHandle, LinkSetup, PublishEvent, Publishers};
+use crate::cluster::replica::{self, StreamEvent};
+use crate::observe::trace::Spans;
+use crate::runtime::timer::sleep_until;
+
+/// The origins that streams can be placed at.
+pub(crate) type Reachable = BTreeSet<OriginId>;
+
+/// Subscribes to streams and publishes them. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Handle {
+    inbox: mpsc::UnboundedSender<Message>,
+    last_output: Arc<AtomicU64>,
+}
+
+/// A message to the task. See the methods of [`Handle`].
+pub(crate) enum Message {
+    Subscribe {
+        key: StreamKey,
+        reach: Reach,
+        id: OutputId,
+        output: Arc<dyn Output<Spans>>,
+        span: Option<SpanPlace>,
+    },
+    Unsubscribe {
+        key: StreamKey,
+        id: OutputId,
+    },
+    Publish(PublicationId, Request<Spans>),
+    Publisher(PublicationId, ToPlacement),
+    End,
+}
+
+impl Handle {
+    /// Subscribes an output to a stream, until the subscription is dropped. The first event is
+    /// [`Attached`](relay::Event::Attached). `span` is the span of the request, if it has one.
+    pub(crate) fn subscribe(
+        &self,
+        key: StreamKey,
+        output: Arc<dyn Output<Spans>>,
+        span: Option<SpanPlace>,
+    ) -> Subscription {
+        self.subscribe_with((key, Reach::Live), output, span)
+    }
+
+    /// As [`Self::subscribe`], with or without the past.
+    pub(crate) fn subscribe_with(
+        &self,
+        (key, reach): (StreamKey, Reach),
+        output: Arc<dyn Output<Spans>>,
+        span: Option<SpanPlace>,
+    ) -> Subscription {
+        let id = OutputId(self.last_output.fetch_add(1, Ordering::Relaxed));
+        self.send(Message::Subscribe {
+            key: key.clone(),
+            reach,
+            id,
+            output,
+            span,
+        });
+        let streams = self.clone();
+        Subscription { streams, key, id }
+    }
+
+    /// A client at the address `client` wants to publish, and maybe a recording. Its shard receives [`PublishEvent`]s.
+    pub(crate) fn publish(
+        &self,
+        publication: PublicationId,
+        key: StreamKey,
+        token: Bytes,
+        (client, record): (IpAddr, Option<RecordMode>),
+        span: Option<SpanPlace>,
+    ) {
+        let request = Request {
+            key,
+            token,
+            client,
+            span,
+            record,
+        };
+        self.send(Message::Publish(publication, request));
+    }
+
+    /// Passes on a publisher's message.
+    pub(crate) fn tell(&self, publication: PublicationId, message: ToPlacement) {
+        self.send(Message::Publisher(publication, message));
+    }
+
+    /// Ends the task after all earlier messages.
+    pub(crate) fn end(&self) {
+        self.send(Message::End);
+    }
+
+    /// The queue is unbounded: a message costs the task less than the client's command behind it costs
+    /// the shard.
+    fn send(&self, message: Message) {
+        // After the end, outputs of the HTTP port may still unsubscribe.
+        let _ = self.inbox.send(message);
+    }
+}
+
+/// A subscription of one output. Unsubscribes when dropped.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    streams: Handle,
+    key: StreamKey,
+    id: OutputId,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.streams.send(Message::Unsubscribe {
+            key: self.key.clone(),
+            id: self.id,
+        });
+    }
+}
+
+/// A handle, and the receiver for [`Task::new`].
+pub(crate) fn channel() -> (Handle, mpsc::UnboundedReceiver<Message>) {
+    let (inbox, receiver) = mpsc::unbounded_channel();
+    let last_output = Arc::default();
+    (Handle { inbox, last_output }, receiver)
+}
+
+/// The task's sources of events.
+pub(crate) struct Sources {
+    /// Messages of outputs and publishers.
+    pub(crate) inbox: mpsc::UnboundedReceiver<Message>,
+    /// Events of the replicated log.
+    pub(crate) log: mpsc::UnboundedReceiver<StreamEvent>,
+    /// Addresses of origins.
+    pub(crate) addresses: watch::Receiver<Addresses>,
+}
+
+/// The task.
+pub(crate) struct Task {
+    placement: Placement<Spans>,
+    inbox: mpsc::UnboundedReceiver<Message>,
+    log: mpsc::UnboundedReceiver<StreamEvent>,
+    replica: replica::Handle,
+    publishers: Arc<Publishers>,
+    /// Spans of claims without a decision.
+    claims: BTreeMap<PublicationId, Phase>,
+    setup: LinkSetup,
+    connections: PerAddress,
+    link_ids: Arc<AtomicU64>,
+    links: BTreeMap<LinkId, Link>,
+    events: (
+        mpsc::UnboundedSender<LinkEvent>,
+        mpsc::UnboundedReceiver<LinkEvent>,
+    ),
+    reachable: watch::Sender<Reachable>,
+}
+
+struct Link {
+    handle: LinkHandle,
+    origin: OriginId,
+}
+
+impl Task {
+    /// A task that connects to the addresses of `sources`, and reports the origins at which streams can
+    /// be placed to `reachable`.
+    pub(crate) fn new(
+        settings: Settings,
+        setup: LinkSetup,
+        sources: Sources,
+        replica: replica::Handle,
+        publishers: Arc<Publishers>,
+        reachable: watch::Sender<Reachable>,
+    ) -> Self {
+        Self {
+            placement: Placement::new(settings),
+            inbox: sources.inbox,
+            log: sources.log,
+            replica,
+            publishers,
+            claims: BTreeMap::new(),
+            setup,
+            connections: PerAddress::new(sources.addresses),
+            link_ids: Arc::default(),
+            links: BTreeMap::new(),
+            events: mpsc::unbounded_channel(),
+            reachable,
+        }
+    }
+
+    /// Runs until [`Handle::end`].
+    pub(crate) async fn run(mut self) {
+        self.connect();
+        loop {
+            self.carry_out();
+            let deadline = self.placement.deadline().map(Instant::from);
+            tokio::select! {
+                message = self.inbox.recv() => match message {
+                    Some(Message::End) | None => break,
+                    Some(message) => self.handle(message),
+                },
+                Some(event) = self.events.1.recv() => self.handle_link(event),
+                Some(event) = self.log.recv() => self.handle_log(event),
+                () = self.connections.changed() => self.connect(),
+                () = sleep_until(deadline) => self.placement.handle_timeout(now()),
+            }
+        }
+    }
+
+    /// Keeps a link to each listed address.
+    fn connect(&mut self) {
+        let receivers = link::Receivers {
+            events: self.events.0.clone(),
+            publishers: self.publishers.clone(),
+        };
+        let (setup, ids) = (&self.setup, &self.link_ids);
+        self.connections.update(|address, listed| {
+            link::keep(
+                setup.clone(),
+                address,
+                listed,
+                ids.clone(),
+                receivers.clone(),
+            )
+        });
+        self.placement
+            .handle_addresses(self.connections.len(), now());
+    }
+
+    fn handle(&mut self, message: Message) {
+        let now = now();
+        match message {
+            Message::Subscribe {
+                key,
+                reach,
+                id,
+                output,
+                span,
+            } => self
+                .placement
+                .subscribe_with((key, reach), (id, output), span, now),
+            Message::Unsubscribe { key, id } => self.placement.unsubscribe(&key, id, now),
+            Message::Publish(publication, request) => {
+                let mut claim = Phase::child("fabric.claim", Kind::Client, request.span);
+                claim.show("selvage.stream.key", &request.key);
+                self.claims.insert(publication, claim);
+                self.placement.publish(publication, request);
+            }
+            Message::Publisher(publication, message) => {
+                self.placement.handle_publisher(publication, message, now);
+            }
+            Message::End => {}
+        }
+    }
+
+    fn handle_link(&mut self, event: LinkEvent) {
+        let now = now();
+        match event {
+            LinkEvent::Up { link, origin } => {
+                let id = link.id();
+                let (handle, name) = (link, origin.clone());
+                self.links.insert(
+                    id,
+                    Link {
+                        handle,
+                        origin: name,
+                    },
+                );
+                self.placement.handle_link_up(id, origin, now);
+            }
+            LinkEvent::Down { link } => {
+                self.links.remove(&link);
+                self.placement.handle_link_down(link, now);
+            }
+            LinkEvent::Draining { link } => self.placement.handle_draining(link, now),
+            LinkEvent::Granted {
+                link,
+                id,
+                publication,
+                span,
+            } => {
+                let at = OnLink { link, id };
+                self.placement.handle_granted(at, publication, span, now);
+            }
+            LinkEvent::Refused {
+                link,
+                id,
+                publication,
+                reason,
+            } => {
+                let at = OnLink { link, id };
+                self.placement.handle_refused(at, publication, reason, now);
+            }
+            LinkEvent::Ended {
+                link,
+                id,
+                publication,
+                reason,
+            } => {
+                let at = OnLink { link, id };
+                self.placement.handle_ended(at, publication, reason);
+            }
+            LinkEvent::Vacant {
+                link,
+                subscription,
+                epoch,
+                how,
+            } => {
+                self.placement
+                    .handle_vacancy(link, subscription, epoch, how, now);
+            }
+        }
+    }
+
+    fn handle_log(&mut self, event: StreamEvent) {
+        let now = now();
+        match event {
+            StreamEvent::Claim {
+                publication,
+                outcome,
+            } => {
+                if let Some(claim) = self.claims.remove(&publication) {
+                    telemetry::end_claim(claim, &outcome);
+                }
+                self.placement.handle_claim(publication, outcome, now);
+            }
+            StreamEvent::Challenged { publication } => self.placement.handle_challenge(publication),
+            StreamEvent::State { key, state } => {
+                self.placement.handle_stream_state(&key, state, now);
+            }
+        }
+    }
+
+    fn carry_out(&mut self) {
+        while let Some(action) = self.placement.poll_output() {
+            match action {
+                Action::ToLog(message) => self.send_to_log(message),
+                Action::ToLink { link, command } => {
+                    if let Some(link) = self.links.get(&link) {
+                        link.handle.send(telemetry::traced(command, &link.origin));
+                    }
+                }
+                Action::ToPublisher {
+                    publication,
+                    message,
+                } => {
+                    if let ToPublisher::Ended { .. } = message {
+                        self.claims.remove(&publication);
+                    }
+                    let event = (publication, PublishEvent::Placement(message));
+                    self.publishers.send_to(publication.0, event);
+                }
+                Action::Reachable(origins) => {
+                    self.reachable.send_replace(origins);
+                }
+                Action::Notice(notice) => telemetry::log(&notice),
+            }
+        }
+    }
+
+    fn send_to_log(&mut self, message: ToLog) {
+        let trace = match &message {
+            ToLog::Claim { publication, .. } => {
+                let claim = self.claims.get(publication);
+                let place = claim.and_then(Phase::sampled);
+                place.map_or_else(Bytes::new, |place| place.text().into())
+            }
+            ToLog::Release(publication) => {
+                self.claims.remove(publication);
+                Bytes::new()
+            }
+            ToLog::Affirm(_) | ToLog::Place(..) | ToLog::Follow(_) | ToLog::Unfollow(_) => {
+                Bytes::new()
+            }
+        };
+        self.replica.send(replica::Request::Streams(message, trace));
+    }
+}
+
+fn now() -> std::time::Instant {
+    Instant::now().into()
+}

@@ -1,0 +1,100 @@
+//! Spans and log lines of decisions about streams.
+
+use ledger::replica::ClaimOutcome;
+use model::{OriginId, StreamKey};
+use node::telemetry::{Kind, Phase, SpanPlace};
+use relay::placement::{Command, Notice};
+use tracing::{debug, info, warn};
+
+use crate::cluster::link;
+use crate::observe::trace::Spans;
+
+/// A command with the span of its request.
+pub(super) fn traced(command: Command<Spans>, origin: &OriginId) -> link::Command {
+    let request = |name, key: &StreamKey, span, before: Option<SpanPlace>| {
+        let mut phase = Phase::linked(name, Kind::Client, span, before.as_slice());
+        phase.show("selvage.stream.key", key);
+        phase.show("selvage.owner", origin);
+        phase.set("rpc.system.name", "grpc");
+        phase.set("rpc.method", "selvage.fabric.v1.Media/Link");
+        phase
+    };
+    match command {
+        Command::Publish {
+            id,
+            publication,
+            key,
+            epoch,
+            next,
+            began,
+            span,
+            follows,
+            record,
+        } => {
+            debug!(stream = %key, %origin, "asking an origin to carry a publish");
+            link::Command::Publish {
+                id,
+                publication,
+                resume: (epoch, next),
+                began,
+                follows,
+                record,
+                phase: request("fabric.publish", &key, span, follows),
+                key,
+            }
+        }
+        Command::Unpublish { id, how } => link::Command::Unpublish { id, how },
+        Command::Subscribe {
+            id,
+            stream,
+            join,
+            span,
+        } => {
+            debug!(stream = %stream.key(), %origin, "subscribing");
+            link::Command::Subscribe {
+                id,
+                join,
+                phase: request("fabric.subscribe", stream.key(), span, stream.publish()),
+                stream,
+            }
+        }
+        Command::Unsubscribe { id } => link::Command::Unsubscribe { id },
+    }
+}
+
+/// The log has decided about a claim.
+pub(super) fn end_claim(mut claim: Phase, outcome: &ClaimOutcome) {
+    match outcome {
+        ClaimOutcome::Granted { epoch, takeover } => {
+            claim.count("selvage.epoch", epoch.0);
+            claim.set("selvage.takeover", *takeover);
+        }
+        ClaimOutcome::Standby => claim.set("selvage.standby", true),
+        ClaimOutcome::Refused => {
+            claim.set("error.type", "in_use");
+            claim.fail("another publisher holds the name");
+        }
+        ClaimOutcome::Lost | ClaimOutcome::Ended { .. } => {}
+    }
+}
+
+pub(super) fn log(notice: &Notice) {
+    match notice {
+        Notice::OriginDrains(origin) => info!(%origin, "origin drains: moving its streams"),
+        Notice::NoOrigin => warn!("no origin is reachable: publishers and viewers wait"),
+        Notice::OriginReachable => info!("an origin is reachable again"),
+        Notice::PublishRestarts {
+            key,
+            epoch,
+            takeover,
+        } => info!(stream = %key, %epoch, takeover, "publish restarts under a new epoch"),
+        Notice::ClaimLost(key) => info!(stream = %key, "the log lost a publish: claiming it again"),
+        Notice::NotPublished(key) => info!(stream = %key, "viewers wait: stream is not published"),
+        Notice::Awaiting { key, lost, wait } => {
+            info!(stream = %key, lost, ?wait, "viewers wait for the next publisher");
+        }
+        Notice::Over(key) => {
+            info!(stream = %key, "no publisher followed: viewers are notified of the end");
+        }
+    }
+}

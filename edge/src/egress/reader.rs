@@ -1,0 +1,481 @@
+//! Cursors in streams, for outputs that run in tasks of their own.
+//!
+//! A stream is received once for all its readers.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use media::{Backlog, Read, View};
+use model::{Frame, MediaTime, StreamKey};
+use relay::limits::SOUND_WAIT;
+use relay::stream::Item;
+use relay::{Event, Output, Reach, SubscriptionId};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::run::Run;
+use crate::cluster::streams::{self, Subscription};
+use crate::observe::trace::Spans;
+
+/// Where readers begin. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Readers {
+    streams: streams::Handle,
+    join_ms: u32,
+    feeds: Arc<Mutex<HashMap<StreamKey, Weak<Feed>>>>,
+}
+
+/// Reads one stream, until it is dropped.
+///
+/// It joins as any viewer does: with the configuration in force and the newest key frame. A slow reader
+/// does not delay others. It skips frames when it falls too far behind.
+pub(crate) struct Reader {
+    feed: Arc<Feed>,
+    changed: watch::Receiver<()>,
+    view: View,
+    /// What was read and not taken.
+    found: VecDeque<Found>,
+    /// It has read everything since the stream changed.
+    is_current: bool,
+    /// As in [`State`], of what was told.
+    ends: u64,
+}
+
+/// What a [`Reader`] finds at once.
+#[derive(Clone, Debug)]
+pub(crate) enum Found {
+    /// Frames at their own times.
+    Run(Arc<Run>),
+    /// Anything.
+    Single(Next),
+}
+
+/// What a [`Reader`] finds.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Next {
+    /// The next frame, or a configuration in force where the reader joins.
+    Frame {
+        /// The frame.
+        frame: Frame,
+        /// Its decoding time, which continues across publishers; that of `frame` does not.
+        time: MediaTime,
+    },
+    /// The reader was too slow and has lost frames. It continues at a key frame.
+    Skipped,
+    /// The publisher left, and no other followed in time. An output that stays gets the next one.
+    Unpublished,
+}
+
+/// A stream that is received for its readers.
+struct Feed {
+    shared: Arc<Shared>,
+    _subscription: Subscription,
+    /// Wakes readers for sound that no picture follows.
+    _sound: JoinSet<()>,
+}
+
+/// Written by the stream, read by readers.
+struct Shared {
+    state: Mutex<State>,
+    /// What is kept for slow readers.
+    limits: media::Limits,
+    /// Wakes the readers.
+    changed: watch::Sender<()>,
+    /// Sound arrived that waits for a picture.
+    sound: Notify,
+}
+
+struct State {
+    /// `None` until the stream has sent it: a view that reads an empty one would join there.
+    backlog: Option<Backlog>,
+    /// What was read since the stream changed.
+    bursts: Vec<Burst>,
+    /// How often the stream has ended.
+    ends: u64,
+    is_unpublished: bool,
+    /// When the oldest sound arrived that waits for a picture.
+    sound_since: Option<Instant>,
+}
+
+/// What a view reads next, and the view after it.
+///
+/// Reading is a function of the view and the backlog, so readers with equal views share it until the backlog changes.
+struct Burst {
+    before: View,
+    after: View,
+    run: Arc<Run>,
+}
+
+/// Bursts kept until the stream changes. Usually one is enough; readers that join together share others.
+const BURSTS: usize = 8;
+
+/// How far back a stream can be read, in milliseconds: longer than it takes until another edge replaces a lost one.
+const PAST_MS: u64 = 12_000;
+
+/// Frames that a reader takes at a time.
+const BATCH_MAX: usize = 64;
+
+/// Other things that it takes at a time.
+const FOUND_MAX: usize = 64;
+
+/// Bytes after which it takes no more: it holds their memory until its client has them.
+const BATCH_BYTES: usize = crate::limits::OUTBOX_HIGH_WATER;
+
+impl Readers {
+    /// Readers join at most `join_age` behind the live point.
+    pub(crate) fn new(streams: &streams::Handle, join_age: Duration) -> Self {
+        Self {
+            streams: streams.clone(),
+            join_ms: u32::try_from(join_age.as_millis()).unwrap_or(u32::MAX),
+            feeds: Arc::default(),
+        }
+    }
+
+    /// How many readers each stream has.
+    pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
+        let feeds = lock(&self.feeds);
+        let readers = feeds
+            .iter()
+            .map(|(key, it)| (key.clone(), it.strong_count()));
+        readers.filter(|(_, readers)| *readers > 0).collect()
+    }
+
+    /// Begins to read a stream some seconds ago, with the times of its publishers.
+    pub(crate) fn join_past(&self, key: StreamKey) -> Reader {
+        let limits = media::Limits {
+            time_ms: PAST_MS,
+            ..media::Limits::DEFAULT
+        };
+        let feed = Feed::new(&self.streams, (key, Reach::Past), limits);
+        Reader::new(Arc::new(feed), View::from_tail())
+    }
+
+    /// Begins to read a stream.
+    pub(crate) fn join(&self, key: StreamKey) -> Reader {
+        let mut feeds = lock(&self.feeds);
+        let known = feeds.get(&key).and_then(Weak::upgrade);
+        let feed = known.unwrap_or_else(|| {
+            feeds.retain(|_, feed| feed.strong_count() > 0);
+            let wanted = (key.clone(), Reach::Live);
+            let feed = Arc::new(Feed::new(&self.streams, wanted, media::Limits::DEFAULT));
+            feeds.insert(key, Arc::downgrade(&feed));
+            feed
+        });
+        drop(feeds);
+        Reader::new(feed, View::join_within(self.join_ms))
+    }
+}
+
+impl Reader {
+    fn new(feed: Arc<Feed>, view: View) -> Self {
+        let ends = lock(&feed.shared.state).ends;
+        Self {
+            changed: feed.shared.changed.subscribe(),
+            feed,
+            view,
+            found: VecDeque::new(),
+            is_current: false,
+            ends,
+        }
+    }
+
+    /// Waits until there is a frame to read. Cancel safe.
+    pub(crate) async fn begin(&mut self) {
+        loop {
+            match self.found.front() {
+                Some(Found::Run(_) | Found::Single(Next::Frame { .. })) => return,
+                Some(Found::Single(Next::Skipped | Next::Unpublished)) => {
+                    self.found.pop_front();
+                }
+                None => self.wait().await,
+            }
+        }
+    }
+
+    /// Waits for the next frame or change. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Next {
+        loop {
+            match self.next_found().await {
+                Found::Single(next) => return next,
+                Found::Run(run) => {
+                    for frame in run.frames().iter().rev() {
+                        let (frame, time) = (frame.clone(), frame.time);
+                        let next = Next::Frame { frame, time };
+                        self.found.push_front(Found::Single(next));
+                    }
+                }
+            }
+        }
+    }
+
+    /// As [`Self::next`], with frames that were there together. Cancel safe.
+    pub(crate) async fn next_found(&mut self) -> Found {
+        loop {
+            if let Some(found) = self.found.pop_front() {
+                return found;
+            }
+            self.wait().await;
+        }
+    }
+
+    /// Waits until something is found.
+    async fn wait(&mut self) {
+        while self.found.is_empty() {
+            if !self.is_current {
+                self.changed.mark_unchanged();
+                self.look();
+            }
+            if self.found.is_empty() {
+                // The stream lives as long as this reader.
+                if self.changed.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+                self.is_current = false;
+            }
+        }
+    }
+
+    fn look(&mut self) {
+        let mut state = lock(&self.feed.shared.state);
+        let State {
+            backlog,
+            bursts,
+            ends,
+            is_unpublished,
+            ..
+        } = &mut *state;
+        let Some(backlog) = backlog else {
+            self.is_current = true;
+            return;
+        };
+        while self.found.len() < FOUND_MAX {
+            if let Some((run, after)) = read_run(&self.view, backlog, bursts) {
+                self.view = after;
+                self.found.push_back(Found::Run(run));
+                // Its client takes these first.
+                return;
+            }
+            let next = match self.view.read(backlog) {
+                Read::InForce { frame, time, .. } => Next::Frame {
+                    frame: frame.clone(),
+                    time,
+                },
+                // A run has it.
+                Read::Frame(item) => Next::Frame {
+                    frame: item.frame.clone(),
+                    time: item.frame.time,
+                },
+                Read::Skipped { .. } => Next::Skipped,
+                Read::Pending if *is_unpublished && self.ends < *ends => {
+                    self.ends = *ends;
+                    Next::Unpublished
+                }
+                Read::Pending => {
+                    self.is_current = true;
+                    return;
+                }
+            };
+            self.found.push_back(Found::Single(next));
+        }
+    }
+}
+
+/// The frames that follow this view, and the view behind them. `None` if something else is next.
+fn read_run(view: &View, backlog: &Backlog, bursts: &mut Vec<Burst>) -> Option<(Arc<Run>, View)> {
+    if let Some(burst) = bursts.iter().find(|it| it.before == *view) {
+        return Some((burst.run.clone(), burst.after.clone()));
+    }
+    let (mut frames, mut bytes) = (Vec::new(), 0);
+    let mut after = view.clone();
+    let mut reader = view.clone();
+    while frames.len() < BATCH_MAX
+        && bytes < BATCH_BYTES
+        && let Read::Frame(item) = reader.read(backlog)
+    {
+        bytes += item.frame.payload.len();
+        frames.push(item.frame.clone());
+        after = reader.clone();
+    }
+    if frames.is_empty() {
+        return None;
+    }
+    let run = Arc::new(Run::new(frames));
+    if bursts.len() < BURSTS {
+        bursts.push(Burst {
+            before: view.clone(),
+            after: after.clone(),
+            run: run.clone(),
+        });
+    }
+    Some((run, after))
+}
+
+impl Feed {
+    fn new(streams: &streams::Handle, wanted: (StreamKey, Reach), limits: media::Limits) -> Self {
+        let shared = Arc::new(Shared {
+            state: Mutex::new(State {
+                backlog: None,
+                bursts: Vec::new(),
+                ends: 0,
+                is_unpublished: false,
+                sound_since: None,
+            }),
+            limits,
+            changed: watch::Sender::default(),
+            sound: Notify::new(),
+        });
+        let mut sound = JoinSet::new();
+        sound.spawn(node::task::boxed(release_sound(shared.clone())));
+        Self {
+            _subscription: streams.subscribe_with(wanted, shared.clone(), None),
+            shared,
+            _sound: sound,
+        }
+    }
+}
+
+/// Wakes readers when sound has waited for a picture long enough.
+async fn release_sound(shared: Arc<Shared>) {
+    loop {
+        let since = lock(&shared.state).sound_since;
+        match since.map(|since| since + SOUND_WAIT) {
+            None => shared.sound.notified().await,
+            Some(due) if due <= Instant::now() => {
+                lock(&shared.state).sound_since = None;
+                shared.changed.send_replace(());
+            }
+            Some(due) => tokio::time::sleep_until(due).await,
+        }
+    }
+}
+
+impl Output<Spans> for Shared {
+    /// Puts frames into the backlog at once, which returns their credit: an output that keeps events would
+    /// stop the stream for all outputs.
+    fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
+        let mut state = lock(&self.state);
+        state.bursts.clear();
+        match event {
+            Event::Attached { mut backlog, .. } => {
+                backlog.set_limits(self.limits);
+                state.backlog = Some(*backlog);
+            }
+            Event::Media { items, arrived, .. } => {
+                if let Some(backlog) = &mut state.backlog {
+                    take(backlog, &items);
+                }
+                if !items.iter().any(Item::is_video) {
+                    let is_first = state.sound_since.is_none();
+                    state.sound_since.get_or_insert(arrived.into());
+                    drop(state);
+                    if is_first {
+                        self.sound.notify_one();
+                    }
+                    return;
+                }
+                state.sound_since = None;
+            }
+            Event::Concluded => {
+                if let Some(backlog) = &mut state.backlog {
+                    backlog.conclude();
+                }
+            }
+            Event::Unpublished => {
+                if let Some(backlog) = &mut state.backlog {
+                    backlog.end();
+                }
+                state.is_unpublished = true;
+                state.ends += 1;
+            }
+            Event::Published => state.is_unpublished = false,
+            Event::Behind { .. } | Event::Traced { .. } => return,
+        }
+        drop(state);
+        self.changed.send_replace(());
+    }
+}
+
+fn take(backlog: &mut Backlog, items: &[Item]) {
+    for item in items {
+        match item {
+            Item::InForce(at, frame) => backlog.prime_at(*at, frame.clone()),
+            Item::Frame(frame) => {
+                // The stream has dropped duplicates.
+                let _ = backlog.push(frame.at, frame.frame.clone());
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use model::{Class, Epoch, FourCc, Kind, Position, Sequenced, Slot, VhostName};
+    use relay::{OutputId, Stream};
+
+    use super::*;
+
+    fn frame(class: Class, time: u64) -> Frame {
+        Frame {
+            kind: Kind::Video,
+            class,
+            codec: FourCc(*b"avc1"),
+            slot: Slot(0),
+            time: MediaTime(time),
+            payload: Bytes::from_static(&[0x17, 1, 0, 0, 0, 9]),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reader_joins_at_the_key_frame_and_follows_the_stream() {
+        let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
+        let (streams, _requests) = streams::channel();
+        let readers = Readers::new(&streams, Duration::from_secs(10));
+        let mut reader = readers.join(key.clone());
+        let stream = Stream::<Spans>::new(SubscriptionId(1), key.clone());
+        let credit: Arc<dyn Send + Sync> = Arc::new(());
+        let push = |seq, class| {
+            let epoch = Epoch(1);
+            let item = Item::Frame(Sequenced {
+                at: Position { epoch, seq },
+                frame: frame(class, seq * 40),
+            });
+            let now = std::time::Instant::now();
+            stream.push(vec![item], Vec::new(), 0, &credit, now);
+        };
+        stream.handle_published(Epoch(1), None, None);
+        for (seq, class) in [Class::Config, Class::Key, Class::Delta, Class::Key]
+            .into_iter()
+            .enumerate()
+        {
+            push(seq as u64, class);
+        }
+        reader.look();
+        assert!(reader.found.is_empty());
+        stream.attach(OutputId(1), reader.feed.shared.clone());
+        push(4, Class::Delta);
+        let mut read = Vec::new();
+        for _ in 0..3 {
+            let Next::Frame { frame, time } = reader.next().await else {
+                panic!("no frame");
+            };
+            read.push((frame.class, time.0));
+        }
+        let expected = [(Class::Config, 120), (Class::Key, 120), (Class::Delta, 160)];
+        assert_eq!(read, expected);
+        reader.look();
+        assert!(reader.found.is_empty());
+        let other = readers.join(key);
+        assert!(
+            Arc::ptr_eq(&other.feed, &reader.feed),
+            "they share the stream"
+        );
+        assert_eq!(Arc::strong_count(&credit), 1, "the credit is returned");
+    }
+}

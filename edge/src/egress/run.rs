@@ -1,0 +1,54 @@
+//! Frames that readers find together, and what an output makes of them for its clients.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use model::{Frame, MediaTime};
+
+/// Frames that follow each other. All readers that are at the same place have the same run.
+#[derive(Debug)]
+pub(crate) struct Run {
+    frames: Vec<Frame>,
+    images: Mutex<Vec<(Shape, Image)>>,
+}
+
+/// Encoded frames, in pieces that leave one after the other.
+pub(crate) type Image = Arc<[Bytes]>;
+
+/// What the images of one run differ in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shape {
+    /// The stream's time at the first frame that the client got.
+    pub(crate) began: MediaTime,
+    /// It is a chunk of a body of HTTP/1.1.
+    pub(crate) is_chunk: bool,
+}
+
+/// Images kept of one run. Further clients encode for themselves.
+const IMAGES_MAX: usize = 8;
+
+impl Run {
+    pub(crate) const fn new(frames: Vec<Frame>) -> Self {
+        Self {
+            frames,
+            images: Mutex::new(Vec::new()),
+        }
+    }
+
+    pub(crate) fn frames(&self) -> &[Frame] {
+        &self.frames
+    }
+
+    /// The frames as `encode` writes them. Clients with the same `shape` share the bytes.
+    pub(crate) fn image(&self, shape: Shape, encode: impl FnOnce(&[Frame]) -> Image) -> Image {
+        let mut images = self.images.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, image)) = images.iter().find(|(of, _)| *of == shape) {
+            return image.clone();
+        }
+        let image = encode(&self.frames);
+        if images.len() < IMAGES_MAX {
+            images.push((shape, image.clone()));
+        }
+        image
+    }
+}

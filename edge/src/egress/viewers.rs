@@ -1,0 +1,270 @@
+//! RTMP and RTMFP viewers of one shard.
+//!
+//! All viewers of a stream in a shard are one output of the stream. They share a backlog
+//! ([`WatchedStream`]), and each [`Play`] has a cursor in it. When frames arrive, or after the coalescing
+//! interval, the shard visits the viewers and writes to each what its cursor finds, in one vectored
+//! write of shared bytes. A viewer's own task is not woken for that; it sleeps unless its socket is full
+//! or its client sends something.
+
+mod image;
+mod play;
+mod recorded;
+mod stream;
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::StreamKey;
+use node::moderation;
+use node::telemetry::SpanPlace;
+use relay::limits::SOUND_WAIT;
+use relay::stream::Item;
+use relay::{Output, SubscriptionId};
+use tokio::time::Instant;
+
+pub(crate) use self::play::{Next, Play};
+pub(crate) use self::recorded::{Recorded, Step};
+pub(crate) use self::stream::WatchedStream;
+use crate::cluster::streams;
+use crate::config::Coalesce;
+use crate::observe::metrics::ShardMetrics;
+use crate::observe::trace::{Arrival, Spans};
+use crate::runtime::mailbox::Mailbox;
+
+/// A client that plays streams.
+pub(crate) trait Viewer {
+    /// Writes what its plays find, unless its socket is full.
+    fn flush(self: Rc<Self>);
+
+    /// The publisher of a stream that it plays came or left.
+    fn handle_source(self: Rc<Self>, stream: &WatchedStream, change: SourceChange);
+
+    /// Measures when it is written a traced frame of a stream that it plays.
+    fn watch(&self, stream: &WatchedStream, arrival: &Rc<Arrival>);
+}
+
+/// A change that players are notified of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SourceChange {
+    /// A publisher began.
+    Published,
+    /// The publisher left, and no other followed in time.
+    Unpublished,
+}
+
+/// An event of a stream that this shard watches.
+pub(crate) struct Event {
+    watch: WatchId,
+    event: relay::Event<Spans>,
+}
+
+/// One subscription of a shard. A stream that is left and watched again has a new one, so that events of
+/// the old one are recognized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct WatchId(u64);
+
+/// Sends a stream's events to the shard.
+struct ShardOutput {
+    watch: WatchId,
+    mailbox: Arc<dyn Mailbox<Event>>,
+}
+
+impl Output<Spans> for ShardOutput {
+    fn handle(&self, _: SubscriptionId, event: relay::Event<Spans>) {
+        let watch = self.watch;
+        self.mailbox.send(Event { watch, event });
+    }
+}
+
+/// How viewers are served.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    /// What frames wait for, so that several leave in one write.
+    pub(crate) coalesce: Coalesce,
+    /// Streams that one shard may watch.
+    pub(crate) streams_max: usize,
+    /// The edge's name, an attribute of spans.
+    pub(crate) edge: String,
+    /// The shard's index, an attribute of spans.
+    pub(crate) shard: usize,
+}
+
+/// The streams that a shard watches.
+pub(crate) struct Viewers {
+    settings: Settings,
+    streams: streams::Handle,
+    mailbox: Arc<dyn Mailbox<Event>>,
+    metrics: Rc<ShardMetrics>,
+    by_key: RefCell<HashMap<StreamKey, Rc<WatchedStream>>>,
+    by_watch: RefCell<HashMap<WatchId, Rc<WatchedStream>>>,
+    last_watch: Cell<u64>,
+    /// Streams with frames that viewers have not been written.
+    due: RefCell<Vec<Rc<WatchedStream>>>,
+}
+
+impl Viewers {
+    /// `mailbox` leads to [`Self::handle`].
+    pub(crate) fn new(
+        settings: Settings,
+        streams: streams::Handle,
+        mailbox: Arc<dyn Mailbox<Event>>,
+        metrics: Rc<ShardMetrics>,
+    ) -> Self {
+        Self {
+            settings,
+            streams,
+            mailbox,
+            metrics,
+            by_key: RefCell::default(),
+            by_watch: RefCell::default(),
+            last_watch: Cell::new(0),
+            due: RefCell::default(),
+        }
+    }
+
+    // ----- from clients
+
+    /// A stream to play. Subscribes to it if no client of this shard watches it yet; `span` is the span
+    /// of the play. `None` if the shard watches as many streams as it may.
+    pub(crate) fn open(
+        &self,
+        key: &StreamKey,
+        span: Option<SpanPlace>,
+    ) -> Option<Rc<WatchedStream>> {
+        let mut by_key = self.by_key.borrow_mut();
+        if let Some(stream) = by_key.get(key) {
+            return Some(stream.clone());
+        }
+        if by_key.len() >= self.settings.streams_max {
+            return None;
+        }
+        let watch = WatchId(self.last_watch.get() + 1);
+        self.last_watch.set(watch.0);
+        let output = ShardOutput {
+            watch,
+            mailbox: self.mailbox.clone(),
+        };
+        let subscription = self.streams.subscribe(key.clone(), Arc::new(output), span);
+        let stream = Rc::new(WatchedStream::new(key.clone(), watch, subscription));
+        by_key.insert(key.clone(), stream.clone());
+        self.by_watch.borrow_mut().insert(watch, stream.clone());
+        Some(stream)
+    }
+
+    /// A client no longer plays a stream. After the last one, the shard unsubscribes.
+    pub(crate) fn leave(&self, stream: &WatchedStream, viewer: &Rc<impl Viewer>) {
+        if stream.remove(viewer) {
+            self.by_key.borrow_mut().remove(stream.key());
+            self.by_watch.borrow_mut().remove(&stream.watch());
+        }
+    }
+
+    // ----- from the shard
+
+    /// Takes an event of a stream. Frames are written by [`Self::flush`].
+    pub(crate) fn handle(&self, event: Event) {
+        let Event { watch, event } = event;
+        let Some(stream) = self.by_watch.borrow().get(&watch).cloned() else {
+            return;
+        };
+        match event {
+            relay::Event::Attached {
+                backlog, publish, ..
+            } => {
+                stream.attach(*backlog, publish);
+                self.due.borrow_mut().push(stream);
+            }
+            relay::Event::Media {
+                items,
+                traced,
+                ingest_micros,
+                arrived,
+                credit: _credit,
+            } => {
+                moderation::count(items.len());
+                stream.push(&items, ingest_micros);
+                if !traced.is_empty() {
+                    stream.trace(traced, &self.settings.edge, self.settings.shard);
+                }
+                let at = Instant::from(arrived) + self.wait(&items);
+                match stream.flush_at.get() {
+                    Some(earlier) => stream.flush_at.set(Some(earlier.min(at))),
+                    None => {
+                        stream.flush_at.set(Some(at));
+                        self.due.borrow_mut().push(stream);
+                    }
+                }
+            }
+            relay::Event::Behind { .. } => {}
+            relay::Event::Published => {
+                stream.visit(|viewer| viewer.handle_source(&stream, SourceChange::Published));
+            }
+            relay::Event::Unpublished => {
+                stream.visit(|viewer| viewer.handle_source(&stream, SourceChange::Unpublished));
+                stream.end();
+            }
+            relay::Event::Concluded => {
+                // The next publish replaces what is not written by then.
+                stream.visit(Viewer::flush);
+                stream.conclude();
+            }
+            relay::Event::Traced { publish, notice } => {
+                stream.publish.set(publish);
+                if let Some(notice) = notice {
+                    notice.add(stream.viewers(), 0);
+                }
+            }
+        }
+    }
+
+    /// How long these frames may wait for others.
+    fn wait(&self, items: &[Item]) -> Duration {
+        match self.settings.coalesce {
+            Coalesce::Time(time) => time,
+            Coalesce::Picture if items.iter().any(Item::is_video) => Duration::ZERO,
+            Coalesce::Picture => SOUND_WAIT,
+        }
+    }
+
+    /// When [`Self::flush`] is due.
+    pub(crate) fn flush_at(&self) -> Option<Instant> {
+        let due = self.due.borrow();
+        due.iter().filter_map(|stream| stream.flush_at.get()).min()
+    }
+
+    /// Writes to the viewers of all streams whose frames have waited long enough.
+    pub(crate) fn flush(&self) {
+        if self.due.borrow().is_empty() {
+            return;
+        }
+        let now = Instant::now();
+        let mut due = self.due.take();
+        due.retain(|stream| {
+            if stream.flush_at.get().is_some_and(|at| at > now) {
+                return true;
+            }
+            stream.flush_at.set(None);
+            stream.flush();
+            if let Some(delay) = stream.take_delay() {
+                self.metrics.delivery.observe(delay);
+            }
+            false
+        });
+        self.due.borrow_mut().append(&mut due);
+    }
+
+    /// How many viewers each stream has.
+    pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
+        let streams = self.by_key.borrow();
+        let audience = streams.iter().map(|(key, it)| (key.clone(), it.viewers()));
+        audience.collect()
+    }
+
+    /// Bytes in the backlogs.
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.by_key.borrow().values().map(|it| it.bytes()).sum()
+    }
+}

@@ -1,0 +1,214 @@
+//! The console: a page at `/` that shows what is live in the whole cluster.
+//!
+//! It shows a visitor the streams that the visitor may play, and no others.
+
+mod cluster;
+mod trials;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use access::Verb;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, RawQuery};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use model::{Class, Kind, StreamKey, VhostName};
+use node::health::ClientAddr;
+use node::link::{ClientTls, Settings};
+use node::resolve::Addresses;
+use serde_json::{Value, json};
+use tokio::sync::{Semaphore, watch};
+
+use self::cluster::{Live, Observer};
+pub use self::trials::Trials;
+use super::refusal::refuse;
+use crate::access::Rules;
+use crate::egress::reader::{Next, Readers};
+
+/// See the [module](self). Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Console(Arc<Inner>);
+
+struct Inner {
+    id: String,
+    observer: Observer,
+    access: Rules,
+    readers: Readers,
+    /// For pictures that are being made.
+    places: Semaphore,
+    trials: OnceLock<Trials>,
+}
+
+/// Pictures that are made at a time. Each waits for a key frame.
+const PICTURES_MAX: usize = 64;
+
+/// How long a picture may take. A stream with key frames has one at once.
+const PICTURE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a browser shows a picture before it asks for the next one.
+const PICTURE_CACHED: &str = "private, max-age=4";
+
+impl Console {
+    /// `tls` is for links to the origins at `addresses`.
+    pub(crate) fn new(
+        id: &str,
+        addresses: watch::Receiver<Addresses>,
+        (settings, tls): (Settings, Option<ClientTls>),
+        access: &Rules,
+        readers: &Readers,
+    ) -> Self {
+        Self(Arc::new(Inner {
+            id: id.to_owned(),
+            observer: Observer::new(addresses, settings, tls),
+            access: access.clone(),
+            readers: readers.clone(),
+            places: Semaphore::new(PICTURES_MAX),
+            trials: OnceLock::new(),
+        }))
+    }
+
+    /// Lets visitors try what happens when an origin fails.
+    pub(crate) fn set_trials(&self, trials: Trials) {
+        // This is called once.
+        let _ = self.0.trials.set(trials);
+    }
+
+    /// What the page asks for.
+    pub(super) fn routes(&self) -> Router {
+        let (cluster, pictures) = (self.clone(), self.clone());
+        let show = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>, query| {
+            let console = cluster.clone();
+            async move { console.show(client, query).await }
+        };
+        let picture = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
+                            Path(path): Path<String>,
+                            query| {
+            let console = pictures.clone();
+            async move { console.picture(client, &path, query).await }
+        };
+        let router = Router::new()
+            .route("/selvage/cluster", get(show))
+            .route("/selvage/pictures/{*path}", get(picture));
+        match self.0.trials.get() {
+            Some(trials) => router.merge(trials.routes()),
+            None => router,
+        }
+    }
+
+    /// The cluster as JSON.
+    async fn show(&self, client: SocketAddr, RawQuery(query): RawQuery) -> Response {
+        let seen = self.0.observer.look().await;
+        let may_play = self.playable(client, query);
+        let streams = seen.streams.iter().filter(|(key, _)| may_play(key));
+        let origins = seen
+            .origins
+            .iter()
+            .map(|it| json!({"name": it.name, "role": it.role, "answers": it.answers}));
+        let edges = seen.edges.iter().map(|(name, load)| {
+            json!({
+                "name": name,
+                "connections": load.connections,
+                "viewers": load.viewers,
+                "published": load.published,
+            })
+        });
+        let text = json!({
+            "edge": self.0.id,
+            "origins": origins.collect::<Vec<_>>(),
+            "edges": edges.collect::<Vec<_>>(),
+            "streams": streams.map(|(key, live)| describe(key, live)).collect::<Vec<_>>(),
+            "trials": self.0.trials.get().map(Trials::describe),
+        });
+        let headers = [
+            (header::CONTENT_TYPE, "application/json"),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        (headers, text.to_string()).into_response()
+    }
+
+    /// Whether a visitor may play a stream. A back end is not asked: it would be for each stream.
+    fn playable(
+        &self,
+        client: SocketAddr,
+        query: Option<String>,
+    ) -> impl Fn(&StreamKey) -> bool + use<> {
+        let (rules, address) = (self.0.access.now(), client.ip());
+        let is_refused = rules.refuses(address);
+        let query = query.unwrap_or_default();
+        move |key| {
+            let client = || rules.client(address, "", std::iter::once(query.as_str()));
+            let is_allowed = || rules.admit(Verb::Play, &key.path(), &client()).is_ok();
+            !is_refused && (rules.is_open(Verb::Play) || is_allowed())
+        }
+    }
+
+    /// The newest key frame of a stream, as a file that browsers show.
+    async fn picture(&self, client: SocketAddr, path: &str, RawQuery(query): RawQuery) -> Response {
+        let key = StreamKey::at_path(VhostName::default_vhost(), path);
+        let Ok(key) = key else {
+            return refuse(StatusCode::NOT_FOUND, "this is no name of a stream");
+        };
+        if !self.playable(client, query)(&key) {
+            return refuse(StatusCode::FORBIDDEN, "you may not play this stream");
+        }
+        let Ok(_place) = self.0.places.try_acquire() else {
+            let why = "too many pictures are being made";
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+        };
+        let picture = tokio::time::timeout(PICTURE_TIMEOUT, self.newest(key)).await;
+        let Some(pieces) = picture.ok().flatten() else {
+            return refuse(StatusCode::NOT_FOUND, "the stream has no picture now");
+        };
+        let headers = [
+            (header::CONTENT_TYPE, "video/mp4"),
+            (header::CACHE_CONTROL, PICTURE_CACHED),
+        ];
+        let pieces = pieces.into_iter().map(Ok::<_, std::convert::Infallible>);
+        let body = Body::from_stream(futures_util::stream::iter(pieces));
+        (headers, body).into_response()
+    }
+
+    async fn newest(&self, key: StreamKey) -> Option<Vec<Bytes>> {
+        let mut reader = self.0.readers.join(key);
+        let mut configs = Vec::new();
+        loop {
+            let Next::Frame { frame, .. } = reader.next().await else {
+                continue;
+            };
+            match frame.class {
+                Class::Key if frame.kind == Kind::Video => {
+                    return segment::picture(&configs, &frame);
+                }
+                Class::Config => {
+                    // The newer one of a track applies.
+                    configs
+                        .retain(|it: &model::Frame| (it.kind, it.slot) != (frame.kind, frame.slot));
+                    configs.push(frame);
+                }
+                Class::Clear
+                | Class::Cut
+                | Class::Key
+                | Class::Delta
+                | Class::Audio
+                | Class::Data => {}
+            }
+        }
+    }
+}
+
+fn describe(key: &StreamKey, live: &Live) -> Value {
+    let codecs: Vec<String> = live.codecs.iter().map(ToString::to_string).collect();
+    json!({
+        "name": key.path(),
+        "edge": live.edge,
+        "origin": live.origin,
+        "viewers": live.viewers,
+        "codecs": codecs,
+        "bitrate": live.bitrate,
+    })
+}

@@ -1,0 +1,567 @@
+//! Recordings over HTTP: `GET /recordings/live/a/index.m3u8` for HLS players, and `/recordings/live/a.mp4` and `.flv` as
+//! files, of which players and downloads may take any part. `DELETE /recordings/live/a` deletes one.
+
+use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, RawQuery};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, stream};
+use model::{StreamKey, VhostName};
+use node::admin::{NotFollowed, RecordingCommand};
+use node::health::ClientAddr;
+use quick_cache::sync::Cache;
+use recording::{File, Format, Reel};
+use tracing::info;
+
+use super::Web;
+use super::admission::{Admission, Asked};
+use super::refusal::refuse;
+use crate::cluster::library::{Found, Library};
+use crate::limits::FILES_BEGUN;
+
+/// Serves recordings. Clones are the same.
+#[derive(Clone)]
+struct Recordings {
+    library: Library,
+    admission: Admission,
+    /// The last file that each client has begun to load, by the bytes of its pieces. A recording that grows has another file
+    /// soon, and parts of two files do not fit together.
+    begun: Arc<Cache<(IpAddr, StreamKey, Format), u64>>,
+}
+
+/// What a path names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum What {
+    Playlist,
+    /// A piece, as the playlist names it.
+    Segment(String),
+    /// Its init segment.
+    Init(String),
+    File(Format),
+}
+
+const PLAYLIST: &str = "application/vnd.apple.mpegurl";
+const SEGMENT: &str = "video/mp4";
+
+pub(super) fn routes(web: &Web) -> Router {
+    let recordings = Recordings {
+        library: web.library.clone(),
+        admission: Admission::new(&web.access),
+        begun: Arc::new(Cache::new(FILES_BEGUN)),
+    };
+    let deleting = recordings.clone();
+    let delete = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
+                       Path(path): Path<String>,
+                       RawQuery(query): RawQuery,
+                       headers: HeaderMap| {
+        let recordings = deleting.clone();
+        async move {
+            let Some(key) = parse_whole(&path) else {
+                return refuse(StatusCode::NOT_FOUND, "there is no such recording");
+            };
+            let asked = Asked {
+                client,
+                headers,
+                key,
+                query: query.unwrap_or_default(),
+            };
+            recordings.delete(asked).await
+        }
+    };
+    let serve = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
+                      Path(path): Path<String>,
+                      RawQuery(query): RawQuery,
+                      headers: HeaderMap| {
+        let recordings = recordings.clone();
+        async move {
+            let Some((key, what)) = parse(&path) else {
+                return refuse(StatusCode::NOT_FOUND, "there is no such recording");
+            };
+            let query = query.unwrap_or_default();
+            let range = headers.get(header::RANGE).cloned();
+            let asked = Asked {
+                client,
+                headers,
+                key,
+                query: query.clone(),
+            };
+            match recordings.admission.admit(asked).await {
+                Ok(admitted) => {
+                    let of = (client.ip(), &admitted.key);
+                    recordings.answer(of, what, &query, range).await
+                }
+                Err(why) => refuse(StatusCode::FORBIDDEN, &why),
+            }
+        }
+    };
+    // There is no answer to OPTIONS: browsers let pages of other hosts load recordings, but not delete them.
+    Router::new().route("/recordings/{*path}", get(serve).delete(delete))
+}
+
+/// The stream whose recording is to be deleted: `live/a`, or the path of its file.
+fn parse_whole(path: &str) -> Option<StreamKey> {
+    match parse(path) {
+        Some((key, What::File(_))) => Some(key),
+        Some((_, What::Playlist | What::Segment(_) | What::Init(_))) => None,
+        None => StreamKey::at_path(VhostName::default_vhost(), path).ok(),
+    }
+}
+
+/// The stream and the file that a path names.
+fn parse(path: &str) -> Option<(StreamKey, What)> {
+    let at = |stream| StreamKey::at_path(VhostName::default_vhost(), stream).ok();
+    if let Some((stream, file)) = path.rsplit_once('/') {
+        let what = match file.rsplit_once('.') {
+            _ if file == "index.m3u8" => Some(What::Playlist),
+            Some((name, "m4s")) => Some(What::Segment(name.to_owned())),
+            Some((name, "mp4")) if recording::read_name(name).is_some() => {
+                Some(What::Init(name.to_owned()))
+            }
+            Some(_) | None => None,
+        };
+        if let Some(what) = what {
+            return Some((at(stream)?, what));
+        }
+    }
+    let (stream, format) = match path.rsplit_once('.')? {
+        (stream, "flv") => (stream, Format::Flv),
+        (stream, "mp4") => (stream, Format::Mp4),
+        _ => return None,
+    };
+    Some((at(stream)?, What::File(format)))
+}
+
+impl Recordings {
+    async fn answer(
+        &self,
+        (client, key): (IpAddr, &StreamKey),
+        what: What,
+        query: &str,
+        range: Option<HeaderValue>,
+    ) -> Response {
+        match what {
+            What::Playlist => {
+                let found = self.library.find(key).await;
+                if found.timeline.entries().is_empty() {
+                    return refuse(StatusCode::NOT_FOUND, nothing(&found));
+                }
+                let suffix = segment::suffix(query);
+                let text = recording::playlist(&found.timeline, found.is_growing, &suffix);
+                let cached = match found.is_growing {
+                    true => "max-age=1",
+                    false => "max-age=60",
+                };
+                respond((PLAYLIST, cached), Body::from(text))
+            }
+            What::Segment(name) | What::Init(name) if recording::read_name(&name).is_none() => {
+                refuse(StatusCode::NOT_FOUND, "there is no such segment")
+            }
+            What::Segment(name) => self.segment(key, &name, false).await,
+            What::Init(name) => self.segment(key, &name, true).await,
+            What::File(format) => self.file((client, key), format, range.as_ref()).await,
+        }
+    }
+
+    /// Deletes a recording, as an operator does.
+    async fn delete(&self, asked: Asked) -> Response {
+        if let Err(why) = self.admission.admit_deletion(&asked).await {
+            return refuse(StatusCode::FORBIDDEN, &why);
+        }
+        let stream = asked.key.path();
+        let command = RecordingCommand::Delete { stream };
+        match self.library.follow(command).await {
+            Ok(_) => {
+                info!(peer = %asked.client, stream = %asked.key, "recording deleted over HTTP");
+                StatusCode::NO_CONTENT.into_response()
+            }
+            Err(NotFollowed::Wrong(why)) => refuse(StatusCode::BAD_REQUEST, &why),
+            Err(NotFollowed::Unknown(why)) => refuse(StatusCode::NOT_FOUND, &why),
+            Err(NotFollowed::Late(why)) => refuse(StatusCode::GATEWAY_TIMEOUT, &why),
+        }
+    }
+
+    /// A piece as a segment of HLS, or its init segment.
+    async fn segment(&self, key: &StreamKey, name: &str, is_init: bool) -> Response {
+        let loaded = match recording::read_name(name) {
+            Some((piece, from)) => self.library.load(key, &piece).await.map(|it| (it, from)),
+            None => None,
+        };
+        let Some((content, from)) = loaded else {
+            return refuse(StatusCode::NOT_FOUND, "there is no such segment");
+        };
+        let first = content.frames.partition_point(|item| item.at.seq < from);
+        let frames = content.frames[first..].iter().map(|item| &item.frame);
+        let Some(whole) = segment::film::whole(&content.in_force_at(first), frames) else {
+            let why = "HLS cannot carry the codecs of this recording: load it as .flv";
+            return refuse(StatusCode::NOT_FOUND, why);
+        };
+        // The name of a piece never has another content.
+        let kind = (SEGMENT, "max-age=86400, immutable");
+        match is_init {
+            true => respond(kind, Body::from(whole.init)),
+            false => {
+                let len: usize = whole.media.iter().map(Bytes::len).sum();
+                let media = whole.media.into_iter().map(Ok::<_, std::io::Error>);
+                let mut response = respond(kind, Body::from_stream(stream::iter(media)));
+                let headers = response.headers_mut();
+                headers.insert(header::CONTENT_LENGTH, len.into());
+                response
+            }
+        }
+    }
+
+    /// A whole recording, or a part of the file.
+    async fn file(
+        &self,
+        (client, key): (IpAddr, &StreamKey),
+        format: Format,
+        range: Option<&HeaderValue>,
+    ) -> Response {
+        let found = self.library.find_newest(key).await;
+        if found.timeline.entries().is_empty() {
+            return refuse(StatusCode::NOT_FOUND, nothing(&found));
+        }
+        let is_first = range.is_none_or(|range| range.as_bytes().starts_with(b"bytes=0-"));
+        let client = (client, key.clone(), format);
+        let begun = match is_first {
+            true => None,
+            false => self.begun.get(&client),
+        };
+        let files = self.library.files();
+        let begun = begun.and_then(|bytes| files.get(&(key.clone(), format, bytes)));
+        let file = match begun {
+            Some(file) => Some(file),
+            None => {
+                self.begun.insert(client, found.newest.bytes());
+                self.library.file(key, format, &found).await
+            }
+        };
+        let Some(file) = file else {
+            let why =
+                "the recording cannot be read, or MP4 cannot carry its codecs: load it as .flv";
+            return refuse(StatusCode::NOT_FOUND, why);
+        };
+        let len = file.len();
+        let (status, range) = match range.map(|range| wanted(range, len)) {
+            None | Some(Wanted::Whole) => (StatusCode::OK, 0..len),
+            Some(Wanted::Part(range)) => (StatusCode::PARTIAL_CONTENT, range),
+            Some(Wanted::Nothing) => {
+                let mut response = refuse(
+                    StatusCode::RANGE_NOT_SATISFIABLE,
+                    "the file ends before this",
+                );
+                set(
+                    &mut response,
+                    header::CONTENT_RANGE,
+                    &format!("bytes */{len}"),
+                );
+                return response;
+            }
+        };
+        let kind = match format {
+            Format::Flv => "video/x-flv",
+            Format::Mp4 => SEGMENT,
+        };
+        let body = Body::from_stream(self.clone().parts(key.clone(), file, range.clone()));
+        let mut response = respond((kind, "no-cache"), body);
+        *response.status_mut() = status;
+        set(&mut response, header::ACCEPT_RANGES, "bytes");
+        set(
+            &mut response,
+            header::CONTENT_LENGTH,
+            &(range.end - range.start).to_string(),
+        );
+        if status == StatusCode::PARTIAL_CONTENT {
+            let last = range.end.saturating_sub(1);
+            let text = format!("bytes {}-{last}/{len}", range.start);
+            set(&mut response, header::CONTENT_RANGE, &text);
+        }
+        response
+    }
+
+    /// The bytes of a file in this range.
+    fn parts(
+        self,
+        key: StreamKey,
+        file: Arc<File>,
+        range: Range<u64>,
+    ) -> impl Stream<Item = Result<Bytes, std::io::Error>> + Send {
+        let head_len = file.head.len() as u64;
+        let head = cut(vec![file.head.clone()], 0, &range);
+        let reels: Vec<Reel> = file
+            .reels
+            .iter()
+            .filter(|reel| {
+                let begins = head_len + reel.at;
+                begins < range.end && begins + reel.len > range.start
+            })
+            .cloned()
+            .collect();
+        let bodies = stream::iter(reels).then(move |reel| {
+            let (recordings, key, file, range) =
+                (self.clone(), key.clone(), file.clone(), range.clone());
+            async move {
+                let piece = &reel.entry.piece;
+                let Some(content) = recordings.library.load_part(&key, piece).await else {
+                    // The client must not take the rest for the file.
+                    return vec![Err(std::io::Error::other("a piece was lost"))];
+                };
+                let body = file.body(&reel, &content);
+                let parts = cut(body, head_len + reel.at, &range);
+                parts.into_iter().map(Ok).collect()
+            }
+        });
+        let head = stream::iter(head.into_iter().map(Ok));
+        head.chain(bodies.flat_map(stream::iter))
+    }
+}
+
+/// Why there is nothing to play.
+fn nothing(found: &Found) -> &str {
+    let why = found.unplayable.as_deref();
+    why.unwrap_or("nothing is recorded of this stream")
+}
+
+/// The parts that are in a range of the file. The first begins at `at`.
+fn cut(parts: Vec<Bytes>, mut at: u64, range: &Range<u64>) -> Vec<Bytes> {
+    let mut inside = Vec::with_capacity(parts.len());
+    for part in parts {
+        let len = part.len() as u64;
+        let begin = range.start.clamp(at, at + len) - at;
+        let end = range.end.clamp(at, at + len) - at;
+        at += len;
+        if let (Ok(begin), Ok(end)) = (usize::try_from(begin), usize::try_from(end))
+            && begin < end
+        {
+            inside.push(part.slice(begin..end));
+        }
+    }
+    inside
+}
+
+/// What a client wants of a file.
+#[derive(Debug, PartialEq, Eq)]
+enum Wanted {
+    Whole,
+    Part(Range<u64>),
+    /// A part that is not there.
+    Nothing,
+}
+
+/// Reads `Range` (RFC 9110, 14.2). A list of ranges, or something else, is answered with the whole file.
+fn wanted(range: &HeaderValue, len: u64) -> Wanted {
+    let parse = || {
+        let (first, last) = range
+            .to_str()
+            .ok()?
+            .strip_prefix("bytes=")?
+            .split_once('-')?;
+        let number = |text: &str| text.trim().parse::<u64>().ok();
+        Some(match (number(first), number(last)) {
+            (Some(first), Some(last)) if first <= last => first..last.saturating_add(1).min(len),
+            (Some(first), None) if last.trim().is_empty() => first..len,
+            (None, Some(last)) if first.trim().is_empty() => len.saturating_sub(last)..len,
+            _ => return None,
+        })
+    };
+    match parse() {
+        None => Wanted::Whole,
+        Some(range) if range.start >= range.end => Wanted::Nothing,
+        Some(range) => Wanted::Part(range),
+    }
+}
+
+fn set(response: &mut Response, name: header::HeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response.headers_mut().insert(name, value);
+    }
+}
+
+fn respond((kind, cached): (&'static str, &'static str), body: Body) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CACHE_CONTROL, cached),
+        // Players in browsers run on pages of other hosts.
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+    ];
+    (headers, body).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use node::health::Server;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    use super::super::{Hls, Readers};
+    use super::*;
+    use crate::access::Rules;
+    use crate::cluster::streams;
+    use crate::transport::tunnel::Tunnels;
+
+    /// What a client on this machine gets from an edge with these access rules, which knows no recording.
+    async fn answers<const N: usize>(rules: &str, requests: [&str; N]) -> [String; N] {
+        let (streams, _requests) = streams::channel();
+        let access = Rules::load(toml::from_str(rules).unwrap()).unwrap();
+        let web = Web {
+            readers: Readers::new(&streams, Duration::from_secs(10)),
+            hls: Hls::new(&streams, &access),
+            library: Library::unreachable(),
+            access,
+            tunnels: Tunnels::new(None),
+            console: None,
+            player_libraries: super::super::PlayerLibraries::default(),
+        };
+        let server = Server::bind(([127, 0, 0, 1], 0).into(), routes(&web));
+        let server = server.await.unwrap();
+        let addr = server.addr();
+        tokio::spawn(server.run(std::future::pending()));
+        let mut answers = [const { String::new() }; N];
+        for (request, answer) in requests.iter().zip(&mut answers) {
+            let mut io = TcpStream::connect(addr).await.unwrap();
+            let request = format!("{request} HTTP/1.0\r\nOrigin: https://www.example.com\r\n\r\n");
+            io.write_all(request.as_bytes()).await.unwrap();
+            io.read_to_string(answer).await.unwrap();
+        }
+        answers
+    }
+
+    #[tokio::test]
+    async fn without_a_rule_nobody_deletes() {
+        for rules in ["", "open = true", "[[allow]]\nmay = ['publish', 'play']"] {
+            let requests = ["DELETE /recordings/live/a", "GET /recordings/live/a.mp4"];
+            let [deleted, loaded] = answers(rules, requests).await;
+            assert!(deleted.contains(" 403 "), "{rules}: {deleted}");
+            assert!(deleted.contains("may = [\"delete\"]"), "{deleted}");
+            assert!(loaded.contains(" 404 "), "{rules}: {loaded}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rule_lets_its_clients_delete() {
+        let rules = "[[allow]]\nmay = ['delete']\non = 'live/a'\nkey = 'k'";
+        let [none, wrong, other, right, part] = answers(
+            rules,
+            [
+                "DELETE /recordings/live/a.flv",
+                "DELETE /recordings/live/a?key=other",
+                "DELETE /recordings/live/b.mp4?key=k",
+                "DELETE /recordings/live/a.mp4?key=k",
+                "DELETE /recordings/live/a/index.m3u8?key=k",
+            ],
+        )
+        .await;
+        assert!(
+            none.contains(" 403 ") && none.contains("?key=KEY"),
+            "{none}"
+        );
+        assert!(
+            wrong.contains(" 403 ") && wrong.contains("not valid"),
+            "{wrong}"
+        );
+        assert!(
+            other.contains(" 403 ") && other.contains("No rule"),
+            "{other}"
+        );
+        assert!(right.contains(" 404 "), "{right}");
+        assert!(part.contains(" 404 "), "{part}");
+    }
+
+    #[tokio::test]
+    async fn browsers_do_not_let_pages_of_other_hosts_delete() {
+        let rules = "[[allow]]\nmay = ['delete']";
+        let [answer] = answers(rules, ["OPTIONS /recordings/live/a"]).await;
+        assert!(answer.contains(" 405 "), "{answer}");
+        assert!(!answer.contains("access-control-"), "{answer}");
+    }
+
+    #[test]
+    fn a_recording_is_deleted_by_its_stream_or_its_file() {
+        let of = |path| parse_whole(path).map(|key| key.path());
+        for (path, stream) in [
+            ("live/a", "live/a"),
+            ("live/a.mp4", "live/a"),
+            ("live/r/a.b.flv", "live/r/a.b"),
+            ("live/a.b", "live/a.b"),
+        ] {
+            assert_eq!(of(path).as_deref(), Some(stream), "{path}");
+        }
+        let piece = "live/a/1766000100000-1-0-100-0-6000-0-7a.0";
+        let (segment, init) = (format!("{piece}.m4s"), format!("{piece}.mp4"));
+        for other in ["", "live", "live/..", "live/a/index.m3u8", &segment, &init] {
+            assert_eq!(of(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn paths_name_streams_and_files() {
+        let of = |path: &str| parse(path).map(|(key, what)| (key.path(), what));
+        let piece = "1766000100000-1-0-100-0-6000-0-7a.0";
+        for (path, stream, what) in [
+            ("live/a/index.m3u8".to_owned(), "live/a", What::Playlist),
+            ("live/a.mp4".to_owned(), "live/a", What::File(Format::Mp4)),
+            (
+                "live/r/a.b.flv".to_owned(),
+                "live/r/a.b",
+                What::File(Format::Flv),
+            ),
+            (
+                format!("live/a/{piece}.m4s"),
+                "live/a",
+                What::Segment(piece.into()),
+            ),
+            (
+                format!("live/a/{piece}.mp4"),
+                "live/a",
+                What::Init(piece.into()),
+            ),
+        ] {
+            assert_eq!(of(&path), Some((stream.to_owned(), what)), "{path}");
+        }
+        for other in ["", "live/a", "live/a.mkv", ".mp4", "live/.."] {
+            assert_eq!(of(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_range_is_a_part_of_the_file() {
+        for (range, expected) in [
+            ("bytes=0-", Wanted::Part(0..100)),
+            ("bytes=10-19", Wanted::Part(10..20)),
+            ("bytes=90-200", Wanted::Part(90..100)),
+            ("bytes=-30", Wanted::Part(70..100)),
+            ("bytes=-300", Wanted::Part(0..100)),
+            ("bytes=100-", Wanted::Nothing),
+            ("bytes=-0", Wanted::Nothing),
+            ("bytes=20-10", Wanted::Whole),
+            ("bytes=0-1,5-6", Wanted::Whole),
+            ("lines=0-1", Wanted::Whole),
+            ("bytes=a-b", Wanted::Whole),
+        ] {
+            let header = HeaderValue::from_static(range);
+            assert_eq!(wanted(&header, 100), expected, "{range}");
+        }
+        let parts = || {
+            ["abc", "", "defg", "h"]
+                .map(|it| Bytes::from_static(it.as_bytes()))
+                .to_vec()
+        };
+        for begin in 0..8_u64 {
+            for end in begin..=8 {
+                let inside = cut(parts(), 5, &(5 + begin..5 + end)).concat();
+                let all = b"abcdefgh";
+                let expected = &all[usize::try_from(begin).unwrap()..usize::try_from(end).unwrap()];
+                assert_eq!(inside, expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Feeds a stream of the cluster into a group.
+
+use std::convert::Infallible;
+
+use client::{Error, Message, MessageKind, NetConnection, NetStream, PublishMode, StreamId};
+use model::{Class, Frame, Kind, MediaTime};
+use tokio::time::{Instant, sleep_until};
+use tracing::debug;
+
+use super::membership::Membership;
+use super::pace::Pace;
+use crate::config::Exchange;
+use crate::egress::{Next, Reader, Readers};
+
+/// The stream, as it is fed into a group. After another edge it begins some seconds ago, so that members miss nothing: they
+/// leave out what they have had.
+pub(super) fn read(exchange: &Exchange, readers: &Readers, follows: bool) -> Reader {
+    let stream = exchange.stream.clone();
+    match follows {
+        true => readers.join_past(stream),
+        false => readers.join(stream),
+    }
+}
+
+/// Publishes the stream in the group whenever it is published in the cluster.
+///
+/// # Errors
+/// Always: why the membership has ended.
+pub(super) async fn run(
+    exchange: &Exchange,
+    member: &mut Membership,
+    mut reader: Reader,
+    readers: &Readers,
+) -> Result<Infallible, Error> {
+    loop {
+        tokio::select! {
+            () = reader.begin() => {}
+            ended = member.watch() => return ended,
+        }
+        // A stream of a group that has ended cannot go on.
+        let (stream, _) = member.open_stream().await?;
+        let published = Published {
+            stream,
+            connection: Some(member.connection().clone()),
+        };
+        let name = &exchange.name;
+        published.stream.publish(name, PublishMode::Live).await?;
+        tokio::select! {
+            sent = send(&mut reader, &published.stream) => sent?,
+            ended = member.watch() => return ended,
+        }
+        published.end().await?;
+        reader = readers.join(exchange.stream.clone());
+    }
+}
+
+/// A stream in the group. If it is dropped, another edge goes on with it.
+struct Published {
+    stream: NetStream,
+    connection: Option<NetConnection>,
+}
+
+impl Published {
+    /// Tells the members that it is over.
+    async fn end(mut self) -> Result<(), Error> {
+        self.connection = None;
+        self.stream.close().await
+    }
+}
+
+impl Drop for Published {
+    fn drop(&mut self) {
+        if let Some(connection) = &self.connection {
+            connection.abandon();
+        }
+    }
+}
+
+/// Sends frames until the stream ends.
+async fn send(reader: &mut Reader, to: &NetStream) -> Result<(), Error> {
+    let mut pace = Pace::default();
+    loop {
+        match reader.next().await {
+            Next::Frame { frame, time } => {
+                if let Some(due) = pace.due(time, Instant::now()) {
+                    sleep_until(due).await;
+                }
+                if let Some(message) = message(frame, time) {
+                    to.send_message(message).await?;
+                }
+            }
+            Next::Skipped => debug!("frames for a group were skipped"),
+            Next::Unpublished => return Ok(()),
+        }
+    }
+}
+
+fn message(frame: Frame, time: MediaTime) -> Option<Message> {
+    let kind = match frame.kind {
+        Kind::Audio => MessageKind::Audio,
+        Kind::Video => MessageKind::Video,
+        Kind::Data => MessageKind::DataAmf0,
+    };
+    // Only edges need the numbers of segments.
+    (frame.class != Class::Cut).then(|| Message {
+        kind,
+        stream: StreamId::CONNECTION,
+        time: time.wire(),
+        payload: frame.payload,
+    })
+}

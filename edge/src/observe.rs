@@ -1,0 +1,5 @@
+//! Metrics, statistics and traces.
+
+pub(crate) mod metrics;
+pub(crate) mod tally;
+pub(crate) mod trace;

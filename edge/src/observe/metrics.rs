@@ -1,0 +1,345 @@
+//! The metrics of an edge: names, help texts and counters.
+//!
+//! What happens for every read and write is counted by its shard alone ([`ShardMetrics`]) and added
+//! up at every scrape. `status` sets what shards have to be asked for.
+
+use std::sync::Arc;
+
+use node::metrics::{
+    Counter, Counters, Gauge, Gauges, Histogram, LocalCounter, LocalHistogram, Metrics, SECONDS,
+    catch_up, level,
+};
+
+use crate::observe::tally::Tally;
+
+/// The protocol of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    /// RTMP over TCP.
+    Rtmp,
+    /// RTMP over TLS.
+    Rtmps,
+    /// RTMFP.
+    Rtmfp,
+    /// HTTP at a port for RTMP.
+    Http,
+    /// HTTP at a port for RTMPS.
+    Https,
+    /// RTMP in HTTP requests.
+    Rtmpt,
+    /// RTMPE.
+    Rtmpe,
+    /// RTMP over a WebSocket.
+    WebSocket,
+}
+
+impl Protocol {
+    const ALL: [Self; 8] = [
+        Self::Rtmp,
+        Self::Rtmps,
+        Self::Rtmfp,
+        Self::Http,
+        Self::Https,
+        Self::Rtmpt,
+        Self::Rtmpe,
+        Self::WebSocket,
+    ];
+
+    /// Its name in labels and span attributes.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Rtmp => "rtmp",
+            Self::Rtmps => "rtmps",
+            Self::Rtmfp => "rtmfp",
+            Self::Http => "http",
+            Self::Https => "https",
+            Self::Rtmpt => "rtmpt",
+            Self::Rtmpe => "rtmpe",
+            Self::WebSocket => "websocket",
+        }
+    }
+}
+
+/// Why a connection was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// The edge has as many connections as it may.
+    Total,
+    /// The address has as many connections as it may.
+    Address,
+    /// The PROXY header is missing or invalid, or its sender is not trusted.
+    Header,
+}
+
+impl Refused {
+    const ALL: [Self; 3] = [Self::Total, Self::Address, Self::Header];
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Total => "total",
+            Self::Address => "address",
+            Self::Header => "proxy_header",
+        }
+    }
+}
+
+/// RTMFP handshakes since the start, by the step they reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Handshakes {
+    /// Hellos answered.
+    pub(crate) begun: u64,
+    /// Keys agreed on.
+    pub(crate) agreed: u64,
+    /// Sessions accepted.
+    pub(crate) completed: u64,
+    /// Sessions refused: a limit is reached, or the edge drains.
+    pub(crate) refused: u64,
+    /// Cookies that were forged or expired.
+    pub(crate) forged: u64,
+    /// Requests dropped by a rate limit.
+    pub(crate) limited: u64,
+}
+
+impl std::ops::AddAssign for Handshakes {
+    fn add_assign(&mut self, other: Self) {
+        self.begun += other.begun;
+        self.agreed += other.agreed;
+        self.completed += other.completed;
+        self.refused += other.refused;
+        self.forged += other.forged;
+        self.limited += other.limited;
+    }
+}
+
+/// The totals of all shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Totals {
+    /// Plays of clients.
+    pub(crate) viewers: usize,
+    /// Publishes requested or granted.
+    pub(crate) published: usize,
+    /// Streams watched, each counted once.
+    pub(crate) watched: usize,
+    /// Bytes of the shards' backlogs.
+    pub(crate) backlog: usize,
+    /// RTMFP handshakes.
+    pub(crate) handshakes: Handshakes,
+}
+
+/// The metrics of one edge. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct EdgeMetrics(Arc<Instruments>);
+
+#[derive(Debug)]
+struct Instruments {
+    tally: Tally,
+    connections: Gauges,
+    connected: Counters,
+    refused: Counters,
+    bytes: Counters,
+    delivery: Histogram,
+    frames: Counter,
+    skips: Counter,
+    requests: Histogram,
+    viewers: Gauge,
+    streams: Gauges,
+    backlog: Gauge,
+    origins: Gauge,
+    handshakes: Counters,
+}
+
+/// What one shard counts without atomics.
+pub(crate) struct ShardMetrics {
+    received: [LocalCounter; Protocol::ALL.len()],
+    sent: [LocalCounter; Protocol::ALL.len()],
+    /// Seconds from the publisher's edge reading a batch to this shard writing it.
+    pub(crate) delivery: LocalHistogram,
+    /// Frames of publishers of this shard.
+    pub(crate) frames: LocalCounter,
+    /// Viewers that fell behind and skipped frames.
+    pub(crate) skips: LocalCounter,
+    /// Seconds from a request about a shared object to its response.
+    pub(crate) requests: LocalHistogram,
+}
+
+impl ShardMetrics {
+    /// Counts bytes read from a client.
+    pub(crate) fn received(&self, protocol: Protocol, bytes: usize) {
+        self.received[protocol as usize].inc_by(bytes as u64);
+    }
+
+    /// Counts bytes written to a client.
+    pub(crate) fn sent(&self, protocol: Protocol, bytes: usize) {
+        self.sent[protocol as usize].inc_by(bytes as u64);
+    }
+
+    /// Adds everything to the metrics of the edge.
+    pub(crate) fn flush(&self) {
+        for counter in self.received.iter().chain(&self.sent) {
+            counter.flush();
+        }
+        self.delivery.flush();
+        self.frames.flush();
+        self.skips.flush();
+        self.requests.flush();
+    }
+}
+
+/// Counts a connection as present until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Connected(Gauge);
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+impl EdgeMetrics {
+    pub(crate) fn new(metrics: &Metrics) -> Self {
+        let instruments = Instruments {
+            tally: Tally::default(),
+            connections: metrics.gauges("selvage_connections", "Connected clients.", &["protocol"]),
+            connected: metrics.counters(
+                "selvage_connections_total",
+                "Accepted client connections.",
+                &["protocol"],
+            ),
+            refused: metrics.counters(
+                "selvage_connections_refused_total",
+                "Refused client connections: a limit is reached, or the PROXY header is missing.",
+                &["reason"],
+            ),
+            bytes: metrics.counters(
+                "selvage_client_bytes_total",
+                "Bytes read from clients and written to them.",
+                &["protocol", "direction"],
+            ),
+            delivery: metrics.histogram(
+                "selvage_media_delivery_seconds",
+                "Time from the publisher's edge reading a batch of frames to this edge writing it \
+                 to the viewers of a shard. The clocks of both edges have to agree.",
+                SECONDS,
+            ),
+            frames: metrics.counter(
+                "selvage_media_frames_published_total",
+                "Frames received from publishers at this edge.",
+            ),
+            skips: metrics.counter(
+                "selvage_media_skips_total",
+                "Times a viewer fell so far behind that it skipped frames.",
+            ),
+            requests: metrics.histogram(
+                "selvage_object_request_seconds",
+                "Time from a client's request about a shared object to the response.",
+                SECONDS,
+            ),
+            viewers: metrics.gauge("selvage_viewers", "Streams being played by clients."),
+            streams: metrics.gauges(
+                "selvage_streams",
+                "Streams published and streams watched by clients of this edge.",
+                &["role"],
+            ),
+            backlog: metrics.gauge(
+                "selvage_backlog_bytes",
+                "Size of the shards' backlogs of watched streams.",
+            ),
+            origins: metrics.gauge(
+                "selvage_origins_reachable",
+                "Origins that accept streams of this edge.",
+            ),
+            handshakes: metrics.counters(
+                "selvage_rtmfp_handshakes_total",
+                "RTMFP handshakes by outcome. begun: hello answered; agreed: keys agreed on; \
+                 completed, refused: session accepted or not; forged: invalid cookie; limited: \
+                 dropped by a rate limit.",
+                &["what"],
+            ),
+        };
+        // Series exist from the start, with the value 0.
+        for protocol in Protocol::ALL {
+            let name = protocol.name();
+            instruments.connections.with_label_values(&[name]).set(0);
+            instruments.connected.with_label_values(&[name]).inc_by(0);
+            for direction in ["in", "out"] {
+                let labels = [name, direction];
+                instruments.bytes.with_label_values(&labels).inc_by(0);
+            }
+        }
+        for reason in Refused::ALL {
+            let labels = [reason.label()];
+            instruments.refused.with_label_values(&labels).inc_by(0);
+        }
+        Self(Arc::new(instruments))
+    }
+
+    /// Counters for one shard, made in its thread.
+    pub(crate) fn for_shard(&self) -> ShardMetrics {
+        let instruments = &self.0;
+        let bytes = |direction| {
+            Protocol::ALL.map(|protocol| {
+                let labels = [protocol.name(), direction];
+                instruments.bytes.with_label_values(&labels).local()
+            })
+        };
+        ShardMetrics {
+            received: bytes("in"),
+            sent: bytes("out"),
+            delivery: instruments.delivery.local(),
+            frames: instruments.frames.local(),
+            skips: instruments.skips.local(),
+            requests: instruments.requests.local(),
+        }
+    }
+
+    /// Counts an accepted connection.
+    pub(crate) fn connected(&self, protocol: Protocol) -> Connected {
+        let name = [protocol.name()];
+        self.0.connected.with_label_values(&name).inc();
+        let present = self.0.connections.with_label_values(&name);
+        present.inc();
+        Connected(present)
+    }
+
+    /// Counts the bytes that clients of a protocol are sent.
+    pub(crate) fn sent_by(&self, protocol: Protocol) -> Counter {
+        self.0.bytes.with_label_values(&[protocol.name(), "out"])
+    }
+
+    /// Counts clients by instance, for operators.
+    pub(crate) fn tally(&self) -> &Tally {
+        &self.0.tally
+    }
+
+    /// Counts a refused connection.
+    pub(crate) fn refused(&self, why: Refused) {
+        self.0.refused.with_label_values(&[why.label()]).inc();
+    }
+
+    /// Shows how many origins accept streams.
+    pub(crate) fn set_origins(&self, count: usize) {
+        self.0.origins.set(level(count));
+    }
+
+    /// Shows what the shards reported.
+    pub(crate) fn set_totals(&self, totals: &Totals) {
+        let instruments = &self.0;
+        instruments.viewers.set(level(totals.viewers));
+        instruments.backlog.set(level(totals.backlog));
+        for (role, count) in [("published", totals.published), ("watched", totals.watched)] {
+            let gauge = instruments.streams.with_label_values(&[role]);
+            gauge.set(level(count));
+        }
+        let handshakes = &totals.handshakes;
+        for (what, count) in [
+            ("begun", handshakes.begun),
+            ("agreed", handshakes.agreed),
+            ("completed", handshakes.completed),
+            ("refused", handshakes.refused),
+            ("forged", handshakes.forged),
+            ("limited", handshakes.limited),
+        ] {
+            catch_up(&instruments.handshakes.with_label_values(&[what]), count);
+        }
+    }
+}

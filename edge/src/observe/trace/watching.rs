@@ -1,0 +1,245 @@
+//! The viewers' edge: when a traced frame is written to the viewers that are watched for it.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use media::limits::MARKS_MAX;
+use model::Position;
+use node::telemetry::frames::{KeyValue, Outcome, Passing, figure, hop, wall_micros};
+use rtmp::StreamId;
+
+use crate::observe::metrics::Protocol;
+
+/// A traced frame that arrived at a shard.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) at: Position,
+    /// When it arrived at the edge.
+    pub(crate) passing: Passing,
+    /// When the shard began to write it to its viewers, or 0. Viewers whose clients send something
+    /// or whose sockets have room again are written to earlier.
+    pub(crate) flushed_micros: Cell<u64>,
+    /// The edge's name.
+    pub(crate) edge: String,
+    /// The shard's index.
+    pub(crate) shard: usize,
+}
+
+impl Arrival {
+    /// When the hop before ended, for a viewer that reads the frame now.
+    fn began_micros(&self) -> u64 {
+        self.flushed_micros.get().max(self.passing.until_micros)
+    }
+}
+
+/// The traced frames that one client is watched for: none for nearly all clients.
+#[derive(Debug, Default)]
+pub(crate) struct Watch(Vec<Entry>);
+
+#[derive(Debug)]
+struct Entry {
+    arrival: Rc<Arrival>,
+    /// The client's number and protocol.
+    client: (u64, Protocol),
+    stream: StreamId,
+    /// Once the frame is queued: bytes up to its last one that the socket has not taken.
+    left: Option<usize>,
+    /// When the frame was queued: frames that the viewer had still to read, and queued bytes.
+    lag: (u64, usize),
+    /// When the write began, once the frame is queued.
+    from_micros: u64,
+    is_over: bool,
+}
+
+impl Watch {
+    /// Whether the client is watched for no frame.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Watches a client for a frame of what it plays on a message stream.
+    pub(crate) fn add(&mut self, arrival: Rc<Arrival>, client: (u64, Protocol), stream: StreamId) {
+        if self.0.len() == MARKS_MAX {
+            let mut oldest = self.0.remove(0);
+            oldest.end(Outcome::Failed("the viewer is too far behind"));
+        }
+        self.0.push(Entry {
+            arrival,
+            client,
+            stream,
+            left: None,
+            lag: (0, 0),
+            from_micros: 0,
+            is_over: false,
+        });
+    }
+
+    /// The viewer on `stream` has read up to `next` and lags `lag` frames. What it read is queued
+    /// behind `queued` bytes; `end` finds where in it a frame ends.
+    pub(crate) fn read(
+        &mut self,
+        stream: StreamId,
+        next: Option<Position>,
+        (lag, queued): (u64, usize),
+        end: impl Fn(Position) -> Option<usize>,
+    ) {
+        let is_passed = |at: Position| next.is_some_and(|next| next > at);
+        self.0.retain_mut(|entry| {
+            if entry.stream != stream || entry.left.is_some() || !is_passed(entry.arrival.at) {
+                return true;
+            }
+            entry.lag = (lag, queued);
+            entry.from_micros = entry.arrival.began_micros();
+            match end(entry.arrival.at) {
+                Some(end) => {
+                    entry.left = Some(queued + end);
+                    true
+                }
+                None => {
+                    entry.end(Outcome::Failed("the viewer skipped the frame"));
+                    false
+                }
+            }
+        });
+    }
+
+    /// The client has taken queued bytes.
+    pub(crate) fn written(&mut self, bytes: usize) {
+        self.0.retain_mut(|entry| match entry.left {
+            Some(left) if left <= bytes => {
+                entry.end(Outcome::Done);
+                false
+            }
+            Some(left) => {
+                entry.left = Some(left - bytes);
+                true
+            }
+            None => true,
+        });
+    }
+
+    /// The play on `stream` is over: frames that it has not read fail.
+    pub(crate) fn end_play(&mut self, stream: StreamId) {
+        self.0
+            .retain(|entry| entry.stream != stream || entry.left.is_some());
+    }
+
+    /// The client pauses, or changes what it receives of `stream`: frames that it has not read are
+    /// no longer expected.
+    pub(crate) fn forget_unread(&mut self, stream: StreamId) {
+        self.0.retain_mut(|entry| {
+            let stays = entry.stream != stream || entry.left.is_some();
+            entry.is_over |= !stays;
+            stays
+        });
+    }
+}
+
+impl Entry {
+    fn end(&mut self, outcome: Outcome) {
+        self.is_over = true;
+        let Arrival {
+            passing,
+            edge,
+            shard,
+            ..
+        } = &*self.arrival;
+        let now = wall_micros();
+        let attributes = vec![
+            KeyValue::new("selvage.edge", edge.clone()),
+            figure("selvage.shard", *shard),
+            figure("selvage.viewer.client", self.client.0),
+            KeyValue::new("network.protocol.name", self.client.1.name()),
+            figure("selvage.viewer.lag.frames", self.lag.0),
+            figure("selvage.viewer.waiting.bytes", self.lag.1),
+            figure(
+                "selvage.frame.delay_us",
+                now.saturating_sub(passing.read_micros),
+            ),
+        ];
+        let from = match self.from_micros {
+            0 => self.arrival.began_micros(),
+            queued => queued,
+        };
+        let name = "frame.viewer.write";
+        hop(passing.root, name, (from, now), attributes, outcome);
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if !self.is_over {
+            self.end(Outcome::Failed("the viewer left"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Epoch;
+    use node::telemetry::SpanPlace;
+
+    use super::*;
+
+    const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+    fn at(seq: u64) -> Position {
+        let epoch = Epoch(1);
+        Position { epoch, seq }
+    }
+
+    fn add(watch: &mut Watch, seq: u64) {
+        let passing = Passing {
+            root: SpanPlace::parse(TRACE.as_bytes()).unwrap(),
+            read_micros: 1,
+            until_micros: 2,
+        };
+        let arrival = Rc::new(Arrival {
+            at: at(seq),
+            passing,
+            flushed_micros: Cell::new(0),
+            edge: "edge-0".into(),
+            shard: 0,
+        });
+        watch.add(arrival, (7, Protocol::Rtmp), StreamId(1));
+    }
+
+    fn left(watch: &Watch) -> Vec<Option<usize>> {
+        watch.0.iter().map(|entry| entry.left).collect()
+    }
+
+    #[test]
+    fn a_frame_is_written_with_its_own_last_byte() {
+        let mut watch = Watch::default();
+        add(&mut watch, 5);
+        watch.read(StreamId(1), Some(at(5)), (0, 100), |_| None);
+        assert_eq!(left(&watch), [None], "it is not read yet");
+        watch.read(StreamId(2), Some(at(9)), (0, 100), |_| None);
+        assert_eq!(left(&watch), [None], "another stream");
+        watch.read(StreamId(1), Some(at(8)), (0, 100), |_| Some(50));
+        assert_eq!(left(&watch), [Some(150)]);
+        watch.written(149);
+        assert_eq!(left(&watch), [Some(1)]);
+        watch.written(1);
+        assert!(watch.is_empty());
+    }
+
+    #[test]
+    fn a_viewer_that_skips_a_frame_or_lags_too_far_is_watched_no_more() {
+        let mut watch = Watch::default();
+        add(&mut watch, 5);
+        watch.read(StreamId(1), Some(at(60)), (0, 0), |_| None);
+        assert!(watch.is_empty());
+        for seq in 0..10 {
+            add(&mut watch, seq);
+        }
+        assert_eq!(watch.0.len(), MARKS_MAX);
+        watch.forget_unread(StreamId(1));
+        assert!(watch.is_empty());
+        add(&mut watch, 5);
+        watch.end_play(StreamId(2));
+        assert!(!watch.is_empty(), "another stream");
+        watch.end_play(StreamId(1));
+        assert!(watch.is_empty());
+    }
+}

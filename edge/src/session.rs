@@ -1,0 +1,5 @@
+//! RTMP sessions, whichever transport carries them, and the threads that serve them.
+
+pub(crate) mod client;
+pub(crate) mod context;
+pub(crate) mod shard;

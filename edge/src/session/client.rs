@@ -1,0 +1,555 @@
+//! A connected client: its transport, its session, and what it publishes, plays and shares.
+//!
+//! The client's task sleeps until its socket has input or, after it was full, room, or until a deadline.
+//! Media is written by the shard ([`Viewer::flush`]) without waking the task.
+
+mod access;
+mod admission;
+mod application;
+mod figures;
+mod objects;
+mod pace;
+mod publishing;
+mod reading;
+mod recorded;
+mod requests;
+mod spans;
+mod state;
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::task::{self, Poll};
+use std::time::{Duration, Instant};
+
+use ledger::replica::SubscriberId;
+use session::{Notice, Refusal};
+use tokio::sync::Notify;
+use tracing::debug;
+
+pub(crate) use self::access::Target;
+pub(crate) use self::figures::{ClientsReport, millis};
+pub(crate) use self::objects::EncodedUpdate;
+use self::state::{Ending, Role, State};
+use crate::cluster::replica::Request;
+use crate::egress::viewers::{SourceChange, Viewer, WatchedStream};
+use crate::limits::WRITE_STALL;
+use crate::observe::metrics::{Connected, Protocol};
+use crate::observe::tally::{Meter, Traffic};
+use crate::observe::trace::Arrival;
+use crate::session::context::Context;
+use crate::transport::permits::Permit;
+use crate::transport::rtmfp::{FlowEvent, Flows, NewClient};
+use crate::transport::{Accepted, HttpSocket, Opened, Spoken, Transport};
+
+/// A client.
+pub(crate) struct Client {
+    number: u64,
+    peer: SocketAddr,
+    protocol: Protocol,
+    /// It is the script of an application, which may do everything.
+    is_ours: bool,
+    /// It is this edge's own member of a group, see [`crate::jobs::groups`].
+    is_own_member: Cell<bool>,
+    context: Rc<Context>,
+    /// Wakes the client's task.
+    wake: Notify,
+    /// The socket is full, and the client's task waits for room.
+    is_blocked: Cell<bool>,
+    /// Updates of objects are queued, and the shard will flush them.
+    is_updated: Cell<bool>,
+    /// The client was asked for a sign of life.
+    is_asked: Cell<bool>,
+    /// Notified when it gives one.
+    heard: Notify,
+    /// What it has sent and received.
+    meter: Meter,
+    state: RefCell<State>,
+    _permit: Permit,
+    _connected: Connected,
+}
+
+/// Who has connected.
+pub(crate) enum Newcomer {
+    /// A client that speaks RTMP.
+    Client(Rc<Client>),
+    /// A client that speaks HTTP.
+    Visitor(Visitor),
+}
+
+/// A client that speaks HTTP, and counts as a connection.
+pub(crate) struct Visitor {
+    pub(crate) socket: HttpSocket,
+    pub(crate) peer: SocketAddr,
+    pub(crate) permit: Permit,
+}
+
+/// Longest TLS and RTMP handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often a client without deadlines is looked after.
+const IDLE: Duration = Duration::from_secs(3600);
+
+/// Reads after which other clients of the shard get a turn.
+const READS_IN_A_ROW: u32 = 4;
+
+/// How long a client may take to receive what is queued when its session is over.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Serves a client until it has disconnected, and cleans up.
+pub(crate) async fn run(client: &Rc<Client>) {
+    let mut turns = 0_u32;
+    // Kept from turn to turn: most turns do not change what is due first.
+    let timer = tokio::time::sleep(IDLE);
+    tokio::pin!(timer);
+    loop {
+        client.pump(None);
+        if client.is_over() {
+            break;
+        }
+        if let Some(deadline) = client.deadline().map(tokio::time::Instant::from)
+            && deadline != timer.deadline()
+        {
+            timer.as_mut().reset(deadline);
+        }
+        tokio::select! {
+            biased;
+            () = client.wake.notified() => {}
+            () = std::future::poll_fn(|cx| {
+                let polled = client.poll_socket(cx);
+                turns = if polled.is_ready() { turns.wrapping_add(1) } else { 0 };
+                polled
+            }) => {
+                // A client that always has input must not keep the thread from the others.
+                if turns.is_multiple_of(READS_IN_A_ROW) {
+                    tokio::task::yield_now().await;
+                }
+            }
+            () = &mut timer => {
+                client.handle_timeout();
+                timer.as_mut().reset(tokio::time::Instant::now() + IDLE);
+            }
+        }
+    }
+    client.clean_up();
+    client.end_transport().await;
+}
+
+impl Client {
+    /// Takes over an accepted socket. For RTMPS this includes the TLS handshake. A browser is no client, but a visitor.
+    ///
+    /// # Errors
+    /// The socket cannot be registered, or the TLS handshake fails or takes too long.
+    pub(crate) async fn open(context: &Rc<Context>, accepted: Accepted) -> io::Result<Newcomer> {
+        let Accepted {
+            socket,
+            peer,
+            tls,
+            permit,
+            is_ours,
+            seed,
+        } = accepted;
+        let spoken = Spoken {
+            http: context.settings.http.is_some(),
+            rtmpe: context.settings.rtmpe,
+        };
+        let opened = Transport::open(socket, tls, seed, HANDSHAKE_TIMEOUT, spoken).await?;
+        Ok(match opened {
+            Opened::Rtmp(transport) => {
+                Newcomer::Client(Self::new(context, transport, (peer, is_ours), permit, seed))
+            }
+            Opened::Http(socket) => Newcomer::Visitor(Visitor {
+                socket,
+                peer,
+                permit,
+            }),
+        })
+    }
+
+    /// Takes over an RTMFP session.
+    pub(crate) fn with_flows(context: &Rc<Context>, new: NewClient) -> Rc<Self> {
+        let transport = Transport::Flows(Box::new(new.flows));
+        Self::new(context, transport, (new.peer, false), new.permit, new.seed)
+    }
+
+    fn new(
+        context: &Rc<Context>,
+        transport: Transport,
+        (peer, is_ours): (SocketAddr, bool),
+        permit: Permit,
+        seed: u64,
+    ) -> Rc<Self> {
+        let number = context.draw_number();
+        debug!(client = number, %peer, "connected");
+        let protocol = transport.protocol();
+        Rc::new(Self {
+            number,
+            peer,
+            protocol,
+            is_ours,
+            is_own_member: Cell::new(false),
+            context: context.clone(),
+            wake: Notify::new(),
+            is_blocked: Cell::new(false),
+            is_updated: Cell::new(false),
+            is_asked: Cell::new(false),
+            heard: Notify::new(),
+            meter: Meter::default(),
+            state: RefCell::new(State::new(transport, context, seed, Instant::now())),
+            _permit: permit,
+            _connected: context.edge_metrics.connected(protocol),
+        })
+    }
+
+    /// Its address.
+    pub(crate) const fn address(&self) -> IpAddr {
+        self.peer.ip()
+    }
+
+    /// Its number at this edge.
+    pub(crate) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    // ----- the client's task
+
+    /// Reads while the session may take more, and writes when a full socket has room again. Ready when
+    /// something was done.
+    fn poll_socket(self: &Rc<Self>, cx: &mut task::Context<'_>) -> Poll<()> {
+        if self.is_blocked.get() {
+            self.pump(Some(cx));
+            if !self.is_blocked.get() || self.is_over() {
+                return Poll::Ready(());
+            }
+        }
+        if !self.state.borrow().wants_input() {
+            return Poll::Pending;
+        }
+        let mut buffer = self.context.read_buffer.borrow_mut();
+        let mut state = self.state.borrow_mut();
+        let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer) else {
+            return Poll::Pending;
+        };
+        match outcome {
+            Ok(0) => state.end(Ending::Broken("closed by the client".into())),
+            Ok(read) => {
+                self.context.metrics.received(self.protocol, read);
+                self.meter.add(Traffic {
+                    bytes_in: read as u64,
+                    ..Traffic::default()
+                });
+                let now = Instant::now();
+                state.handle_traffic(self, now);
+                state.stamp();
+                if let Err(error) = state.transport.parse(&mut buffer) {
+                    state.expel(self, error.to_string(), now);
+                }
+            }
+            Err(error) => state.end(Ending::Broken(error.to_string())),
+        }
+        drop(buffer);
+        drop(state);
+        self.handle_messages();
+        Poll::Ready(())
+    }
+
+    /// Passes the client's messages to its session, and acts on the results.
+    fn handle_messages(self: &Rc<Self>) {
+        let now = Instant::now();
+        let mut state = self.state.borrow_mut();
+        while state.ending.is_none() {
+            let Some(message) = state.transport.poll_message() else {
+                break;
+            };
+            // Packets of RTMFP are read elsewhere.
+            let is_rtmfp = self.protocol == Protocol::Rtmfp;
+            let bytes_in = if is_rtmfp { message.payload.len() } else { 0 };
+            self.meter.add(Traffic {
+                bytes_in: bytes_in as u64,
+                messages_in: 1,
+                ..Traffic::default()
+            });
+            if let Err(error) = state.session.handle_message(message, now) {
+                state.expel(self, error.to_string(), now);
+            }
+            state.settle(self, now);
+        }
+        state.pump_publishes(self, now);
+    }
+
+    fn handle_timeout(self: &Rc<Self>) {
+        let now = Instant::now();
+        let mut state = self.state.borrow_mut();
+        // RTMFP packets without a message are a sign of life too.
+        if let Transport::Flows(flows) = &mut state.transport
+            && flows.was_active()
+        {
+            state.handle_traffic(self, now);
+        }
+        if !state.transport.is_open() && now >= state.opened + HANDSHAKE_TIMEOUT {
+            state.end(Ending::Broken("no handshake in time".into()));
+        }
+        if state
+            .stalled
+            .is_some_and(|since| now >= since + WRITE_STALL)
+        {
+            state.end(Ending::Broken("the client receives nothing".into()));
+        }
+        if state.ended.is_some_and(|at| now >= at + CLOSE_TIMEOUT) {
+            let why = "the client does not receive the end of its session";
+            state.end(Ending::Broken(why.into()));
+        }
+        let mut admitted = state.admitted.values();
+        if admitted.any(|it| it.until.is_some_and(|until| until <= now)) {
+            state.check_access(self, now);
+        }
+        state.handle_publish_timeouts(self, now);
+        state
+            .objects
+            .expire(now, self.context.settings.objects.write_wait);
+        state.spans.handle_timeout(now);
+        state.session.handle_timeout(now);
+        state.settle(self, now);
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    fn deadline(&self) -> Option<Instant> {
+        let state = self.state.borrow();
+        let publishes = state.streams.values().filter_map(|role| match role {
+            Role::Publishing(publish) => publish.deadline(),
+            Role::Recorded(play) if state.pace.deadline().is_none() => play.deadline(),
+            Role::Playing(_) | Role::Recorded(_) => None,
+        });
+        let write_wait = self.context.settings.objects.write_wait;
+        publishes
+            .chain((!state.transport.is_open()).then(|| state.opened + HANDSHAKE_TIMEOUT))
+            .chain(state.stalled.map(|since| since + WRITE_STALL))
+            .chain(state.ended.map(|at| at + CLOSE_TIMEOUT))
+            .chain(state.objects.deadline(write_wait))
+            .chain(state.spans.deadline())
+            .chain(state.session.deadline())
+            .chain(state.pace.deadline())
+            .chain(state.admitted.values().filter_map(|it| it.until))
+            .min()
+    }
+
+    fn is_over(&self) -> bool {
+        let state = self.state.borrow();
+        match &state.ending {
+            None => false,
+            Some(Ending::Session(_)) => state.transport.queued() == 0,
+            Some(Ending::Broken(_)) => true,
+        }
+    }
+
+    /// Releases everything that the client held.
+    fn clean_up(self: &Rc<Self>) {
+        let mut state = self.state.borrow_mut();
+        for role in std::mem::take(&mut state.streams).into_values() {
+            state.drop_role(self, role);
+        }
+        state.allowed.clear();
+        state.leave_application(self);
+        self.count_out(&state);
+        if let Transport::Flows(flows) = &state.transport {
+            flows.unlist();
+        }
+        if state.objects.is_known() {
+            let left = Request::Left(SubscriberId(self.number));
+            self.context.replica.send(left);
+        }
+        match &state.ending {
+            Some(Ending::Broken(reason)) => {
+                debug!(client = self.number, peer = %self.peer, %reason, "disconnected");
+            }
+            Some(Ending::Session(reason)) => {
+                debug!(client = self.number, peer = %self.peer, ?reason, "session ended");
+            }
+            None => {}
+        }
+    }
+
+    /// Ends the transport in order, if the session ended in order. The client may ignore that, so the time
+    /// for it is limited.
+    async fn end_transport(&self) {
+        let in_order = matches!(self.state.borrow().ending, Some(Ending::Session(_)));
+        if let Protocol::Rtmfp = self.protocol {
+            return self.end_flows(in_order).await;
+        }
+        if in_order {
+            let ended = std::future::poll_fn(|cx| {
+                let mut buffer = self.context.read_buffer.borrow_mut();
+                self.state.borrow_mut().transport.poll_end(cx, &mut buffer)
+            });
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, ended).await;
+        }
+    }
+
+    async fn end_flows(&self, in_order: bool) {
+        let with_flows = |act: fn(&mut Flows)| match &mut self.state.borrow_mut().transport {
+            Transport::Flows(flows) => {
+                act(flows);
+                flows.is_finished()
+            }
+            Transport::Bytes(_) => true,
+        };
+        if in_order {
+            with_flows(|flows| flows.finish(Instant::now()));
+            let finished = async {
+                while !with_flows(|_| {}) {
+                    self.wake.notified().await;
+                }
+            };
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, finished).await;
+        }
+        with_flows(|flows| flows.close(Instant::now()));
+    }
+
+    // ----- from the shard
+
+    /// Handles an event of the client's RTMFP session.
+    pub(crate) fn handle_flow(self: &Rc<Self>, event: rtmfp::session::Event) {
+        let now = Instant::now();
+        let mut state = self.state.borrow_mut();
+        let Transport::Flows(flows) = &mut state.transport else {
+            return;
+        };
+        match flows.handle_event(event, now) {
+            FlowEvent::Ignored => return,
+            FlowEvent::Ready => {}
+            FlowEvent::Message => {
+                state.handle_traffic(self, now);
+                drop(state);
+                self.handle_messages();
+            }
+            FlowEvent::Closed(why) => state.end(Ending::Broken(why.into())),
+        }
+        // The client's own task writes responses, so that a busy client does not keep the listener from the
+        // others.
+        self.wake.notify_one();
+    }
+
+    /// The edge drains: asks the client to connect elsewhere, if it can.
+    pub(crate) fn request_reconnect(self: &Rc<Self>) {
+        self.update(|state, now| {
+            state.session.request_reconnect(None, now);
+        });
+    }
+
+    /// Other access rules are in force.
+    pub(crate) fn check_access(self: &Rc<Self>) {
+        self.update(|state, now| state.check_access(self, now));
+    }
+
+    /// The edge ends: closes the connection with a status.
+    pub(crate) fn close(self: &Rc<Self>) {
+        self.update(|state, now| {
+            if !state.transport.is_open() {
+                state.end(Ending::Broken("the server is shutting down".into()));
+            }
+            state.session.close(Refusal::AppShutdown, now);
+        });
+    }
+
+    /// Changes the state, acts on what the session puts out, and wakes the client's task.
+    fn update(self: &Rc<Self>, change: impl FnOnce(&mut State, Instant)) {
+        let now = Instant::now();
+        let mut state = self.state.borrow_mut();
+        change(&mut state, now);
+        state.settle(self, now);
+        drop(state);
+        self.wake.notify_one();
+    }
+
+    // ----- writing
+
+    /// Writes until the socket is full or nothing is left.
+    fn pump(self: &Rc<Self>, mut cx: Option<&mut task::Context<'_>>) {
+        let mut state = self.state.borrow_mut();
+        self.is_blocked.set(false);
+        loop {
+            state.fill(self);
+            state.hold_flows();
+            if matches!(state.ending, Some(Ending::Broken(_))) {
+                return;
+            }
+            match state.transport.write(cx.as_deref_mut()) {
+                Ok(None) => {
+                    state.stalled = None;
+                    return;
+                }
+                Ok(Some(0)) => return state.end(Ending::Broken("closed by the client".into())),
+                Ok(Some(written)) => {
+                    self.context.metrics.sent(self.protocol, written);
+                    self.meter.add(Traffic {
+                        bytes_out: written as u64,
+                        ..Traffic::default()
+                    });
+                    if !state.watch.is_empty() {
+                        state.watch.written(written);
+                    }
+                    state.stalled = None;
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.is_blocked.set(true);
+                    state.stalled.get_or_insert_with(Instant::now);
+                    return;
+                }
+                Err(error) => return state.end(Ending::Broken(error.to_string())),
+            }
+        }
+    }
+}
+
+impl Viewer for Client {
+    fn flush(self: Rc<Self>) {
+        if self.is_blocked.get() {
+            return;
+        }
+        self.pump(None);
+        let state = self.state.borrow();
+        if self.is_blocked.get() || state.ending.is_some() || state.pace.deadline().is_some() {
+            self.wake.notify_one();
+        }
+    }
+
+    fn handle_source(self: Rc<Self>, stream: &WatchedStream, change: SourceChange) {
+        let notice = match change {
+            SourceChange::Published => Notice::Published,
+            SourceChange::Unpublished => Notice::Unpublished,
+        };
+        // Frames from before the change are written before it.
+        self.pump(None);
+        self.update(|state, now| {
+            let playing = state
+                .streams
+                .iter_mut()
+                .filter_map(|(id, role)| match role {
+                    Role::Playing(play) if play.plays(stream) => {
+                        if change == SourceChange::Published {
+                            play.note_source();
+                        }
+                        play.has_source().then_some(*id)
+                    }
+                    Role::Playing(_) | Role::Recorded(_) | Role::Publishing(_) => None,
+                });
+            let playing: Vec<_> = playing.collect();
+            for id in playing {
+                state.session.handle_notice(id, notice, now);
+            }
+        });
+    }
+
+    fn watch(&self, stream: &WatchedStream, arrival: &Rc<Arrival>) {
+        let mut state = self.state.borrow_mut();
+        let expecting = state.streams.iter().find_map(|(id, role)| match role {
+            Role::Playing(play) if play.plays(stream) => play.expects(arrival.at).then_some(*id),
+            Role::Playing(_) | Role::Recorded(_) | Role::Publishing(_) => None,
+        });
+        if let Some(id) = expecting {
+            let client = (self.number, self.protocol);
+            state.watch.add(arrival.clone(), client, id);
+        }
+    }
+}

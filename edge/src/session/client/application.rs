@@ -1,0 +1,511 @@
+//! A client whose application has a script: the script decides about it, calls it, and is called.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+
+use amf::Value;
+use bytes::Bytes;
+use fabric::v1::{Answer, Call, to_app};
+use model::{AppInstance, RecordMode, StreamKey};
+use rtmp::{Message, MessageKind};
+use session::{Connect, Refusal, Reply, RequestId};
+use tracing::info;
+
+use super::Client;
+use super::state::State;
+use crate::cluster::apps::{Entering, Folders, Request, Wish};
+use crate::observe::metrics::Protocol;
+use crate::transport::Transport;
+
+/// The `flashVer` of connections with which applications publish and play.
+const RELAY: &str = fabric::RELAY;
+
+/// Calls of scripts have greater numbers than this, which the client's own calls do not reach: some clients take a call with
+/// the number of one of theirs for its answer.
+const CALLS: u32 = 0x3fff_ffff;
+
+/// The number of a call of `checkBandwidth`, which requests of the client do not reach.
+const BANDWIDTH: u64 = 1 << 52;
+
+/// What the client has to do with a script.
+#[derive(Default)]
+pub(super) enum Application {
+    /// The application has none.
+    #[default]
+    None,
+    /// The script has not decided yet.
+    Asked {
+        request: RequestId,
+        connect: Box<Connect>,
+    },
+    /// The script has accepted the client.
+    Member(Member),
+}
+
+/// A client that a script has accepted.
+pub(super) struct Member {
+    folders: Folders,
+    last: u32,
+    /// Calls of the script, by the numbers that the client knows.
+    calls: BTreeMap<u32, u64>,
+}
+
+impl Application {
+    pub(super) const fn is_some(&self) -> bool {
+        !matches!(self, Self::None)
+    }
+
+    /// Limits folders of shared objects to those that the script grants.
+    pub(super) fn narrow(
+        &self,
+        read: Vec<String>,
+        write: Vec<String>,
+    ) -> (Vec<String>, Vec<String>) {
+        match self {
+            Self::Member(Member { folders, .. }) => {
+                (narrow(read, &folders.read), narrow(write, &folders.write))
+            }
+            Self::None | Self::Asked { .. } => (read, write),
+        }
+    }
+}
+
+/// The folders that are in both lists. `by` is separated by semicolons.
+fn narrow(folders: Vec<String>, by: &str) -> Vec<String> {
+    let by: Vec<&str> = by
+        .split([';', ','])
+        .map(str::trim)
+        .filter(|folder| !folder.is_empty())
+        .collect();
+    if by.contains(&"/") {
+        return folders;
+    }
+    let is_within = |inner: &str, outer: &str| {
+        let (inner, outer) = (inner.trim_matches('/'), outer.trim_matches('/'));
+        let rest = inner.strip_prefix(outer);
+        outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let mut both = Vec::new();
+    for folder in folders.iter().filter(|folder| !folder.is_empty()) {
+        for other in &by {
+            if is_within(other, folder) {
+                both.push((*other).to_owned());
+            } else if is_within(folder, other) {
+                both.push(folder.clone());
+            }
+        }
+    }
+    both
+}
+
+/// The name of a stream as a script knows it: relative to the instance that the client is connected to.
+pub(super) fn name_at(at: &AppInstance, key: &StreamKey) -> String {
+    let (path, whole) = (key.path(), key.to_string());
+    let instance = format!("{at}/");
+    let app = format!("{}/", at.app);
+    let name = whole
+        .strip_prefix(&instance)
+        .or_else(|| path.strip_prefix(&app));
+    name.unwrap_or(&path).to_owned()
+}
+
+fn write(values: &[Value]) -> Bytes {
+    amf::amf0::write_all(values).unwrap_or_default()
+}
+
+fn read(values: &[u8]) -> Vec<Value> {
+    amf::amf0::read_all(values).unwrap_or_default()
+}
+
+fn read_one(value: &[u8]) -> Value {
+    read(value).into_iter().next().unwrap_or_default()
+}
+
+impl Client {
+    /// The script wants something.
+    pub(crate) fn handle_wish(self: &Rc<Self>, wish: Wish) {
+        self.update(|state, now| state.handle_wish(self, wish, now));
+    }
+
+    /// The properties of the client that scripts know.
+    fn describe(&self, id: &str, connect: &Connect, transport: &Transport) -> Value {
+        let protocol = self.protocol.name();
+        let is_secure = matches!(self.protocol, Protocol::Rtmps | Protocol::Rtmfp);
+        let mut properties = vec![
+            ("id", Value::from(id)),
+            ("ip", self.peer.ip().to_string().into()),
+            ("agent", connect.flash_ver.as_str().into()),
+            ("referrer", connect.swf_url.as_str().into()),
+            ("pageUrl", connect.page_url.as_str().into()),
+            ("uri", connect.tc_url.as_str().into()),
+            ("protocol", protocol.into()),
+            ("protocolVersion", format!("{protocol}-1.0").into()),
+            ("secure", is_secure.into()),
+        ];
+        if let Transport::Flows(flows) = transport {
+            let [near, far] = flows.peer_ids();
+            let door = self.context.settings.door;
+            properties.extend([
+                ("nearID", near.into()),
+                ("farID", far.into()),
+                ("farAddress", self.peer.to_string().into()),
+                (
+                    "nearAddress",
+                    door.map_or_else(String::new, |door| door.to_string())
+                        .into(),
+                ),
+            ]);
+        }
+        Value::object(properties)
+    }
+}
+
+impl State {
+    /// A script connects. To another application it is a client like any other.
+    pub(super) fn connect_ours(
+        &mut self,
+        own: &Rc<Client>,
+        request: RequestId,
+        connect: Box<Connect>,
+        now: Instant,
+    ) {
+        if connect.flash_ver != RELAY && own.context.apps.has(&connect.at.app) {
+            return self.enter_application(own, request, connect);
+        }
+        self.accept(own, request, &connect, now);
+    }
+
+    /// A script wants to join a group. Other clients, and the script's own calls, do not learn the pass.
+    pub(super) fn tell_door(&mut self, own: &Client, request: Option<RequestId>, now: Instant) {
+        let settings = &own.context.settings;
+        let reply = match settings.door {
+            Some(door) => Reply::Result(Value::object([
+                ("address", Value::from(door.to_string())),
+                ("pass", settings.pass.expose().into()),
+            ])),
+            None => Reply::Failed("The edge does not serve RTMFP.".to_owned()),
+        };
+        if let Some(request) = request {
+            self.reply(request, reply, now);
+        }
+    }
+
+    /// Asks the script whether the client may connect.
+    pub(super) fn enter_application(
+        &mut self,
+        own: &Rc<Client>,
+        request: RequestId,
+        connect: Box<Connect>,
+    ) {
+        let about = own.describe(self.session.client_id(), &connect, &self.transport);
+        let entering = Entering {
+            at: connect.at.clone(),
+            about: write(&[about]),
+            args: write(&connect.args),
+        };
+        let enter = Request::Enter(Box::new(entering));
+        own.context.apps.send(own.number, enter);
+        self.application = Application::Asked { request, connect };
+    }
+
+    /// The client is gone.
+    pub(super) fn leave_application(&mut self, own: &Client) {
+        if self.application.is_some() {
+            self.application = Application::None;
+            self.tell_application(own, to_app::Event::Left(to_app::Left {}));
+        }
+    }
+
+    fn tell_application(&self, own: &Client, event: to_app::Event) {
+        own.context.apps.send(own.number, Request::Event(event));
+    }
+
+    /// Passes a call to the script, if there is one.
+    pub(super) fn call_application(
+        &mut self,
+        own: &Client,
+        (request, method, args): (Option<RequestId>, &str, &[Value]),
+        now: Instant,
+    ) -> bool {
+        if !self.application.is_some() {
+            return false;
+        }
+        let phase = self.spans.begin_other_call(method, now);
+        let place = phase.sampled();
+        self.tell_application(
+            own,
+            to_app::Event::Call(Call {
+                // 0 stands for a call without a response.
+                request: request.map_or(0, |request| request.0 + 1),
+                method: method.to_owned(),
+                args: write(args),
+                answered: false,
+                traceparent: place.map_or_else(String::new, |place| place.text()),
+            }),
+        );
+        if let Some(request) = request {
+            self.spans.await_result(request, phase);
+        }
+        true
+    }
+
+    /// The client wants to know how fast it gets data. Some scripts have a measurement of their own.
+    pub(super) fn check_bandwidth(&mut self, own: &Client, now: Instant) {
+        if !self.application.is_some() {
+            return self.session.measure_bandwidth(now);
+        }
+        let call = Call {
+            request: BANDWIDTH,
+            method: "checkBandwidth".to_owned(),
+            args: write(&[]),
+            ..Call::default()
+        };
+        self.tell_application(own, to_app::Event::Call(call));
+    }
+
+    /// Tells the script of a command that the session has answered.
+    pub(super) fn report_command(&self, own: &Client, method: String, args: &[Value]) {
+        if self.application.is_some() {
+            let call = Call {
+                request: 0,
+                method,
+                args: write(args),
+                answered: true,
+                ..Call::default()
+            };
+            self.tell_application(own, to_app::Event::Call(call));
+        }
+    }
+
+    /// The client has answered a call of the script.
+    pub(super) fn answer_application(
+        &mut self,
+        own: &Client,
+        call: u32,
+        is_result: bool,
+        value: Value,
+    ) {
+        let Application::Member(member) = &mut self.application else {
+            return;
+        };
+        if let Some(request) = member.calls.remove(&call) {
+            let answer = Answer {
+                request,
+                result: is_result,
+                value: write(&[value]),
+            };
+            self.tell_application(own, to_app::Event::Answer(answer));
+        }
+    }
+
+    /// The client publishes a stream. Returns the name that the script knows.
+    pub(super) fn report_publish(
+        &self,
+        own: &Client,
+        key: &StreamKey,
+        (query, record): (String, Option<RecordMode>),
+    ) -> Option<String> {
+        let at = self.objects.at().filter(|_| self.application.is_some())?;
+        let name = name_at(at, key);
+        let mode = match record {
+            None => "live",
+            Some(RecordMode::Replace) => "record",
+            Some(RecordMode::Append | RecordMode::AppendWithGap) => "append",
+        };
+        let published = to_app::Published {
+            name: name.clone(),
+            query,
+            mode: mode.to_owned(),
+        };
+        self.tell_application(own, to_app::Event::Published(published));
+        Some(name)
+    }
+
+    /// The client does not publish it any more.
+    pub(super) fn report_unpublish(&self, own: &Client, name: Option<String>) {
+        if let Some(name) = name.filter(|_| self.application.is_some()) {
+            let unpublished = to_app::Unpublished { name };
+            self.tell_application(own, to_app::Event::Unpublished(unpublished));
+        }
+    }
+
+    fn handle_wish(&mut self, own: &Rc<Client>, wish: Wish, now: Instant) {
+        match wish {
+            Wish::Accept(folders) => {
+                let member = Application::Member(Member {
+                    folders,
+                    last: 0,
+                    calls: BTreeMap::new(),
+                });
+                let before = std::mem::replace(&mut self.application, member);
+                if let Application::Asked { request, connect } = before {
+                    self.accept(own, request, &connect, now);
+                }
+            }
+            Wish::Grant(folders) => {
+                if let Application::Member(member) = &mut self.application {
+                    member.folders = folders;
+                    if let Some(at) = self.objects.at().cloned() {
+                        let policy = own.context.settings.access.now();
+                        self.limit_objects(own, &policy, &at);
+                    }
+                }
+            }
+            Wish::Reject {
+                description,
+                application,
+                redirect,
+            } => {
+                info!(client = own.number, peer = %own.peer, why = description, "rejected by the application");
+                let refusal = if redirect.is_empty() {
+                    Refusal::Rejected {
+                        description,
+                        application: read_one(&application),
+                    }
+                } else {
+                    Refusal::Redirected { url: redirect }
+                };
+                match &self.application {
+                    Application::Asked { request, .. } => {
+                        self.reply(*request, Reply::Refuse(refusal), now);
+                    }
+                    Application::Member(_) => self.session.close(refusal, now),
+                    Application::None => {}
+                }
+            }
+            Wish::Limit(limit) => self.pace.set(limit, now),
+            Wish::Close(description) => self.session.close(Refusal::Failed { description }, now),
+            Wish::Call {
+                request,
+                method,
+                args,
+            } => self.call_client(own, (request, &method), &args, now),
+            Wish::Answer {
+                request: BANDWIDTH,
+                is_result,
+                ..
+            } => {
+                if !is_result {
+                    self.session.measure_bandwidth(now);
+                }
+            }
+            Wish::Answer {
+                request,
+                is_result,
+                value,
+            } => {
+                let value = read_one(&value);
+                let reply = if is_result {
+                    Reply::Result(value)
+                } else {
+                    Reply::Failed(value.as_str().unwrap_or_default().to_owned())
+                };
+                let request = RequestId(request.saturating_sub(1));
+                let error = (!is_result).then_some("failed");
+                self.spans.end_call(request, error);
+                self.reply(request, reply, now);
+            }
+            Wish::Insert { name, data } => self.insert_data(own, &name, data, now),
+            Wish::Forget => {
+                self.pace.set(0, now);
+                if let Application::Member(member) = &mut self.application {
+                    member.calls.clear();
+                }
+            }
+        }
+    }
+
+    /// Adds data to a stream that the client publishes, as if it had sent them.
+    fn insert_data(&mut self, own: &Rc<Client>, name: &str, data: Bytes, now: Instant) {
+        let Some(stream) = self.find_told(name) else {
+            return;
+        };
+        let message = Message {
+            kind: MessageKind::DataAmf0,
+            stream,
+            time: self.media_time(stream),
+            payload: data,
+        };
+        // What cannot be sent is dropped: it is not the client's fault.
+        if let Err(error) = self.session.handle_message(message, now) {
+            info!(client = own.number, name, %error, "the application cannot send to this stream");
+        }
+        self.settle(own, now);
+        self.pump_publishes(own, now);
+    }
+
+    fn call_client(
+        &mut self,
+        own: &Client,
+        (request, method): (u64, &str),
+        args: &[u8],
+        now: Instant,
+    ) {
+        let Application::Member(member) = &mut self.application else {
+            return;
+        };
+        let called = if request == 0 {
+            self.session.call(method, read(args), now)
+        } else {
+            member.last = member.last % CALLS + 1;
+            let call = CALLS + member.last;
+            member.calls.insert(call, request);
+            self.session.ask(call, method, read(args), now)
+        };
+        if let Err(error) = called {
+            // A client that knows only AMF0 cannot be sent everything.
+            info!(client = own.number, method, %error, "the application cannot call this client");
+            if request != 0 {
+                let answer = Answer {
+                    request,
+                    result: false,
+                    value: write(&[error.to_string().into()]),
+                };
+                self.tell_application(own, to_app::Event::Answer(answer));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::VhostName;
+
+    use super::*;
+
+    fn list(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_script_can_only_take_access_away() {
+        for (allowed, by, both) in [
+            ("/", "/", "/"),
+            ("rooms private", "/", "rooms private"),
+            ("/", "rooms/1; lobby", "rooms/1 lobby"),
+            ("rooms", "rooms/1;private", "rooms/1"),
+            ("rooms/1", "/rooms", "rooms/1"),
+            ("roomservice", "rooms", ""),
+            ("/", "", ""),
+            ("", "/", ""),
+        ] {
+            assert_eq!(narrow(list(allowed), by), list(both), "{allowed} by {by}");
+        }
+    }
+
+    #[test]
+    fn scripts_know_streams_by_their_name_in_the_instance() {
+        let vhost = VhostName::default_vhost;
+        let at = |path: &str| AppInstance::at_path(vhost(), path).unwrap();
+        for (instance, path, name) in [
+            ("live", "live/a", "a"),
+            ("live", "live/rooms/a", "rooms/a"),
+            ("live/rooms", "live/rooms/a", "a"),
+            ("live/rooms", "live/rooms/a/b", "a/b"),
+        ] {
+            let key = StreamKey::at_path(vhost(), path).unwrap();
+            assert_eq!(name_at(&at(instance), &key), name, "{instance} {path}");
+        }
+    }
+}

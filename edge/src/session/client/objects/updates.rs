@@ -1,0 +1,175 @@
+//! Updates of shared objects for a client.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use amf::Value;
+use bytes::Bytes;
+use ledger::replica::{CallId, CallResult};
+use model::ObjectName;
+use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
+use session::event::ObjectEncoding;
+use session::{Reply, RequestId};
+
+use super::NO_RESPONSE;
+use crate::egress::viewers::Viewer as _;
+use crate::session::client::Client;
+use crate::session::client::state::{Ending, State};
+
+impl Client {
+    /// Marks that updates are queued. Returns whether none were before.
+    pub(crate) fn mark_updated(&self) -> bool {
+        !self.is_updated.replace(true)
+    }
+
+    /// Writes queued updates.
+    pub(crate) fn flush_updates(self: Rc<Self>) {
+        self.is_updated.set(false);
+        self.clone().flush();
+        if self.state.borrow().ending.is_some() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Handles the response to a request of this client.
+    pub(crate) fn handle_response(self: &Rc<Self>, update: &ObjectUpdate) {
+        self.update_objects(|state| {
+            state.objects.end_request(&self.context.metrics);
+            state.spans.handle_response(update);
+            let is_opened = |event: &ObjectEvent| {
+                matches!(event, ObjectEvent::UseSuccess | ObjectEvent::Status(_))
+            };
+            if update.events.iter().any(is_opened) {
+                state.objects.opening.remove(&update.name);
+            }
+            if state.is_behind(&update.name) {
+                let behind = state.objects.behind.entry(update.name.clone());
+                let pressure = behind.or_default().push_answer(update.clone());
+                state.relieve(self, update, pressure);
+            } else {
+                state.session.handle_object(update, Instant::now());
+                state.write_messages();
+            }
+        });
+    }
+
+    /// Handles an update for all subscribers.
+    pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate) {
+        let update = &encoded.update;
+        self.update_objects(|state| {
+            state.objects.end_broadcasts(update);
+            state.spans.handle_update(update);
+            if state.is_behind(&update.name) {
+                let behind = state.objects.behind.entry(update.name.clone());
+                let pressure = behind.or_default().push((**update).clone());
+                state.relieve(self, update, pressure);
+            } else {
+                let encoding = state.session.object_encoding();
+                let body = encoded.body(encoding);
+                state
+                    .session
+                    .handle_object_body(body, encoding, Instant::now());
+                state.write_messages();
+            }
+        });
+    }
+
+    /// Changes the state, and wakes the client's task if the client may be read again.
+    fn update_objects(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state.borrow_mut();
+        let could_read = state.wants_input();
+        change(&mut state);
+        if !could_read && state.wants_input() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// A limit refused a request: the client's status says which.
+    pub(crate) fn explain_limit(
+        self: &Rc<Self>,
+        name: &ObjectName,
+        status: ObjectStatus,
+        why: &str,
+    ) {
+        self.update(|state, _| state.session.explain_object(name, status, why));
+    }
+
+    /// The replica cannot keep more requests of the client, which must reconnect and announce its next
+    /// request number.
+    pub(crate) fn dismiss(&self) {
+        let why = "too many requests of the client wait";
+        self.state.borrow_mut().end(Ending::Broken(why.into()));
+        self.wake.notify_one();
+    }
+
+    /// Handles the result of a lock or unlock.
+    pub(crate) fn handle_call_result(self: &Rc<Self>, call: CallId, result: CallResult) {
+        if call == NO_RESPONSE {
+            return self.update_objects(|state| state.objects.end_request(&self.context.metrics));
+        }
+        let failed = |why: &str| Reply::Failed(why.to_owned());
+        let (reply, error) = match result {
+            CallResult::Locked { .. } | CallResult::Unlocked => {
+                (Reply::Result(Value::Boolean(true)), None)
+            }
+            CallResult::NotLocked => (Reply::Result(Value::Boolean(false)), Some("not_locked")),
+            CallResult::NotSubscribed => {
+                let reply = failed("The object is not in use.");
+                (reply, Some("not_subscribed"))
+            }
+            CallResult::NoAccess => (failed("No access."), Some("no_access")),
+            CallResult::Full => (failed("Too many wait for the object."), Some("full")),
+            CallResult::Unavailable => {
+                let reply = failed("No majority of the origins is reachable.");
+                (reply, Some("unavailable"))
+            }
+            CallResult::Undecided => {
+                let reply = failed("It was not decided in time.");
+                (reply, Some("undecided"))
+            }
+        };
+        let request = RequestId(call.0);
+        self.update(|state, now| {
+            state.spans.end_call(request, error);
+            state.reply(request, reply, now);
+        });
+    }
+}
+
+/// An update for all subscribers, encoded when the first client needs it.
+pub(crate) struct EncodedUpdate {
+    update: Arc<ObjectUpdate>,
+    amf0: OnceCell<Bytes>,
+    amf3: OnceCell<Bytes>,
+}
+
+impl EncodedUpdate {
+    pub(crate) const fn new(update: Arc<ObjectUpdate>) -> Self {
+        Self {
+            update,
+            amf0: OnceCell::new(),
+            amf3: OnceCell::new(),
+        }
+    }
+
+    /// Bytes of the longest encoded body.
+    pub(crate) fn bytes(&self) -> usize {
+        let bodies = [&self.amf0, &self.amf3].into_iter();
+        bodies
+            .filter_map(OnceCell::get)
+            .map(Bytes::len)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn body(&self, encoding: ObjectEncoding) -> Bytes {
+        let cell = match encoding {
+            ObjectEncoding::Amf0 => &self.amf0,
+            ObjectEncoding::Amf3 => &self.amf3,
+        };
+        cell.get_or_init(|| session::object::body(&self.update, encoding))
+            .clone()
+    }
+}

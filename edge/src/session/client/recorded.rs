@@ -1,0 +1,291 @@
+//! Recordings that a client plays.
+
+mod transitions;
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use access::Verb;
+use amf::Value;
+use model::StreamKey;
+use recording::{Piece, Wanted};
+use rtmp::StreamId;
+use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
+use tracing::debug;
+
+use super::Client;
+use super::requests::describe;
+use super::state::{Role, State};
+use crate::cluster::library::Found;
+use crate::egress::viewers::{Recorded, Step};
+
+/// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
+/// published are much faster.
+const LIVE_PATIENCE: Duration = Duration::from_millis(150);
+
+/// How often it is looked for again if the stream seems to be published, and sends nothing.
+const LIVE_AGAIN: Duration = Duration::from_millis(500);
+
+/// How often a recording is looked at that is played to its end while it grows.
+const GROW_EVERY: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Looks for a recording, and calls `go_on` unless the client has withdrawn its request.
+    pub(super) fn look_up(
+        self: &Rc<Self>,
+        key: &StreamKey,
+        go_on: impl FnOnce(&Rc<Self>, &mut State, Found, Instant) + 'static,
+    ) {
+        let (client, key) = (self.clone(), key.clone());
+        node::task::spawn_local(async move {
+            let found = client.context.settings.library.find_newest(&key).await;
+            client.update(|state, now| {
+                if state.ending.is_none() {
+                    go_on(&client, state, found, now);
+                }
+            });
+        });
+    }
+
+    /// A piece that the client plays is needed.
+    fn load(self: &Rc<Self>, id: StreamId, key: StreamKey, piece: Piece) {
+        let client = Rc::downgrade(self);
+        let library = self.context.settings.library.clone();
+        node::task::spawn_local(async move {
+            let content = library.load(&key, &piece).await;
+            let Some(client) = client.upgrade() else {
+                return;
+            };
+            client.update(|state, _| {
+                if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
+                    play.handle_content(&key, &piece, content);
+                }
+            });
+        });
+    }
+
+    /// The client has played everything that was recorded, and the recording goes on.
+    fn grow(self: &Rc<Self>, id: StreamId, key: StreamKey, after: Duration) {
+        let client = Rc::downgrade(self);
+        let library = self.context.settings.library.clone();
+        node::task::spawn_local(async move {
+            tokio::time::sleep(after).await;
+            let found = library.find_newest(&key).await;
+            let Some(client) = client.upgrade() else {
+                return;
+            };
+            client.update(|state, _| {
+                if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
+                    play.handle_found(&key, found);
+                }
+            });
+        });
+    }
+}
+
+impl State {
+    /// The client wants a recording from a certain time on, or another one behind the one that it plays. Players that do
+    /// not know that a stream is live ask for its beginning (librtmp without `live=1`), and get the live stream if nothing
+    /// is recorded.
+    pub(super) fn play_recorded(
+        &mut self,
+        own: &Rc<Client>,
+        (request, id): (RequestId, StreamId),
+        key: &StreamKey,
+        window: PlayWindow,
+    ) {
+        let mut phase = self.spans.begin("play");
+        describe(own, &mut phase, key);
+        phase.set("selvage.recorded", true);
+        self.searching.insert(request, id);
+        let of = key.clone();
+        own.look_up(key, move |own, state, found, now| {
+            if state.searching.remove(&request).is_none() {
+                // The client has withdrawn it.
+                return;
+            }
+            let is_nothing = found.timeline.entries().is_empty();
+            let wanted = wanted(window);
+            match state.streams.get_mut(&id) {
+                Some(Role::Recorded(play)) if !is_nothing => play.append(of, found, wanted),
+                None if !is_nothing => {
+                    let play = Recorded::new(id, of, found, wanted);
+                    state.streams.insert(id, Role::Recorded(Box::new(play)));
+                }
+                None if wanted.start_ms == 0 && found.unplayable.is_none() => {
+                    drop(phase);
+                    return state.play_live(own, (request, id), &of, window, now);
+                }
+                Some(_) | None => {
+                    let refusal = match found.unplayable {
+                        Some(why) => Refusal::Failed {
+                            description: why.to_string(),
+                        },
+                        None => Refusal::StreamNotFound,
+                    };
+                    phase.fail("nothing is recorded");
+                    debug!(client = own.number, stream = %of, "nothing is recorded");
+                    return state.reply(request, Reply::Refuse(refusal), now);
+                }
+            }
+            state.reply(request, Reply::AcceptRecorded, now);
+        });
+    }
+
+    /// The client takes a live stream or a recording. It waits for the live stream, and gets the recording if that does
+    /// not come.
+    pub(super) fn fall_back(
+        &self,
+        own: &Rc<Client>,
+        id: StreamId,
+        key: &StreamKey,
+        window: PlayWindow,
+    ) {
+        let is_waiting = move |state: &Self, key: &StreamKey| match state.streams.get(&id) {
+            Some(Role::Playing(play)) => play.stream().key() == key && !play.stream().is_joinable(),
+            Some(Role::Recorded(_) | Role::Publishing(_)) | None => false,
+        };
+        if !is_waiting(self, key) {
+            return;
+        }
+        let (client, key) = (Rc::downgrade(own), key.clone());
+        let library = own.context.settings.library.clone();
+        node::task::spawn_local(async move {
+            let mut patience = LIVE_PATIENCE;
+            loop {
+                tokio::time::sleep(patience).await;
+                let waits = |client: Rc<Client>| is_waiting(&client.state.borrow(), &key);
+                if !client.upgrade().is_some_and(waits) {
+                    return;
+                }
+                let found = library.find(&key).await;
+                let Some(client) = client.upgrade() else {
+                    return;
+                };
+                if !waits(client.clone()) {
+                    return;
+                }
+                if found.timeline.entries().is_empty() {
+                    if let Some(why) = found.unplayable.filter(|_| !found.is_live) {
+                        client.update(|state, now| state.give_up(&client, id, &why, now));
+                    }
+                    return;
+                }
+                if !found.is_live {
+                    return client.update(|state, now| {
+                        state.turn_to_recording(&client, id, (&key, found, window), now);
+                    });
+                }
+                // The publisher may have left a moment ago.
+                patience = LIVE_AGAIN;
+            }
+        });
+    }
+
+    /// A client that waits for a live stream is told why the film of this name cannot be played.
+    fn give_up(&mut self, own: &Rc<Client>, id: StreamId, why: &str, now: Instant) {
+        if self.ending.is_some() {
+            return;
+        }
+        if let Some(live) = self.streams.remove(&id) {
+            self.drop_role(own, live);
+        }
+        self.session.fail_play(id, why.to_owned());
+        self.settle(own, now);
+    }
+
+    /// A client that waits for a live stream gets the recording.
+    fn turn_to_recording(
+        &mut self,
+        own: &Rc<Client>,
+        id: StreamId,
+        (key, found, window): (&StreamKey, Found, PlayWindow),
+        now: Instant,
+    ) {
+        if self.ending.is_some() {
+            return;
+        }
+        debug!(client = own.number, stream = %key, "not published: playing its recording");
+        if let Some(live) = self.streams.remove(&id) {
+            self.drop_role(own, live);
+        }
+        let play = Recorded::new(id, key.clone(), found, wanted(window));
+        self.streams.insert(id, Role::Recorded(Box::new(play)));
+        self.session.handle_notice(id, Notice::Recorded, now);
+    }
+
+    /// `getStreamLength`: 0 for live streams, and for those that the client may not play.
+    pub(super) fn tell_length(
+        &mut self,
+        own: &Rc<Client>,
+        request: RequestId,
+        (key, query): (StreamKey, &str),
+        now: Instant,
+    ) {
+        let rules = own.context.settings.access.now();
+        let asked = (Verb::Play, own.peer.ip());
+        let Ok((key, _)) = self.presented.admit(&rules, asked, key, query) else {
+            return self.reply(request, Reply::Result(Value::Number(0.0)), now);
+        };
+        own.look_up(&key, move |_, state, found, now| {
+            #[allow(clippy::cast_precision_loss, reason = "it is exact for centuries")]
+            let seconds = match found.is_live {
+                true => 0.0,
+                false => found.timeline.duration_ms() as f64 / 1_000.0,
+            };
+            state.reply(request, Reply::Result(Value::Number(seconds)), now);
+        });
+    }
+
+    /// Acts on what a play of a recording needs. Returns whether it can be written on at once.
+    pub(super) fn handle_step(&mut self, own: &Rc<Client>, id: StreamId, step: Step) -> bool {
+        let now = Instant::now();
+        match step {
+            Step::Written => return true,
+            Step::Nothing => {}
+            Step::Load(key, piece) => own.load(id, key, piece),
+            Step::Grow(key) => {
+                if self.catch_up(own, id) {
+                    return true;
+                }
+                own.grow(id, key, GROW_EVERY);
+            }
+            Step::Renew(key) => own.grow(id, key, Duration::ZERO),
+            Step::Transitioned => {
+                self.session.handle_notice(id, Notice::Transitioned, now);
+                self.settle(own, now);
+                return true;
+            }
+            Step::Switched => {
+                self.session.handle_notice(id, Notice::Switched, now);
+                self.settle(own, now);
+                return true;
+            }
+            Step::Complete(ms, bytes) => {
+                self.streams.remove(&id);
+                let notice = Notice::Complete { ms, bytes };
+                self.session.handle_notice(id, notice, now);
+                self.settle(own, now);
+            }
+        }
+        false
+    }
+}
+
+/// The part of a recording that a client asks for.
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "it saturates"
+)]
+fn wanted(window: PlayWindow) -> Wanted {
+    let millis = |seconds: f64| (seconds * 1_000.0) as u64;
+    let start_ms = match window.start {
+        PlayStart::Recorded(second) => millis(second),
+        PlayStart::Live | PlayStart::LiveOrRecorded => 0,
+    };
+    Wanted {
+        start_ms,
+        length_ms: window.seconds.map(millis),
+    }
+}

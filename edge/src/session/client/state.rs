@@ -1,0 +1,335 @@
+//! The state of a client: its transport and session, and what its message streams do.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+
+use node::telemetry::frames::wall_micros;
+use rtmp::StreamId;
+use session::{CloseReason, Event, Notice, Output, Refusal, Reply, RequestId, ServerSession};
+use tracing::info;
+
+use super::Client;
+use super::access::{Allowed, Asking};
+use super::application::Application;
+use super::figures::Figures;
+use super::objects::Objects;
+use super::pace::Pace;
+use super::publishing::Publish;
+use super::reading::ReadPause;
+use super::spans::Spans;
+use crate::access::{Admitted, Presented};
+use crate::egress::viewers::{Next, Play, Recorded};
+use crate::limits::{CLIENT_QUESTIONS_MAX, OUTBOX_HIGH_WATER, OUTBOX_MAX};
+use crate::observe::trace::Watch;
+use crate::session::context::Context;
+use crate::transport::Transport;
+
+pub(super) struct State {
+    pub(super) transport: Transport,
+    pub(super) read_pause: ReadPause,
+    pub(super) session: ServerSession,
+    pub(super) streams: BTreeMap<StreamId, Role>,
+    pub(super) objects: Objects,
+    /// What the client has to do with the script of its application.
+    pub(super) application: Application,
+    /// How much media the script lets it have.
+    pub(super) pace: Pace,
+    /// What operators learn of the client.
+    pub(super) figures: Figures,
+    /// What the access rules are asked about.
+    pub(super) presented: Presented,
+    /// The streams that the client was allowed to publish and play, as it requested them.
+    pub(super) admitted: BTreeMap<StreamId, Admitted>,
+    /// The streams that the back end has allowed, or that have a place.
+    pub(super) allowed: BTreeMap<StreamId, Allowed>,
+    /// Requests that wait for the back end, or for a place.
+    pub(super) asking: BTreeMap<StreamId, Asking>,
+    /// Requests for recordings that are being looked for.
+    pub(super) searching: BTreeMap<RequestId, StreamId>,
+    /// Questions without an answer, also about requests that the client has withdrawn.
+    pub(super) questions: usize,
+    /// Spans of the client's requests.
+    pub(super) spans: Spans,
+    /// Traced frames that the client is watched for.
+    pub(super) watch: Watch,
+    /// The client publishes frames that may be traced: the time of each read is recorded.
+    pub(super) records_reads: bool,
+    /// The log has a hint about the client's key frames.
+    pub(super) is_hinted: bool,
+    /// How often the log says that the client reached a limit.
+    pub(super) limits_logged: u32,
+    pub(super) opened: Instant,
+    /// Since when the socket has taken nothing although bytes are queued.
+    pub(super) stalled: Option<Instant>,
+    pub(super) ending: Option<Ending>,
+    /// Since when `ending` is set.
+    pub(super) ended: Option<Instant>,
+}
+
+/// What a message stream does.
+pub(super) enum Role {
+    Publishing(Box<Publish>),
+    Playing(Box<Play>),
+    /// A recording.
+    Recorded(Box<Recorded>),
+}
+
+/// Why a connection ends.
+#[derive(Debug)]
+pub(super) enum Ending {
+    /// The session is over. Queued bytes are still written.
+    Session(CloseReason),
+    /// The connection cannot be used any more.
+    Broken(String),
+}
+
+impl State {
+    pub(super) fn new(transport: Transport, context: &Context, seed: u64, now: Instant) -> Self {
+        let mut setup = context.settings.session.clone();
+        setup.seed = seed;
+        Self {
+            transport,
+            read_pause: None,
+            session: ServerSession::new(setup, now),
+            streams: BTreeMap::new(),
+            objects: Objects::new(context.draw_session()),
+            application: Application::default(),
+            pace: Pace::default(),
+            figures: Figures::default(),
+            presented: Presented::default(),
+            admitted: BTreeMap::new(),
+            allowed: BTreeMap::new(),
+            asking: BTreeMap::new(),
+            searching: BTreeMap::new(),
+            questions: 0,
+            spans: Spans::new(context.settings.trace_clients),
+            watch: Watch::default(),
+            records_reads: false,
+            is_hinted: false,
+            limits_logged: 0,
+            opened: now,
+            stalled: None,
+            ending: None,
+            ended: None,
+        }
+    }
+
+    // ----- input
+
+    /// Something was read from the client.
+    pub(super) fn handle_traffic(&mut self, own: &Rc<Client>, now: Instant) {
+        self.session.handle_traffic(now);
+        self.confirm_publishes(own, now);
+        if own.is_asked.take() {
+            own.heard.notify_waiters();
+        }
+    }
+
+    /// Records when bytes were read, if a frame among them may be traced.
+    pub(super) fn stamp(&mut self) {
+        if self.records_reads {
+            self.transport.stamp(wall_micros());
+        }
+    }
+
+    /// Whether the client may be read: it receives our responses, its publishes get on, and it is not being
+    /// closed.
+    pub(super) fn wants_input(&self) -> bool {
+        self.ending.is_none()
+            && self.transport.queued_responses() < OUTBOX_HIGH_WATER
+            && !self.objects.is_full()
+            && (self.asking.is_empty() || !self.session.is_full())
+            && self.questions < CLIENT_QUESTIONS_MAX
+            && self.streams.values().all(|role| match role {
+                Role::Publishing(publish) if publish.is_requested() => !self.session.is_full(),
+                Role::Publishing(publish) => publish.wants_frames(),
+                Role::Playing(_) | Role::Recorded(_) => true,
+            })
+    }
+
+    /// Stops RTMFP flows while the client may not be read.
+    pub(super) fn hold_flows(&mut self) {
+        // This runs for each viewer and write, and the answer takes a look at all parts of the client.
+        if !matches!(self.transport, Transport::Flows(_)) {
+            return;
+        }
+        let is_held = !self.wants_input() && self.ending.is_none();
+        if let Transport::Flows(flows) = &mut self.transport {
+            flows.hold(is_held);
+        }
+    }
+
+    /// The time of the last frame that the client has published on this stream, in milliseconds.
+    pub(super) fn media_time(&self, stream: StreamId) -> u32 {
+        match self.streams.get(&stream) {
+            Some(Role::Publishing(publish)) => publish.media_time(),
+            Some(Role::Playing(_) | Role::Recorded(_)) | None => 0,
+        }
+    }
+
+    // ----- output
+
+    /// Acts on everything that the session puts out.
+    pub(super) fn settle(&mut self, own: &Rc<Client>, now: Instant) {
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                Output::Message(message) => self.transport.write_message(&message),
+                Output::Event(event) => self.handle_event(own, event, now),
+            }
+        }
+        self.allowed
+            .retain(|stream, _| self.streams.contains_key(stream));
+        self.collect();
+    }
+
+    /// Writes the session's messages after an update of an object, which causes no events.
+    pub(super) fn write_messages(&mut self) {
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                Output::Message(message) => self.transport.write_message(&message),
+                Output::Event(Event::Closed { reason }) => self.end(Ending::Session(reason)),
+                Output::Event(event) => {
+                    debug_assert!(false, "updates of objects cause no events: {event:?}");
+                }
+            }
+        }
+        self.collect();
+    }
+
+    /// Queues encoded messages, and ends a client that requests more than it receives.
+    pub(super) fn collect(&mut self) {
+        self.transport.collect();
+        if self.transport.queued() > OUTBOX_MAX {
+            let why = "the client sends requests and does not receive the responses";
+            self.end(Ending::Broken(why.into()));
+        }
+    }
+
+    /// Queues media for the client's plays, as much as one write can take.
+    pub(super) fn fill(&mut self, own: &Rc<Client>) {
+        self.collect();
+        self.pace.begin();
+        // After the end of a session the client gets its status, and no more media.
+        if self.ending.is_some() {
+            return;
+        }
+        self.flush_objects();
+        let streams: Vec<StreamId>;
+        // Nearly every client has one stream, and needs no list.
+        let only = self.streams.first_key_value().map(|(stream, _)| *stream);
+        let turns: &[StreamId] = match &only {
+            Some(stream) if self.streams.len() == 1 => std::slice::from_ref(stream),
+            Some(_) => {
+                streams = self.streams.keys().copied().collect();
+                &streams
+            }
+            None => &[],
+        };
+        for stream in turns {
+            while self.write_in_pace(own, *stream) {}
+        }
+    }
+
+    /// As [`Self::write_next`], unless the client has what the script of its application lets it have.
+    fn write_in_pace(&mut self, own: &Rc<Client>, stream: StreamId) -> bool {
+        if !self.pace.is_set() {
+            return self.write_next(own, stream);
+        }
+        let now = Instant::now();
+        if !self.pace.admit(now) {
+            return false;
+        }
+        let before = self.transport.offered();
+        let goes_on = self.write_next(own, stream);
+        let more = self.transport.offered().saturating_sub(before);
+        self.pace.spend(more, now);
+        goes_on
+    }
+
+    /// Queues the next media of a play. Returns whether more may follow.
+    fn write_next(&mut self, own: &Rc<Client>, stream: StreamId) -> bool {
+        match self.streams.get_mut(&stream) {
+            Some(Role::Playing(play)) => {
+                match play.write_next(&mut self.transport, &mut self.watch) {
+                    Next::Written => self.spans.end_play_start(stream, play.stream()),
+                    Next::Notice(notice) => self.notify_play(own, stream, notice),
+                    Next::Transitioned(old) => self.end_transition(own, stream, *old),
+                    Next::Recording => self.leave_live(own, stream),
+                    Next::Nothing => return false,
+                }
+                true
+            }
+            Some(Role::Recorded(play)) => {
+                let step = play.write_next(&mut self.transport);
+                self.handle_step(own, stream, step)
+            }
+            Some(Role::Publishing(_)) | None => false,
+        }
+    }
+
+    /// Sends a notice that precedes the next media of a play.
+    fn notify_play(&mut self, own: &Rc<Client>, stream: StreamId, notice: Notice) {
+        let now = Instant::now();
+        if notice == Notice::InsufficientBandwidth {
+            own.context.metrics.skips.inc();
+        }
+        if matches!(notice, Notice::Complete { .. })
+            && let Some(role) = self.streams.remove(&stream)
+        {
+            self.drop_role(own, role);
+        }
+        self.session.handle_notice(stream, notice, now);
+        self.settle(own, now);
+    }
+
+    // ----- end
+
+    pub(super) fn end(&mut self, ending: Ending) {
+        if !matches!(self.ending, Some(Ending::Broken(_))) {
+            self.ending = Some(ending);
+            self.ended.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// The client violated the protocol or a limit: closes its connection, with a status if it was
+    /// connected to an application.
+    pub(super) fn expel(&mut self, own: &Rc<Client>, why: String, now: Instant) {
+        if !self.transport.is_open() || !self.objects.is_connected() {
+            return self.end(Ending::Broken(why));
+        }
+        info!(client = own.number, peer = %own.peer, ?why, "closing a client's connection");
+        // A session that found the violation itself has sent a status, and ignores this.
+        let reason = Refusal::Failed { description: why };
+        self.session.close(reason, now);
+        self.settle(own, now);
+        self.end(Ending::Session(CloseReason::Closed));
+    }
+
+    pub(super) fn reply(&mut self, request: RequestId, reply: Reply, now: Instant) {
+        if let Err(error) = self.session.handle_reply(request, reply, now) {
+            // A bug of ours, which concerns only this client.
+            self.end(Ending::Broken(error.to_string()));
+        }
+    }
+
+    /// A message stream does something else, or the client is gone.
+    pub(super) fn drop_role(&mut self, own: &Rc<Client>, role: Role) {
+        match role {
+            Role::Publishing(publish) => self.end_publish(own, *publish),
+            Role::Recorded(play) => {
+                if let Some(live) = play.live() {
+                    self.leave_stream(own, live);
+                }
+            }
+            Role::Playing(mut play) => {
+                self.spans.end_play(play.id());
+                self.watch.end_play(play.id());
+                let before = play.take_before();
+                for play in [Some(play), before].into_iter().flatten() {
+                    self.leave_stream(own, play.stream());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! What the clients of one shard share. Only the shard's thread uses it, so nothing is locked.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use bytes::BytesMut;
+use model::SessionId;
+use relay::PublicationId;
+
+use crate::access::Rules;
+use crate::cluster::apps::Apps;
+use crate::cluster::library::Library;
+use crate::cluster::replica;
+use crate::cluster::streams;
+use crate::config;
+use crate::egress::viewers::Viewers;
+use crate::observe::metrics::{EdgeMetrics, ShardMetrics};
+use crate::observe::trace::{self, Sampler};
+use crate::runtime::ids::Numbers;
+use crate::runtime::rates::AddressRate;
+
+/// How clients are served.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    /// How far behind the live point a viewer may join.
+    pub(crate) join_age: Duration,
+    /// Chunk size towards clients.
+    pub(crate) chunk_size: u32,
+    /// How long publishers wait, and are waited for.
+    pub(crate) publish: relay::publisher::Settings,
+    /// How often an address may ask to publish.
+    pub(crate) publish_rate: AddressRate,
+    /// Streams that clients of one shard may publish.
+    pub(crate) publications_max: usize,
+    /// Shared objects.
+    pub(crate) objects: Arc<config::Objects>,
+    /// Who may publish, play, read and write.
+    pub(crate) access: Rules,
+    /// Recordings.
+    pub(crate) library: Library,
+    /// What browsers find at the ports for RTMP, if anything.
+    pub(crate) http: Option<Router>,
+    /// Whether clients may use RTMPE.
+    pub(crate) rtmpe: bool,
+    /// The key that RTMFP clients must present, if any.
+    pub(crate) developer_key: Option<Arc<node::config::Secret>>,
+    /// By this the edge recognises its own members of groups.
+    pub(crate) pass: Arc<node::config::Secret>,
+    /// Where they connect to, if the edge serves RTMFP.
+    pub(crate) door: Option<std::net::SocketAddr>,
+    /// Timeouts and limits of RTMP sessions.
+    pub(crate) session: session::ServerSetup,
+    /// Whether clients may send a trace context.
+    pub(crate) trace_clients: bool,
+    /// Which frames are traced.
+    pub(crate) trace: trace::Settings,
+}
+
+/// See the [module](self).
+pub(crate) struct Context {
+    pub(crate) settings: Settings,
+    /// Publishes streams.
+    pub(crate) streams: streams::Handle,
+    /// Shared objects.
+    pub(crate) replica: replica::Handle,
+    /// Applications with scripts.
+    pub(crate) apps: Apps,
+    /// Plays streams.
+    pub(crate) viewers: Viewers,
+    pub(crate) metrics: Rc<ShardMetrics>,
+    pub(crate) edge_metrics: EdgeMetrics,
+    /// See [`Transport::poll_read`](crate::transport::Transport::poll_read).
+    pub(crate) read_buffer: RefCell<BytesMut>,
+    /// The edge drains: clients that can are asked to connect elsewhere.
+    pub(crate) is_draining: Cell<bool>,
+    numbers: Numbers,
+    random: RandomState,
+    /// The client of each publish.
+    publishers: RefCell<HashMap<PublicationId, u64>>,
+}
+
+impl Context {
+    /// The context of the shard with this index.
+    pub(crate) fn new(
+        shard: usize,
+        settings: Settings,
+        streams: streams::Handle,
+        (replica, apps): (replica::Handle, Apps),
+        viewers: Viewers,
+        metrics: Rc<ShardMetrics>,
+        edge_metrics: EdgeMetrics,
+    ) -> Self {
+        Self {
+            settings,
+            streams,
+            replica,
+            apps,
+            viewers,
+            metrics,
+            edge_metrics,
+            read_buffer: RefCell::default(),
+            is_draining: Cell::new(false),
+            numbers: Numbers::new(shard),
+            random: RandomState::new(),
+            publishers: RefCell::default(),
+        }
+    }
+
+    /// A number for a client.
+    pub(crate) fn draw_number(&self) -> u64 {
+        self.numbers.draw()
+    }
+
+    /// A session ID that cannot be guessed.
+    pub(crate) fn draw_session(&self) -> SessionId {
+        let half = |salt: u8| u128::from(self.random.hash_one((self.numbers.draw(), salt)));
+        SessionId(half(0) << 64 | half(1))
+    }
+
+    /// A position in an order that clients cannot know.
+    pub(crate) fn shuffle(&self, number: u64) -> u64 {
+        self.random.hash_one(number)
+    }
+
+    // ----- publishes
+
+    /// Registers a publish of a client; `None` if the shard has as many as it may.
+    pub(crate) fn begin_publish(&self, client: u64) -> Option<PublicationId> {
+        let mut publishers = self.publishers.borrow_mut();
+        if publishers.len() >= self.settings.publications_max {
+            return None;
+        }
+        let publication = PublicationId(self.numbers.draw());
+        publishers.insert(publication, client);
+        Some(publication)
+    }
+
+    /// A publish is over.
+    pub(crate) fn end_publish(&self, publication: PublicationId) {
+        self.publishers.borrow_mut().remove(&publication);
+    }
+
+    /// The client that publishes.
+    pub(crate) fn publisher(&self, publication: PublicationId) -> Option<u64> {
+        self.publishers.borrow().get(&publication).copied()
+    }
+
+    /// Publishes requested or granted.
+    pub(crate) fn publications(&self) -> usize {
+        self.publishers.borrow().len()
+    }
+
+    /// Samples frames of a publish.
+    pub(crate) fn sampler(&self, publication: PublicationId) -> Sampler {
+        Sampler::new(self.settings.trace.clone(), publication.0)
+    }
+}

@@ -1,0 +1,397 @@
+//! A shard: one thread with its own reactor, and the clients that live on it.
+//!
+//! The state of a client (socket, session, cursors) is used only by its shard's thread, so nothing of it
+//! is locked. Other parts of the edge send events to a shard's inbox; each part defines its own.
+
+mod inbox;
+mod objects;
+mod query;
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::moderation;
+use relay::PublicationId;
+use rtmfp::endpoint::SessionId;
+use tokio::sync::{Notify, mpsc};
+use tokio::task::LocalSet;
+use tokio::time::Instant;
+
+pub(crate) use self::inbox::{Inbox, ShardHandle, ToShard, channel};
+pub(crate) use self::query::{Query, Report};
+use crate::cluster::apps::Apps;
+use crate::cluster::link::PublishEvent;
+use crate::cluster::replica;
+use crate::cluster::streams;
+use crate::egress::viewers::{self, Viewers};
+use crate::http::connection;
+use crate::limits::INBOX_BATCH;
+use crate::observe::metrics::{EdgeMetrics, Handshakes};
+use crate::observe::trace::DeliverySpan;
+use crate::runtime::timer::sleep_until;
+use crate::session::client::{self, Client, ClientsReport, Newcomer, Visitor};
+use crate::session::context::{self, Context};
+use crate::transport::Accepted;
+use crate::transport::rtmfp::{self as listener, Clients, Listener, NewClient};
+
+/// What all shards of an edge are given.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    /// How clients are served.
+    pub(crate) clients: context::Settings,
+    /// How viewers are served. The shard fills in its index.
+    pub(crate) viewers: viewers::Settings,
+    /// Streams.
+    pub(crate) streams: streams::Handle,
+    /// Shared objects.
+    pub(crate) replica: replica::Handle,
+    /// Applications with scripts.
+    pub(crate) apps: Apps,
+    /// The edge's metrics.
+    pub(crate) metrics: EdgeMetrics,
+    /// Number of shards.
+    pub(crate) count: usize,
+}
+
+/// The RTMFP socket of a shard, bound, and what its listener is made of.
+pub(crate) type Datagrams = (listener::Shared, std::net::UdpSocket);
+
+/// Starts a shard's thread. After [`ToShard::Close`] it ends when all clients have disconnected, and drops
+/// `alive`.
+///
+/// # Errors
+/// The thread or its reactor cannot be made.
+pub(crate) fn start(
+    inbox: Inbox,
+    setup: Setup,
+    datagrams: Option<Datagrams>,
+    alive: mpsc::Sender<()>,
+) -> std::io::Result<std::thread::JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .on_thread_park(moderation::rest)
+        .build()?;
+    let name = format!("shard-{}", inbox.handle.index());
+    std::thread::Builder::new().name(name).spawn(move || {
+        let Inbox { handle, events } = inbox;
+        let (shard, socket) = Shard::build(handle, setup, datagrams);
+        let local = LocalSet::new();
+        if let (Some(listener), Some(socket)) = (shard.listener.clone(), socket) {
+            let clients = shard.clone();
+            local.spawn_local(async move { listener.run(socket, &clients).await });
+        }
+        local.spawn_local(shard.clone().follow_access());
+        local.block_on(&runtime, shard.run(events));
+        drop(local);
+        drop(alive);
+    })
+}
+
+/// A shard's state.
+struct Shard {
+    handle: ShardHandle,
+    context: Rc<Context>,
+    clients: RefCell<HashMap<u64, Rc<Client>>>,
+    /// The RTMFP clients among them.
+    by_session: RefCell<HashMap<SessionId, Rc<Client>>>,
+    listener: Option<Rc<Listener>>,
+    /// Notified when a client has disconnected.
+    left: Notify,
+    is_closing: Cell<bool>,
+    /// Notified when the edge closes its clients.
+    closed: Notify,
+    /// Clients with unwritten responses about objects. They wait for them, so they are written first.
+    answered: RefCell<Vec<Rc<Client>>>,
+    /// Other clients with unwritten updates of objects.
+    updated: RefCell<Vec<Rc<Client>>>,
+    /// Spans of these updates.
+    deliveries: RefCell<Vec<Arc<DeliverySpan>>>,
+}
+
+impl Shard {
+    fn build(
+        handle: ShardHandle,
+        setup: Setup,
+        datagrams: Option<Datagrams>,
+    ) -> (Rc<Self>, Option<std::net::UdpSocket>) {
+        let index = handle.index();
+        let metrics = Rc::new(setup.metrics.for_shard());
+        let mut settings = setup.viewers;
+        settings.shard = index;
+        let mailbox = Arc::new(handle.clone());
+        let viewers = Viewers::new(settings, setup.streams.clone(), mailbox, metrics.clone());
+        let (listener, socket) = datagrams
+            .map(|(shared, socket)| {
+                let listener = Listener::new(shared, index, setup.count, metrics.clone());
+                (Rc::new(listener), socket)
+            })
+            .unzip();
+        let context = Context::new(
+            index,
+            setup.clients,
+            setup.streams,
+            (setup.replica, setup.apps),
+            viewers,
+            metrics,
+            setup.metrics,
+        );
+        let shard = Self {
+            handle,
+            context: Rc::new(context),
+            clients: RefCell::default(),
+            by_session: RefCell::default(),
+            listener,
+            left: Notify::new(),
+            is_closing: Cell::new(false),
+            closed: Notify::new(),
+            answered: RefCell::default(),
+            updated: RefCell::default(),
+            deliveries: RefCell::default(),
+        };
+        (Rc::new(shard), socket)
+    }
+
+    async fn run(self: Rc<Self>, mut events: mpsc::UnboundedReceiver<ToShard>) {
+        let mut ready = Vec::with_capacity(INBOX_BATCH);
+        let viewers = &self.context.viewers;
+        loop {
+            tokio::select! {
+                biased;
+                count = events.recv_many(&mut ready, INBOX_BATCH) => if count == 0 { return },
+                () = sleep_until(viewers.flush_at()) => {}
+                () = self.until_empty(), if self.is_closing.get() => return,
+            }
+            for event in ready.drain(..) {
+                self.handle(event);
+            }
+            self.flush_updated();
+            viewers.flush();
+            // The clients' own tasks get their turn.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Checks all clients whenever other access rules are in force.
+    async fn follow_access(self: Rc<Self>) {
+        let mut access = self.context.settings.access.clone();
+        loop {
+            access.changed().await;
+            let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
+            for client in clients {
+                client.check_access();
+                // Media goes on between two signatures.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn handle(self: &Rc<Self>, event: ToShard) {
+        match event {
+            ToShard::Accepted(accepted) => self.accept_socket(*accepted),
+            ToShard::Stream(event) => self.context.viewers.handle(event),
+            ToShard::Publish(publication, event) => self.handle_publish(publication, event),
+            ToShard::Object(event) => self.handle_object(event),
+            ToShard::Application(event) => {
+                if let Some(client) = self.client(event.client) {
+                    client.handle_wish(event.wish);
+                }
+            }
+            ToShard::Introduce(introduction) => {
+                if let Some(listener) = &self.listener {
+                    listener.introduce(introduction);
+                }
+            }
+            ToShard::Datagram(datagram) => {
+                if let Some(listener) = &self.listener {
+                    listener.handle_forwarded(datagram);
+                }
+            }
+            ToShard::Query(query) => self.answer(query),
+            ToShard::Drain(spread) => {
+                self.context.is_draining.set(true);
+                self.request_reconnects(spread);
+            }
+            ToShard::Close => {
+                self.is_closing.set(true);
+                self.closed.notify_waiters();
+                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
+                for client in clients {
+                    client.close();
+                }
+            }
+        }
+    }
+
+    fn client(&self, number: u64) -> Option<Rc<Client>> {
+        self.clients.borrow().get(&number).cloned()
+    }
+
+    fn handle_publish(&self, publication: PublicationId, event: PublishEvent) {
+        let publisher = self.context.publisher(publication);
+        if let Some(client) = publisher.and_then(|number| self.client(number)) {
+            return client.handle_publish(publication, event);
+        }
+        event.reject();
+    }
+
+    fn answer(&self, query: Query) {
+        match query {
+            Query::Report(reply) => {
+                self.context.metrics.flush();
+                let listener = self.listener.as_ref();
+                let _ = reply.send(Report {
+                    published: self.context.publications(),
+                    backlog: self.context.viewers.backlog_bytes(),
+                    handshakes: listener.map_or_else(Handshakes::default, |it| it.handshakes()),
+                    audience: self.context.viewers.audience(),
+                });
+            }
+            Query::Clients { question, reply } => {
+                let mut report = ClientsReport::default();
+                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
+                for client in clients {
+                    client.report(&question, &mut report);
+                }
+                let _ = reply.send(report);
+            }
+            Query::Kick { target, reply } => {
+                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
+                let meant = clients.iter().filter(|client| client.kick(&target));
+                let _ = reply.send(meant.map(|client| client.address()).collect());
+            }
+            Query::Trace {
+                stream,
+                request,
+                reply,
+            } => {
+                let clients = self.clients.borrow();
+                let accepted = clients
+                    .values()
+                    .filter(|client| client.trace(&stream, &request))
+                    .count();
+                let _ = reply.send(accepted > 0);
+            }
+        }
+    }
+
+    // ----- clients
+
+    fn accept_socket(self: &Rc<Self>, accepted: Accepted) {
+        let shard = self.clone();
+        node::task::spawn_local(async move {
+            match Client::open(&shard.context, accepted).await {
+                Ok(Newcomer::Visitor(visitor)) => shard.serve_http(visitor).await,
+                Ok(Newcomer::Client(client)) => {
+                    shard.add(&client);
+                    // The edge may have closed its clients during the TLS handshake.
+                    if shard.is_closing.get() {
+                        client.close();
+                    }
+                    client::run(&client).await;
+                    shard.remove(&client);
+                }
+                Err(error) => tracing::debug!(%error, "cannot open a connection"),
+            }
+            shard.count_left();
+        });
+    }
+
+    /// Answers a browser until it leaves, or the edge closes its clients.
+    async fn serve_http(&self, visitor: Visitor) {
+        let Some(router) = self.context.settings.http.clone() else {
+            return;
+        };
+        let Visitor {
+            socket,
+            peer,
+            permit,
+        } = visitor;
+        let metrics = &self.context.edge_metrics;
+        let protocol = socket.protocol();
+        let held = (permit, metrics.connected(protocol));
+        let closed = self.closed.notified();
+        if self.is_closing.get() {
+            return;
+        }
+        let sent = metrics.sent_by(protocol);
+        tokio::select! {
+            () = connection::serve(socket.into_parts(), peer, router, sent, held) => {}
+            () = closed => {}
+        }
+    }
+
+    fn add(&self, client: &Rc<Client>) {
+        let mut clients = self.clients.borrow_mut();
+        clients.insert(client.number(), client.clone());
+    }
+
+    fn remove(&self, client: &Client) {
+        self.clients.borrow_mut().remove(&client.number());
+    }
+
+    fn count_left(&self) {
+        self.handle.remove_client();
+        self.left.notify_one();
+    }
+
+    /// Asks all clients that can to connect elsewhere, spread over some time so that other edges can
+    /// take them.
+    fn request_reconnects(self: &Rc<Self>, spread: Duration) {
+        let mut numbers: Vec<u64> = self.clients.borrow().keys().copied().collect();
+        numbers.sort_by_key(|number| self.context.shuffle(*number));
+        let shard = self.clone();
+        node::task::spawn_local(async move {
+            let begin = Instant::now();
+            let pause = spread / u32::try_from(numbers.len()).unwrap_or(u32::MAX).max(1);
+            for (index, number) in (0_u32..).zip(numbers) {
+                tokio::time::sleep_until(begin + pause * index).await;
+                if let Some(client) = shard.client(number) {
+                    client.request_reconnect();
+                }
+            }
+        });
+    }
+
+    /// Resolves when all clients have disconnected.
+    async fn until_empty(&self) {
+        while self.handle.clients() > 0 {
+            self.left.notified().await;
+        }
+    }
+}
+
+impl Clients for Rc<Shard> {
+    fn is_accepting(&self) -> bool {
+        !self.context.is_draining.get() && !self.is_closing.get()
+    }
+
+    fn accept(&self, new: NewClient) {
+        self.handle.add_client();
+        let session = new.flows.session();
+        let client = Client::with_flows(&self.context, new);
+        self.add(&client);
+        self.by_session.borrow_mut().insert(session, client.clone());
+        let shard = self.clone();
+        node::task::spawn_local(async move {
+            client::run(&client).await;
+            shard.remove(&client);
+            shard.by_session.borrow_mut().remove(&session);
+            // The listener sends the end of the session before the shard may end.
+            if let Some(listener) = &shard.listener {
+                listener.flush();
+            }
+            tokio::task::yield_now().await;
+            shard.count_left();
+        });
+    }
+
+    fn handle_event(&self, session: SessionId, event: rtmfp::session::Event) {
+        let client = self.by_session.borrow().get(&session).cloned();
+        if let Some(client) = client {
+            client.handle_flow(event);
+        }
+    }
+}

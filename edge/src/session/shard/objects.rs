@@ -1,0 +1,98 @@
+//! Events of shared objects for the clients of a shard.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ledger::replica::Recipients;
+use model::object::ObjectUpdate;
+
+use super::Shard;
+use crate::cluster::replica::ClientEvent;
+use crate::observe::trace::DeliverySpan;
+use crate::runtime::ids::shard_of;
+use crate::session::client::{Client, EncodedUpdate};
+
+impl Shard {
+    pub(super) fn handle_object(&self, event: ClientEvent) {
+        match event {
+            ClientEvent::Updated { to, update, span } => self.update(&to, update, span),
+            ClientEvent::Limited {
+                client,
+                name,
+                status,
+                why,
+            } => {
+                if let Some(client) = self.client(client.0) {
+                    client.explain_limit(&name, status, &why);
+                }
+            }
+            ClientEvent::Called {
+                client,
+                call,
+                result,
+            } => {
+                if let Some(client) = self.client(client.0) {
+                    client.handle_call_result(call, result);
+                }
+            }
+            ClientEvent::Dismiss(client) => {
+                if let Some(client) = self.client(client.0) {
+                    client.dismiss();
+                }
+            }
+        }
+    }
+
+    /// Passes an update to the recipients on this shard. It is encoded once for all of them.
+    fn update(&self, to: &Recipients, update: Arc<ObjectUpdate>, span: Option<Arc<DeliverySpan>>) {
+        let (mut count, mut bytes) = (0, 0);
+        match to {
+            Recipients::One(one) => {
+                if let Some(client) = self.client(one.0) {
+                    client.handle_response(&update);
+                    flush_later(client, &self.answered);
+                    count = 1;
+                }
+            }
+            Recipients::Many {
+                subscribers,
+                except,
+            } => {
+                let encoded = EncodedUpdate::new(update);
+                let index = self.handle.index();
+                let first = subscribers.partition_point(|one| shard_of(one.0) < index);
+                let own = subscribers[first..]
+                    .iter()
+                    .take_while(|one| shard_of(one.0) == index)
+                    .filter(|one| Some(**one) != *except);
+                for one in own {
+                    if let Some(client) = self.client(one.0) {
+                        client.handle_update(&encoded);
+                        flush_later(client, &self.updated);
+                        count += 1;
+                    }
+                }
+                bytes = count * encoded.bytes();
+            }
+        }
+        if let Some(span) = span {
+            span.add(count, bytes);
+            self.deliveries.borrow_mut().push(span);
+        }
+    }
+
+    /// Writes to each client with updates, once.
+    pub(super) fn flush_updated(&self) {
+        for client in self.answered.take().into_iter().chain(self.updated.take()) {
+            client.flush_updates();
+        }
+        self.deliveries.borrow_mut().clear();
+    }
+}
+
+fn flush_later(client: Rc<Client>, list: &RefCell<Vec<Rc<Client>>>) {
+    if client.mark_updated() {
+        list.borrow_mut().push(client);
+    }
+}

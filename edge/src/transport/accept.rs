@@ -1,0 +1,173 @@
+//! Accepts RTMP and RTMPS connections, and hands each to the shard with the fewest clients.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tracing::{debug, warn};
+
+use crate::limits::PROXY_HEADERS_MAX;
+use crate::observe::metrics::{EdgeMetrics, Refused};
+use crate::runtime::ids::next_seed;
+use crate::transport::permits::{Permit, Permits};
+use crate::transport::proxy::{self, Source};
+use crate::transport::tunnel::Entering;
+use crate::transport::{Accepted, Incoming};
+
+/// Pause after a failed accept. If descriptors have run out, trying again at once would only spin.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A thread that serves connections.
+pub(crate) trait Worker: Send + Sync {
+    /// Its clients, with those on their way to it.
+    fn clients(&self) -> usize;
+    /// Takes over a connection.
+    fn serve(&self, accepted: Accepted);
+}
+
+/// What a listener needs to accept clients.
+pub(crate) struct Acceptor {
+    /// Set for RTMPS. It uses the current certificate for every client.
+    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) permits: Permits,
+    pub(crate) shards: Vec<Arc<dyn Worker>>,
+    pub(crate) seed: u64,
+    pub(crate) metrics: EdgeMetrics,
+    /// Load balancers, which must send a PROXY header; `None` if clients connect directly.
+    pub(crate) proxies: Option<Vec<proxy::Network>>,
+}
+
+/// A connection of a load balancer, its address, and the source in its PROXY header.
+type Proxied = (TcpStream, SocketAddr, Result<Source, proxy::Error>);
+
+impl Acceptor {
+    /// Accepts connections until the future is dropped.
+    pub(crate) async fn run(mut self, listener: TcpListener) {
+        let mut headers: JoinSet<Proxied> = JoinSet::new();
+        let missing = node::rate::Counter::new("connections without a valid PROXY header");
+        let full = node::rate::Counter::new(
+            "connections refused, because limits.connections or the limit of open files is reached",
+        );
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => match accepted {
+                    Ok((socket, peer)) => match &self.proxies {
+                        None => full.add(u64::from(!self.accept(socket, peer))),
+                        Some(proxies) if !proxies.iter().any(|it| it.has(peer.ip())) => {
+                            missing.add(1);
+                            self.metrics.refused(Refused::Header);
+                            debug!(%peer, "connection refused: not from a configured load balancer");
+                        }
+                        Some(_) if self.has_too_many(headers.len()) => {
+                            full.add(1);
+                            self.metrics.refused(Refused::Total);
+                            debug!(%peer, "connection refused: too many PROXY headers are pending");
+                        }
+                        Some(_) => {
+                            headers.spawn(node::task::boxed(read_header(socket, peer)));
+                        }
+                    },
+                    Err(error) => {
+                        warn!(%error, "cannot accept");
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                },
+                Some(Ok((socket, proxy, source))) = headers.join_next() => {
+                    let peer = match source {
+                        Ok(Source::Client(client)) => client,
+                        Ok(Source::Itself) => proxy,
+                        Err(error) => {
+                            missing.add(1);
+                            self.metrics.refused(Refused::Header);
+                            debug!(%proxy, %error, "connection refused");
+                            continue;
+                        }
+                    };
+                    full.add(u64::from(!self.accept(socket, peer)));
+                }
+            }
+        }
+    }
+
+    fn has_too_many(&self, pending: usize) -> bool {
+        pending >= PROXY_HEADERS_MAX || self.permits.is_full_with(pending)
+    }
+
+    /// Accepts a client that comes through a tunnel. Returns false if there are too many clients.
+    pub(crate) fn accept_tunnel(&mut self, entering: Entering) -> bool {
+        let Entering {
+            peer,
+            protocol,
+            pipe,
+            is_ours,
+        } = entering;
+        let permit = match is_ours {
+            true => self.permits.take_own(),
+            false => self.permits.take(peer.ip()),
+        };
+        match permit {
+            Ok(permit) => {
+                let pipe = Incoming::Pipe(protocol, pipe);
+                self.hand_over(pipe, (peer, is_ours), permit);
+            }
+            Err(refused) => {
+                self.refuse(peer, refused);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Accepts a client. Returns false if there are too many clients.
+    fn accept(&mut self, socket: TcpStream, peer: SocketAddr) -> bool {
+        let permit = match self.permits.take_with_socket(peer.ip()) {
+            Ok(permit) => permit,
+            Err(refused) => {
+                self.refuse(peer, refused);
+                return refused != Refused::Total;
+            }
+        };
+        match detach(socket) {
+            Ok(socket) => self.hand_over(Incoming::Tcp(socket), (peer, false), permit),
+            Err(error) => debug!(%peer, %error, "connection lost before it was accepted"),
+        }
+        true
+    }
+
+    fn refuse(&self, peer: SocketAddr, refused: Refused) {
+        self.metrics.refused(refused);
+        debug!(%peer, ?refused, "connection refused: limit reached");
+    }
+
+    /// Sends a client to the shard with the fewest clients.
+    fn hand_over(&mut self, socket: Incoming, (peer, is_ours): (SocketAddr, bool), permit: Permit) {
+        let Some(shard) = self.shards.iter().min_by_key(|shard| shard.clients()) else {
+            return;
+        };
+        self.seed = next_seed(self.seed);
+        shard.serve(Accepted {
+            socket,
+            peer,
+            tls: self.tls.clone(),
+            permit,
+            is_ours,
+            seed: self.seed,
+        });
+    }
+}
+
+async fn read_header(mut socket: TcpStream, peer: SocketAddr) -> Proxied {
+    let source = proxy::read(&mut socket).await;
+    (socket, peer, source)
+}
+
+/// Removes a socket from this thread's reactor.
+fn detach(socket: TcpStream) -> io::Result<std::net::TcpStream> {
+    // Media is written in batches, which Nagle's algorithm could only delay.
+    socket.set_nodelay(true)?;
+    socket.into_std()
+}

@@ -1,0 +1,106 @@
+//! RTMP inside HTTP, where nothing else gets through: over WebSockets, for pages, and as RTMPT, for old players.
+//!
+//! A tunnel is one end of a pipe. The other end is a client like any other.
+
+mod passage;
+mod post;
+mod web_socket;
+
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use access::Page;
+use axum::Router;
+use node::resolve::Addresses;
+use tokio::io::DuplexStream;
+use tokio::sync::watch;
+
+use self::passage::Passage;
+use self::post::Session;
+pub(crate) use self::web_socket::accept;
+use crate::cluster::link::LinkSetup;
+use crate::observe::metrics::Protocol;
+
+/// All tunnels of an edge. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Tunnels(Arc<Inner>);
+
+struct Inner {
+    entrance: OnceLock<Entrance>,
+    /// Sessions of RTMPT, by the name in their paths.
+    sessions: Mutex<HashMap<String, Arc<Session>>>,
+    /// The way to those of other edges.
+    passage: Passage,
+    /// Pages of other hosts that may connect; `None` if all may.
+    pages: Option<Vec<Page>>,
+}
+
+/// Takes a client in. Returns whether there is room for it.
+type Entrance = Box<dyn Fn(Entering) -> bool + Send + Sync>;
+
+/// A client that comes through a tunnel.
+pub(crate) struct Entering {
+    pub(crate) peer: SocketAddr,
+    pub(crate) protocol: Protocol,
+    pub(crate) pipe: DuplexStream,
+    /// It is the script of an application, which may do everything.
+    pub(crate) is_ours: bool,
+}
+
+/// Bytes that wait in a pipe, in each direction: as much as one write takes.
+const PIPE: usize = 256 * 1024;
+
+impl Tunnels {
+    pub(crate) fn new(pages: Option<Vec<Page>>) -> Self {
+        Self(Arc::new(Inner {
+            entrance: OnceLock::new(),
+            sessions: Mutex::default(),
+            passage: Passage::new(),
+            pages,
+        }))
+    }
+
+    /// Clients are passed on to `entrance` from now on.
+    pub(crate) fn connect(&self, entrance: impl Fn(Entering) -> bool + Send + Sync + 'static) {
+        let _ = self.0.entrance.set(Box::new(entrance));
+    }
+
+    /// Exchanges requests of RTMPT with other edges, through the origins at these addresses.
+    pub(crate) fn run(
+        &self,
+        link: LinkSetup,
+        addresses: watch::Receiver<Addresses>,
+    ) -> impl Future<Output = ()> + use<> {
+        let serve = self.serve_others();
+        self.0.passage.clone().run(link, addresses, serve)
+    }
+
+    /// The requests of RTMPT.
+    pub(crate) fn routes(&self) -> Router {
+        post::routes(self)
+    }
+
+    /// Begins a client's connection; `None` if there is no room for it.
+    fn enter(&self, peer: SocketAddr, protocol: Protocol) -> Option<DuplexStream> {
+        self.begin(peer, protocol, false)
+    }
+
+    /// Begins the connection of a script.
+    pub(crate) fn enter_ours(&self) -> Option<DuplexStream> {
+        let nowhere = (Ipv4Addr::LOCALHOST, 0).into();
+        self.begin(nowhere, Protocol::Rtmp, true)
+    }
+
+    fn begin(&self, peer: SocketAddr, protocol: Protocol, is_ours: bool) -> Option<DuplexStream> {
+        let (pipe, ours) = tokio::io::duplex(PIPE);
+        let entering = Entering {
+            peer,
+            protocol,
+            pipe,
+            is_ours,
+        };
+        let entrance = self.0.entrance.get()?;
+        entrance(entering).then_some(ours)
+    }
+}
