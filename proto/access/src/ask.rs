@@ -63,6 +63,16 @@ pub struct Question {
     pub swf_url: String,
     /// `flashVer`.
     pub flash_ver: String,
+    /// The file that an HTTP viewer requested below the stream, such as `index.m3u8`. Empty for RTMP and HTTP-FLV.
+    pub file: String,
+    /// Whether the viewer plays HLS.
+    pub is_hls: bool,
+    /// The type of a publish: `live`, `record` or `append`.
+    pub publish_type: &'static str,
+    /// The token of an `Authorization: Bearer` header, or empty.
+    pub bearer: String,
+    /// User and password of an `Authorization: Basic` header.
+    pub login: Option<(String, String)>,
 }
 
 /// What a request to the back end is about.
@@ -227,6 +237,11 @@ impl Question {
             page_url: String::new(),
             swf_url: String::new(),
             flash_ver: String::new(),
+            file: String::new(),
+            is_hls: false,
+            publish_type: "live",
+            bearer: String::new(),
+            login: None,
         }
     }
 
@@ -236,6 +251,8 @@ impl Question {
     pub fn link(&self) -> [u8; 32] {
         let verb = self.verb.to_string();
         let mut digest = Sha256::new();
+        digest.update([u8::from(self.is_hls), u8::from(self.login.is_some())]);
+        let (user, password) = self.login.clone().unwrap_or_default();
         for part in [
             verb.as_str(),
             &self.path,
@@ -244,6 +261,11 @@ impl Question {
             &self.tc_url,
             &self.page_url,
             &self.swf_url,
+            &self.file,
+            self.publish_type,
+            &self.bearer,
+            &user,
+            &password,
         ] {
             digest.update(part.len().to_be_bytes());
             digest.update(part);
