@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use http::Method;
+use model::url::encode_path;
 use serde_json::Value;
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, escaped};
+use crate::operate::Admin;
 
 /// List, deploy and reload applications with scripts, and read what they say.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -121,7 +122,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
 }
 
 async fn reload(app: &str, admin: &Admin) -> Result<(), Failure> {
-    let path = format!("/apps/{}/reload", escaped(app));
+    let path = format!("/apps/{}/reload", encode_path(app));
     let answer = parse(&admin.send(Method::POST, &path, String::new()).await?)?;
     let count = answer["instances"].as_u64().unwrap_or_default();
     let instances = if count == 1 { "instance" } else { "instances" };
@@ -135,7 +136,7 @@ async fn change(
     is_reloaded: bool,
     admin: &Admin,
 ) -> Result<(), Failure> {
-    let path = format!("/apps/{}/{how}", escaped(app));
+    let path = format!("/apps/{}/{how}", encode_path(app));
     let asked = (Method::POST, path.as_str(), files);
     let answer = parse(&admin.send_within(DEPLOY_PATIENCE, asked).await?)?;
     let version = match answer["version"].as_str() {

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::Method;
+use model::url::encode_path;
 use serde_json::Value;
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, escaped, time};
+use crate::operate::{Admin, time};
 
 /// Issue and revoke keys for publishers and players, for all edges.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -93,10 +94,10 @@ async fn run(command: &Command) -> Result<(), Failure> {
             key_file,
             admin,
         } => {
-            let mut path = format!("/keys/{}?may={}", escaped(name), escaped(may));
+            let mut path = format!("/keys/{}?may={}", encode_path(name), encode_path(may));
             for (parameter, value) in [("on", on), ("as", public)] {
                 if let Some(value) = value {
-                    path.push_str(&format!("&{parameter}={}", escaped(value)));
+                    path.push_str(&format!("&{parameter}={}", encode_path(value)));
                 }
             }
             if let Some(time) = time {
@@ -117,12 +118,12 @@ async fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Rotate { name, grace, admin } => {
             let grace = seconds(grace.unwrap_or_default());
-            let path = format!("/keys/{}/rotate?grace={grace}", escaped(name));
+            let path = format!("/keys/{}/rotate?grace={grace}", encode_path(name));
             let key = changed(admin.send(Method::POST, &path, String::new()).await?)?;
             exit::print(&format!("{key}\n"))
         }
         Command::Revoke { name, admin } => {
-            let path = format!("/keys/{}", escaped(name));
+            let path = format!("/keys/{}", encode_path(name));
             admin.send(Method::DELETE, &path, String::new()).await?;
             exit::print(&format!("revoked {name}\n"))
         }

@@ -8,11 +8,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http::{Method, StatusCode};
+use model::url::encode_path;
+use node::http::ClientSettings;
 use serde_json::Value;
-use tokio::net::TcpStream;
 
 use crate::exit::{self, Failure};
 
@@ -245,7 +244,11 @@ pub(crate) fn status(flags: &Status) -> ExitCode {
 /// Runs `selvage trace`.
 pub(crate) fn trace(flags: &Trace) -> ExitCode {
     exit::run(async {
-        let path = format!("/trace/{}?frames={}", escaped(&flags.stream), flags.frames);
+        let path = format!(
+            "/trace/{}?frames={}",
+            encode_path(&flags.stream),
+            flags.frames
+        );
         let asked = flags
             .admin
             .ask_within(TRACE_PATIENCE, (Method::POST, &path, String::new()));
@@ -271,7 +274,7 @@ pub(crate) fn kick(flags: &Kick) -> ExitCode {
     exit::run(async {
         // Parts of a second count as a whole one.
         let seconds = flags.time.unwrap_or_default().as_secs_f64().ceil();
-        let path = format!("/kick/{}?for={seconds}", escaped(&flags.what));
+        let path = format!("/kick/{}?for={seconds}", encode_path(&flags.what));
         let answer = flags.admin.send(Method::POST, &path, String::new()).await?;
         let answer: Value = serde_json::from_str(&answer)
             .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
@@ -295,17 +298,6 @@ pub(crate) fn kick(flags: &Kick) -> ExitCode {
             }
         }
     })
-}
-
-/// Percent-encodes a name for a path.
-pub(crate) fn escaped(text: &str) -> String {
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(byte);
-    text.bytes()
-        .map(|byte| match plain(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        })
-        .collect()
 }
 
 impl Admin {
@@ -434,7 +426,7 @@ fn ask_for(
     token: Option<&node::config::Secret>,
     most: usize,
 ) -> impl Future<Output = Result<(StatusCode, Bytes), Failure>> {
-    let bearer = token.map(|token| format!("Bearer {}", token.expose()));
+    let token = token.cloned();
     let path = path.to_owned();
     async move {
         let lost = |error: &dyn std::error::Error| {
@@ -448,35 +440,21 @@ fn ask_for(
             }
             SocketAddr::V4(_) | SocketAddr::V6(_) => addr,
         };
-        let io = TcpStream::connect(near).await.map_err(|e| lost(&e))?;
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(io));
-        let (mut sender, connection) = shaken.await.map_err(|e| lost(&e))?;
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, addr.to_string());
-        if let Some(bearer) = bearer {
-            request = request.header(header::AUTHORIZATION, bearer);
+        let url = reqwest::Url::parse(&format!("http://{near}{path}")).map_err(|e| lost(&e))?;
+        // The parser resolves dot segments, which would turn a name into another route.
+        if path.split('?').next() != Some(url.path()) {
+            let why = "a name must not have . or .. as a segment";
+            return Err(Failure::Usage(why.to_owned()));
         }
-        let request = request
-            .body(Full::new(body))
-            .map_err(|e| Failure::Usage(e.to_string()))?;
-        let exchange = async {
-            let response = sender.send_request(request).await.map_err(|e| lost(&e))?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), most);
-            let body = body.collect().await.map_err(|e| lost(&*e))?.to_bytes();
-            Ok((status, body))
-        };
-        // The connection must be polled while its request is pending.
-        tokio::pin!(exchange);
-        tokio::select! {
-            done = &mut exchange => done,
-            ended = connection => {
-                ended.map_err(|e| lost(&e))?;
-                exchange.await
-            }
+        let client = node::http::client(ClientSettings::default()).map_err(|e| lost(&*e))?;
+        let mut request = client.request(method, url).body(body);
+        if let Some(token) = token {
+            request = request.bearer_auth(token.expose());
         }
+        let response = request.send().await.map_err(|e| lost(&e))?;
+        let status = response.status();
+        let body = node::http::read_body(response, most).await;
+        Ok((status, body.map_err(|e| lost(&*e))?))
     }
 }
 
@@ -551,10 +529,11 @@ mod tests {
         assert!(optional_address("").unwrap().0.is_none());
     }
 
-    #[test]
-    fn names_are_percent_encoded() {
-        assert_eq!(escaped("live/a-1"), "live/a-1");
-        assert_eq!(escaped("live/к b?"), "live/%D0%BA%20b%3F");
+    #[tokio::test]
+    async fn a_name_cannot_lead_to_another_route() {
+        let asked = (Method::POST, "/kick/../drain?for=0", Bytes::new());
+        let refused = ask(([127, 0, 0, 1], 0).into(), asked, None).await;
+        assert!(matches!(refused, Err(Failure::Usage(_))));
     }
 
     #[test]

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use http::Method;
+use model::url::encode_path;
 use serde_json::Value;
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, escaped};
+use crate::operate::Admin;
 use crate::progress::clock;
 
 /// Record streams; list, import, export and delete recordings.
@@ -119,7 +120,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
             admin,
         } => export::export(stream, file, admin).await,
         Command::Delete { stream, admin } => {
-            let path = format!("/recordings/{}", escaped(stream));
+            let path = format!("/recordings/{}", encode_path(stream));
             admin.send(Method::DELETE, &path, String::new()).await?;
             exit::print(&format!("deleted {stream}\n"))
         }
@@ -128,7 +129,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
 
 /// Says whether a stream is recorded from now on. Returns whether it is live, and recorded now.
 async fn order(stream: &str, record: bool, admin: &Admin) -> Result<(bool, bool), Failure> {
-    let path = format!("/recordings/{}?record={record}", escaped(stream));
+    let path = format!("/recordings/{}?record={record}", encode_path(stream));
     let answer = admin.send(Method::POST, &path, String::new()).await?;
     let answer: Value = serde_json::from_str(&answer)
         .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;

@@ -24,10 +24,11 @@
 //! | `DELETE /recordings/live/a` | deletes the recording of a stream; at edges |
 //!
 //! Without a token it listens on the loopback only, which [`Settings::validate`] checks, and
-//! refuses requests that a browser sends on behalf of a page. With a token, each request must carry
-//! it: `Authorization: Bearer …`.
+//! refuses requests from web pages, through proxies, and for foreign host names. With a token, each
+//! request must carry it: `Authorization: Bearer …`. Wrong tokens are rate-limited by address.
 
 mod apps;
+mod guard;
 mod keys;
 mod recordings;
 
@@ -41,17 +42,19 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
+use model::url;
 use serde::{Deserialize, Serialize};
 
 pub use self::apps::{AppCommand, Apps};
+use self::guard::Guard;
 pub use self::keys::{KeyCommand, Keys, new_key};
 pub use self::recordings::{RecordingAnswer, RecordingCommand, Recordings};
 use crate::config::{Invalid, Secret, Validate};
-use crate::health::Server;
+use crate::http::Server;
 use crate::limits::TOKEN_FILE;
 use crate::shutdown::Drain;
 
@@ -213,7 +216,7 @@ impl Admin {
             let kick = kick.clone();
             async move { kicked(kick, request.uri()).await }
         };
-        let token = Arc::new(token);
+        let guard = Arc::new(Guard::new(token));
         Router::new()
             .route("/kick/{*what}", post(kick))
             .route("/trace/{*stream}", post(trace))
@@ -223,7 +226,7 @@ impl Admin {
             .merge(recordings::routes(recordings))
             .merge(apps::routes(apps))
             .layer(from_fn(move |request: Request, next: Next| {
-                let refused = refusal(token.as_ref().as_ref(), request.headers());
+                let refused = guard.refusal(&request);
                 async move {
                     match refused {
                         None => next.run(request).await,
@@ -281,29 +284,22 @@ fn number(uri: &Uri, name: &str) -> Result<Option<u32>, String> {
     let Some(query) = uri.query() else {
         return Ok(None);
     };
-    let value = query.split_once('=').filter(|(key, _)| *key == name);
-    let number = value.and_then(|(_, number)| number.parse().ok());
+    let number = only_parameter(query, name).and_then(|number| number.parse().ok());
     number
         .map(Some)
         .ok_or_else(|| format!("expected ?{name}=NUMBER"))
 }
 
+/// The decoded value of `name`, if the query has no other parameter.
+fn only_parameter(query: &str, name: &str) -> Option<String> {
+    let value = url::values(query, name).next()?;
+    (url::pairs(query).count() == 1).then(|| url::decode_form(value))
+}
+
 /// A path without percent-encoding.
 fn decoded(path: &str) -> Result<String, String> {
-    let mut rest = path.bytes();
-    let mut stream = Vec::with_capacity(path.len());
-    while let Some(byte) = rest.next() {
-        stream.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                let value = digit().zip(digit()).map(|(high, low)| high * 16 + low);
-                let value = value.and_then(|value| u8::try_from(value).ok());
-                value.ok_or("a % must be followed by two hexadecimal digits")?
-            }
-            other => other,
-        });
-    }
-    String::from_utf8(stream).map_err(|_| "the name is not UTF-8".to_owned())
+    let expected = "expected UTF-8, and two hexadecimal digits after each %";
+    Ok(url::decode_strict(path).ok_or(expected)?.into_owned())
 }
 
 /// Reads a token and trims surrounding space, such as the final newline that editors add.
@@ -337,25 +333,6 @@ pub fn token(path: &Path) -> Result<Secret, Error> {
             path: path.to_owned(),
             source,
         }
-    })
-}
-
-/// The response to a request that is refused.
-fn refusal(token: Option<&Secret>, headers: &HeaderMap) -> Option<Response> {
-    let Some(token) = token else {
-        // Web pages in a browser on this machine can reach the loopback, too.
-        let page = headers.contains_key(header::ORIGIN);
-        let text = "requests from web pages need a token; set admin.token_file\n";
-        return page.then(|| (StatusCode::FORBIDDEN, text).into_response());
-    };
-    let given = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-    let right = given.is_some_and(|given| token.is(given));
-    (!right).then(|| {
-        let how = [(header::WWW_AUTHENTICATE, "Bearer")];
-        let text = "the request has no valid token\n";
-        (StatusCode::UNAUTHORIZED, how, text).into_response()
     })
 }
 

@@ -8,8 +8,6 @@
 //!
 //! A draining process is not ready, but alive.
 
-mod serve;
-
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +20,7 @@ use tokio::sync::watch;
 
 use crate::shutdown::Drain;
 
-pub use serve::{ClientAddr, Server};
+pub use crate::http::{ClientAddr, Server};
 
 /// The state of this node's health. Clones are the same state.
 #[derive(Debug, Clone)]

@@ -30,6 +30,7 @@
 //! | [`certificate`] | a self-signed certificate for development, kept on disk |
 //! | [`admin`] | the interface for operators |
 //! | [`health`] | health for orchestrators |
+//! | [`http`] | the HTTP server and the HTTP client |
 //! | [`metrics`] | metrics for Prometheus |
 //! | [`moderation`] | fewer wake-ups of threads that pass on many frames |
 //! | [`process`] | runtime, telemetry and exit code around a role |
@@ -83,6 +84,7 @@ pub mod config;
 pub mod descriptors;
 pub mod failure;
 pub mod health;
+pub mod http;
 pub mod limits;
 pub mod link;
 pub mod metrics;

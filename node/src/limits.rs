@@ -45,15 +45,60 @@ pub const ADDRESSES_PER_NAME: usize = 256;
 /// files, names that are looked up, and the collector of traces.
 pub const DESCRIPTORS_KEPT: usize = 192;
 
-const _: () = assert!(DESCRIPTORS_KEPT >= 2 * HTTP_CONNECTIONS + 2 * 3 * 5 + 32);
+const _: () = assert!(DESCRIPTORS_KEPT >= 2 * (HTTP_CONNECTIONS + 1) + 2 * 3 * 5 + 32);
 
 /// HTTP connections of one listener: those of probes last milliseconds, and each Prometheus keeps
-/// one. Further ones wait in the kernel.
+/// one. One more is accepted and waits for a slot; further ones wait in the kernel.
 pub const HTTP_CONNECTIONS: usize = 64;
 
-/// Idle HTTP connections are closed after this time, so that silent clients do not block others. It
-/// is longer than the slowest request, `POST /trace` with 15 s.
-pub const HTTP_SILENCE: Duration = Duration::from_secs(30);
+/// A full listener closes a connection that has had no request for this long. Clients send their
+/// request right after the TCP handshake.
+pub const HTTP_EVICT_IDLE: Duration = Duration::from_millis(250);
+
+/// A full listener without idle connections closes one whose transfer has stalled for this long.
+pub const HTTP_EVICT_STALLED: Duration = Duration::from_secs(2);
+
+/// Time for the next complete request head at a public port. HLS players ask more often.
+pub const HTTP_IDLE_PUBLIC: Duration = Duration::from_secs(10);
+
+/// The same at ports for probes and operators, where scrapers keep their connection.
+pub const HTTP_IDLE_INTERNAL: Duration = Duration::from_secs(30);
+
+/// Time in which an HTTP client must read some of a response, or send [`HTTP_BODY_STEP`] bytes.
+pub const HTTP_STALL: Duration = Duration::from_secs(30);
+
+/// Bytes of a request body that count as progress, so that single bytes do not keep it open.
+pub const HTTP_BODY_STEP: usize = 16 * 1024;
+
+/// Bytes of a request head: room for a long token and cookies.
+pub const HTTP_HEAD: u32 = 16 * 1024;
+
+/// Concurrent requests of an HTTP/2 connection at a public port: a page with many players.
+pub const HTTP2_STREAMS_PUBLIC: u32 = 64;
+
+/// The same at ports for probes and operators, where each response is rendered for its request.
+pub const HTTP2_STREAMS_INTERNAL: u32 = 8;
+
+/// Send buffer of an HTTP/2 stream, and the largest slice that is added to it.
+pub const HTTP2_SEND_BUFFER: usize = 64 * 1024;
+
+/// Bytes of request bodies that an HTTP/2 connection holds before handlers read them.
+pub const HTTP2_RECEIVE_WINDOW: u32 = 256 * 1024;
+
+/// Interval of pings, which detect a lost HTTP/2 client while its responses have nothing to send.
+pub const HTTP2_PING_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Time for the answer to such a ping.
+pub const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Wrong admin tokens that an address may send at once: enough for an operator's mistakes.
+pub const ADMIN_GUESS_BURST: u32 = 10;
+
+/// After the burst, an address may try one admin token in this time.
+pub const ADMIN_GUESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Addresses whose wrong admin tokens are counted. The one with the fewest recent ones makes room.
+pub const ADMIN_GUESSERS: usize = 1024;
 
 /// Largest certificate or key file that is read: a chain with its key is some kilobytes.
 pub const PEM_FILE: u64 = 1 << 20;

@@ -9,12 +9,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use http::Method;
 use indicatif::ProgressBar;
+use model::url::encode_path;
 use recording::limits::FILE_BYTES_MAX;
 use recording::{Content, Entry, Exporter, Format, Piece, Timeline};
 use serde_json::Value;
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, escaped};
+use crate::operate::Admin;
 use crate::progress::clock;
 
 /// How long a part may take to arrive.
@@ -121,7 +122,7 @@ impl Source<'_> {
     }
 
     async fn timeline(&self) -> Result<(Timeline, bool), Failure> {
-        let path = format!("/recordings/{}", escaped(self.stream));
+        let path = format!("/recordings/{}", encode_path(self.stream));
         let answer = self.admin.send(Method::GET, &path, "").await;
         let answer = answer.map_err(|failure| {
             if let Failure::Unhealthy(why) = failure {
@@ -139,7 +140,7 @@ impl Source<'_> {
 
     /// The content of a part; `None` if no origin has it.
     async fn content(&self, entry: &Entry) -> Result<Option<Content>, Failure> {
-        let path = format!("/recordings/{}/{}", escaped(self.stream), entry.piece);
+        let path = format!("/recordings/{}/{}", encode_path(self.stream), entry.piece);
         let most = usize::try_from(FILE_BYTES_MAX).unwrap_or(usize::MAX);
         let file = self.admin.load(PATIENCE, &path, most).await?;
         Ok(file.and_then(|file| Content::read(&entry.piece, BytesMut::from(file)).ok()))

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use http::Method;
 use indicatif::ProgressBar;
+use model::url::encode_path;
 use recording::Importer;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, escaped};
+use crate::operate::Admin;
 use crate::progress::{Progress, clock};
 use crate::tags::Tags;
 
@@ -85,7 +86,7 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
             }
         };
         for part in parts {
-            let path = format!("/recordings/{}/{}", escaped(stream), part.piece);
+            let path = format!("/recordings/{}/{}", encode_path(stream), part.piece);
             let asked = (Method::PUT, path.as_str(), part.data.concat());
             admin.send_within(PATIENCE, asked).await?;
         }

@@ -35,7 +35,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
     // Processes. `node` has what they share, and no protocol.
-    ("node", &[]),
+    ("node", &["model"]),
     ("script", &["amf"]),
     (
         "client",

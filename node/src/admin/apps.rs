@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path, RawQuery};
 use axum::routing::{get, post};
 
-use super::{NotFollowed, answered};
+use super::{NotFollowed, answered, only_parameter};
 
 /// What an operator does with applications.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(super) fn routes(apps: Option<Apps>) -> Router {
     };
     let log = move |RawQuery(query): RawQuery| {
         let query = query.unwrap_or_default();
-        let after = query.strip_prefix("after=").unwrap_or_default().to_owned();
+        let after = only_parameter(&query, "after").unwrap_or_default();
         log(AppCommand::Log { after })
     };
     Router::new()

@@ -10,7 +10,7 @@ use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get};
 
-use super::{NotFollowed, answered};
+use super::{NotFollowed, answered, only_parameter};
 
 /// What an operator does with recordings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,11 +80,7 @@ pub(super) fn routes(recordings: Option<Recordings>) -> Router {
     let (list, store, read) = (follow.clone(), follow.clone(), follow.clone());
     let order = follow.clone();
     let order = move |Path(stream), RawQuery(query): RawQuery| {
-        let record = match query.as_deref() {
-            Some("record=true") => Some(true),
-            Some("record=false") => Some(false),
-            Some(_) | None => None,
-        };
+        let record = query.and_then(|query| only_parameter(&query, "record")?.parse().ok());
         async move {
             match record {
                 Some(record) => order(RecordingCommand::Order { stream, record }).await,

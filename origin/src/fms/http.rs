@@ -1,19 +1,15 @@
 //! Calls over HTTP: `GET /admin/METHOD?auser=NAME&apswd=PASSWORD&ARGUMENT=VALUE`.
 
-use std::convert::Infallible;
-use std::io;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request};
+use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use model::url;
 use node::config::Secret;
-use tokio::net::TcpStream;
+use node::http::ClientAddr;
 use tracing::info;
 
 use super::arguments::Arguments;
@@ -21,35 +17,20 @@ use super::info::{Code, Info, REJECTED};
 use super::listener::Service;
 use super::methods::Caller;
 
-/// How long a client may take to send a request, and how long a connection may be without one.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Bytes of a request's head.
-const HEAD_MAX: usize = 16 * 1024;
-
-pub(super) async fn serve(socket: TcpStream, peer: SocketAddr, service: Service) -> io::Result<()> {
-    let answer = service_fn(move |request: Request<Incoming>| {
-        let service = service.clone();
-        async move { Ok::<_, Infallible>(answer(&request, peer, &service).await) }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(REQUEST_TIMEOUT)
-        .max_buf_size(HEAD_MAX)
-        .serve_connection(TokioIo::new(socket), answer);
-    connection.await.map_err(io::Error::other)
+pub(super) fn router(service: Service) -> Router {
+    Router::new().fallback(
+        async move |ConnectInfo(ClientAddr(peer)): ConnectInfo<ClientAddr>, request: Request| {
+            answer(&request.into_parts().0, peer, &service).await
+        },
+    )
 }
 
-async fn answer(
-    request: &Request<Incoming>,
-    peer: SocketAddr,
-    service: &Service,
-) -> Response<Full<Bytes>> {
-    let path = request.uri().path().trim_matches('/');
+async fn answer(request: &request::Parts, peer: SocketAddr, service: &Service) -> Response<Body> {
+    let path = request.uri.path().trim_matches('/');
     let method = path.strip_prefix("admin/");
-    let (status, body, kind) = match (request.method(), method) {
+    let (status, body, kind) = match (&request.method, method) {
         (&Method::GET | &Method::HEAD, Some(method)) => {
-            let query = request.uri().query().unwrap_or_default();
+            let query = request.uri.query().unwrap_or_default();
             let info = call((method, query), peer, service).await;
             (
                 StatusCode::OK,
@@ -66,7 +47,7 @@ async fn answer(
             (StatusCode::METHOD_NOT_ALLOWED, text.into(), "text/plain")
         }
     };
-    let mut response = Response::new(Full::new(Bytes::from(body)));
+    let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -77,11 +58,12 @@ async fn answer(
 async fn call((method, query): (&str, &str), peer: SocketAddr, service: &Service) -> Info {
     let (mut name, mut password) = (String::new(), String::new());
     let mut arguments = Vec::new();
-    for (key, value) in form_urlencoded::parse(query.as_bytes()) {
+    for (key, value) in url::pairs(query) {
+        let (key, value) = (url::decode_form(key), url::decode_form(value));
         match key.to_ascii_lowercase().as_str() {
-            "auser" => name = value.into_owned(),
-            "apswd" => password = value.into_owned(),
-            _ => arguments.push((key.into_owned(), value.into_owned())),
+            "auser" => name = value,
+            "apswd" => password = value,
+            _ => arguments.push((key, value)),
         }
     }
     match service

@@ -42,6 +42,7 @@ pub(super) async fn serve(
     mut socket: TcpStream,
     peer: SocketAddr,
     service: Service,
+    work: node::http::Work,
 ) -> io::Result<()> {
     let seed = crate::chance();
     let mut setup = ServerSetup::new(seed);
@@ -58,6 +59,8 @@ pub(super) async fn serve(
     };
     let mut input = BytesMut::new();
     loop {
+        // A full listener may close a client that has not logged in.
+        work.set_waiting(client.caller.is_none());
         while let Some(bytes) = client.carrier.poll_transmit() {
             socket.write_all(&bytes).await?;
         }

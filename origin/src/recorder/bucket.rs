@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{StreamKey, VhostName};
-use node::tls::{self, Trust};
+use node::failure::Failure;
+use node::http::ClientSettings;
+use node::tls::Trust;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
@@ -56,23 +58,26 @@ struct Listed {
 
 /// Connects with the roots and the cryptography of all other connections.
 #[derive(Debug)]
-struct Connector(Arc<rustls::ClientConfig>);
+struct Connector(Arc<Trust>);
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> Result<HttpClient, Error> {
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured((*self.0).clone())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(TRANSFER_TIMEOUT)
-            .build();
+        let client = node::http::client(ClientSettings {
+            trust: Some(self.0.clone()),
+            timeout: Some(TRANSFER_TIMEOUT),
+            connect_timeout: Some(CONNECT_TIMEOUT),
+            redirects: Some(reqwest::redirect::Policy::default()),
+            uses_proxy: true,
+            keeps_connections: true,
+        });
         client.map(HttpClient::new).map_err(invalid)
     }
 }
 
-fn invalid(source: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn invalid(source: impl Into<Failure>) -> Error {
     Error::Generic {
         store: "S3",
-        source: Box::new(source),
+        source: source.into(),
     }
 }
 
@@ -85,10 +90,9 @@ impl Bucket {
             Some(path) => Trust::from_file(FilePath::new(&path)),
             None => Trust::public(),
         };
-        let config = trust.and_then(|trust| tls::client_config(&trust, None, &[]));
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
-            .with_http_connector(Connector(config.map_err(invalid)?))
+            .with_http_connector(Connector(trust.map_err(invalid)?))
             .with_retry(RetryConfig {
                 retry_timeout: RETRY_TIMEOUT,
                 ..RetryConfig::default()

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use model::{Epoch, StreamKey};
 use node::config::Secret;
-use node::tls::{self, Trust};
+use node::failure::Failure;
+use node::http::ClientSettings;
 use recording::Timeline;
 use reqwest::header::CONTENT_TYPE;
+use reqwest::redirect::Policy;
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::warn;
@@ -61,16 +63,17 @@ impl Notices {
     pub(super) fn start(
         address: Option<Secret>,
         elsewhere: Elsewhere,
-    ) -> Result<(Self, Sending), tls::Error> {
+    ) -> Result<(Self, Sending), Failure> {
         let Some(address) = address else {
             return Ok((Self(None), Sending(None)));
         };
-        let config = tls::client_config(&Trust::public()?, None, &[])?;
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(config)
-            .timeout(TIMEOUT)
-            .build()
-            .unwrap_or_default();
+        let client = node::http::client(ClientSettings {
+            timeout: Some(TIMEOUT),
+            redirects: Some(Policy::default()),
+            uses_proxy: true,
+            keeps_connections: true,
+            ..ClientSettings::default()
+        })?;
         let server = Server {
             address,
             client,

@@ -114,14 +114,7 @@ impl StreamKey {
     #[must_use]
     pub fn decoded(&self) -> Option<Self> {
         let path = self.path();
-        let mut parts = path.split('%');
-        let mut bytes = Vec::from(parts.next()?);
-        for part in parts {
-            let (code, rest) = part.split_at_checked(2)?;
-            bytes.push(u8::from_str_radix(code, 16).ok()?);
-            bytes.extend_from_slice(rest.as_bytes());
-        }
-        let decoded = String::from_utf8(bytes).ok()?;
+        let decoded = crate::url::decode_strict(&path)?;
         let key = Self::at_path(self.at.vhost.clone(), &decoded).ok()?;
         (key != *self).then_some(key)
     }

@@ -169,9 +169,7 @@ fn parts(text: &mut String, segment: &Segment, suffix: &str) {
 /// The client's query without the directives of HLS. What cannot stand in an address is left out.
 #[must_use]
 pub fn suffix(query: &str) -> String {
-    let pairs = query
-        .split('&')
-        .filter(|pair| !pair.is_empty() && !pair.starts_with("_HLS_"));
+    let pairs = model::url::parameters(query).filter(|pair| !pair.starts_with("_HLS_"));
     let is_safe = |c: &char| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(*c);
     let pairs: Vec<String> = pairs
         .map(|pair| pair.chars().filter(is_safe).collect())

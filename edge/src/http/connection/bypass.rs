@@ -28,21 +28,12 @@ pub(crate) struct Bypass {
 
 /// Whose turn it is to write.
 #[derive(Default)]
-pub(super) struct Turn {
+struct Turn {
     /// A body waits until hyper has written everything.
     is_wanted: AtomicBool,
     begins: Notify,
     /// A chunk was begun and not finished.
     is_within_chunk: AtomicBool,
-}
-
-impl Turn {
-    /// Hyper has written everything.
-    pub(super) fn flushed(&self) {
-        if self.is_wanted.swap(false, Ordering::Relaxed) {
-            self.begins.notify_one();
-        }
-    }
 }
 
 /// Writes a body.
@@ -58,8 +49,11 @@ impl Bypass {
         Self { socket, sent, turn }
     }
 
-    pub(super) fn turn(&self) -> Arc<Turn> {
-        self.turn.clone()
+    /// Hyper has written everything.
+    pub(super) fn flushed(&self) {
+        if self.turn.is_wanted.swap(false, Ordering::Relaxed) {
+            self.turn.begins.notify_one();
+        }
     }
 
     /// A body that `write` writes, at most until `end`. `alive` is set with each write.

@@ -1,0 +1,153 @@
+//! Serves one connection. Nothing here is generic, so hyper's server is compiled once.
+
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::ConnectInfo;
+use http::{Request, Version};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use tokio::time::{Instant, sleep_until};
+use tower::ServiceExt as _;
+use tracing::debug;
+
+use super::activity::{Activity, Protocol};
+use super::body::{RequestBody, ResponseBody, StreamExecutor};
+use super::socket::{Connection, Socket};
+use crate::limits::{
+    HTTP_HEAD, HTTP_IDLE_INTERNAL, HTTP_IDLE_PUBLIC, HTTP_STALL, HTTP2_PING_INTERVAL,
+    HTTP2_PING_TIMEOUT, HTTP2_RECEIVE_WINDOW, HTTP2_SEND_BUFFER, HTTP2_STREAMS_INTERNAL,
+    HTTP2_STREAMS_PUBLIC,
+};
+use crate::task::Boxed;
+
+/// The address of a client, for handlers: `ConnectInfo<ClientAddr>`.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientAddr(pub SocketAddr);
+
+/// The settings that depend on the kind of port.
+#[derive(Clone, Copy)]
+pub(super) struct Profile {
+    idle: Duration,
+    streams: u32,
+    title_case: bool,
+}
+
+/// Ports for viewers and publishers.
+const PUBLIC: Profile = Profile {
+    idle: HTTP_IDLE_PUBLIC,
+    streams: HTTP2_STREAMS_PUBLIC,
+    // RTMPT players do not recognize other header names.
+    title_case: true,
+};
+
+/// Ports for probes and operators.
+pub(super) const INTERNAL: Profile = Profile {
+    idle: HTTP_IDLE_INTERNAL,
+    streams: HTTP2_STREAMS_INTERNAL,
+    title_case: false,
+};
+
+/// Serves a connection of a public port until it ends, times out, or is upgraded to a WebSocket. The caller limits the
+/// number of connections.
+pub fn serve(connection: Connection, router: Router) -> Boxed<'static, ()> {
+    let stop = Box::pin(pending());
+    Box::pin(run(connection, router, PUBLIC, Activity::new(), stop))
+}
+
+/// After `stop`, completes the running requests and accepts no others.
+pub(super) async fn run(
+    connection: Connection,
+    router: Router,
+    profile: Profile,
+    activity: Arc<Activity>,
+    stop: Boxed<'static, ()>,
+) {
+    let (peer, hooks, requests) = (connection.peer, connection.hooks.clone(), activity.clone());
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let version = request.version();
+        let protocol = match version == Version::HTTP_2 {
+            true => Protocol::Http2,
+            false => Protocol::Http1,
+        };
+        requests.state().protocol = Some(protocol);
+        let work = Arc::new(requests.begin());
+        let extensions = request.extensions_mut();
+        extensions.insert(ConnectInfo(ClientAddr(peer)));
+        hooks.extend(version, extensions);
+        let request = request.map(|body| RequestBody::wrap(body, &work));
+        let response = router.clone().oneshot(request);
+        async move {
+            let Ok(response) = response.await;
+            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, work, protocol)))
+        }
+    });
+    let builder = builder(profile);
+    let io = TokioIo::new(Socket::new(connection, activity.clone()));
+    let mut serving = pin!(builder.serve_connection_with_upgrades(io, service));
+    let mut ended = tokio::select! {
+        biased;
+        ended = &mut serving => Some(ended),
+        () = idle(&activity, profile.idle) => None,
+        () = stop => None,
+    };
+    if ended.is_none() && activity.state().protocol.is_some() {
+        // The end of a response may still be queued. An HTTP/2 client can ignore GOAWAY, hence the second timeout.
+        serving.as_mut().graceful_shutdown();
+        ended = tokio::select! {
+            biased;
+            ended = &mut serving => Some(ended),
+            () = idle(&activity, HTTP_STALL) => None,
+        };
+    }
+    if let Some(Err(error)) = ended {
+        debug!(%peer, %error, "an HTTP connection was interrupted");
+    }
+}
+
+fn builder(profile: Profile) -> Builder<StreamExecutor> {
+    let mut builder = Builder::new(StreamExecutor);
+    builder
+        .http1()
+        .title_case_headers(profile.title_case)
+        .timer(TokioTimer::new())
+        .header_read_timeout(profile.idle)
+        .max_buf_size(HTTP_HEAD as usize);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(HTTP2_PING_INTERVAL)
+        .keep_alive_timeout(HTTP2_PING_TIMEOUT)
+        .max_header_list_size(HTTP_HEAD)
+        .max_concurrent_streams(profile.streams)
+        .max_send_buf_size(HTTP2_SEND_BUFFER)
+        .initial_connection_window_size(HTTP2_RECEIVE_WINDOW)
+        .initial_stream_window_size(HTTP2_RECEIVE_WINDOW);
+    builder
+}
+
+/// Resolves when the connection has had no request for `time`. Hyper has such a timeout only for HTTP/1, and only
+/// after it has recognized the protocol.
+async fn idle(activity: &Activity, time: Duration) {
+    loop {
+        let (state, now) = (*activity.state(), Instant::now());
+        if state.protocol == Some(Protocol::Http1) {
+            return pending().await;
+        }
+        let since = if state.open == 0 { state.since } else { now };
+        if since + time <= now {
+            return;
+        }
+        sleep_until(since + time).await;
+    }
+}

@@ -1,0 +1,158 @@
+//! The byte stream under an HTTP connection.
+
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use http::{Extensions, Version};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use super::activity::Activity;
+use crate::limits::HTTP_STALL;
+
+/// A byte stream.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// Lets the owner of a connection observe it. The hooks are dropped with the socket, which may outlive HTTP as a
+/// WebSocket, so they can hold a permit.
+pub trait Hooks: Send + Sync {
+    /// Adds to a request what its handler needs to know about the connection.
+    fn extend(&self, _version: Version, _extensions: &mut Extensions) {}
+
+    /// The socket has accepted this many bytes.
+    fn sent(&self, _bytes: usize) {}
+
+    /// The server has written everything that it had buffered.
+    fn flushed(&self) {}
+}
+
+/// An accepted connection.
+pub struct Connection {
+    /// Its bytes, after TLS.
+    pub io: Box<dyn Io>,
+    /// A byte that was already read from `io` to recognize the protocol.
+    pub first: Option<u8>,
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The owner's hooks.
+    pub hooks: Arc<dyn Hooks>,
+}
+
+/// A timer that starts when it is first polled, and expires after [`HTTP_STALL`].
+#[derive(Default)]
+pub(super) struct Stall(Option<Pin<Box<Sleep>>>);
+
+impl Stall {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        let timer = self.0.get_or_insert_with(|| Box::pin(sleep(HTTP_STALL)));
+        ready!(timer.as_mut().poll(cx));
+        Poll::Ready(io::ErrorKind::TimedOut.into())
+    }
+
+    pub(super) fn reset(&mut self) {
+        self.0 = None;
+    }
+}
+
+/// Fails if the client accepts no byte for [`HTTP_STALL`].
+pub(super) struct Socket {
+    connection: Connection,
+    activity: Arc<Activity>,
+    writing: Stall,
+    /// TLS accepts writes into its buffer, and then waits in a flush.
+    flushing: Stall,
+}
+
+impl Socket {
+    pub(super) fn new(connection: Connection, activity: Arc<Activity>) -> Self {
+        Self {
+            connection,
+            activity,
+            writing: Stall::default(),
+            flushing: Stall::default(),
+        }
+    }
+
+    fn check_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        self.activity.wrote(written.is_ready());
+        let Poll::Ready(bytes) = written? else {
+            return self.writing.poll(cx).map(Err);
+        };
+        self.writing.reset();
+        self.flushing.reset();
+        self.connection.hooks.sent(bytes);
+        Poll::Ready(Ok(bytes))
+    }
+
+    fn check_flush(
+        &mut self,
+        cx: &mut Context<'_>,
+        flushed: Poll<io::Result<()>>,
+    ) -> Poll<io::Result<()>> {
+        if flushed.is_pending() {
+            return self.flushing.poll(cx).map(Err);
+        }
+        self.flushing.reset();
+        flushed
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let Some(first) = self.connection.first.take_if(|_| into.remaining() > 0) {
+            into.put_slice(&[first]);
+            return Poll::Ready(Ok(()));
+        }
+        Pin::new(&mut self.connection.io).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.connection.io).poll_write(cx, from);
+        self.check_write(cx, written)
+    }
+
+    /// Without it, hyper copies all parts of a response into one buffer.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.connection.io).poll_write_vectored(cx, from);
+        self.check_write(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.connection.io.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.connection.io).poll_flush(cx);
+        ready!(self.check_flush(cx, flushed))?;
+        self.connection.hooks.flushed();
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let closed = Pin::new(&mut self.connection.io).poll_shutdown(cx);
+        self.check_flush(cx, closed)
+    }
+}
