@@ -7,6 +7,7 @@ mod issued;
 mod key_set;
 mod loading;
 mod places;
+mod token_keys;
 mod tokens;
 
 use std::net::IpAddr;

@@ -14,8 +14,9 @@ use std::time::Duration;
 use node::config::Secret;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::access::http_url;
 pub(crate) use self::access::read_file;
-pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Style, TokenRules};
+pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Method, Style, TokenRules};
 pub use self::coalesce::Coalesce;
 pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};

@@ -22,6 +22,8 @@ pub(crate) enum Section {
     Certificate(Vec<u8>, String),
     /// A private key in the clear, as tidy PEM.
     Key(String),
+    /// A public key in DER: `SubjectPublicKeyInfo`, or PKCS #1.
+    PublicKey(Vec<u8>),
     /// A private key that needs a password.
     EncryptedKey,
     /// Something else, as a phrase.
@@ -33,7 +35,7 @@ impl Section {
     pub(crate) fn pem(&self) -> Option<&str> {
         match self {
             Self::Certificate(_, pem) | Self::Key(pem) => Some(pem),
-            Self::EncryptedKey | Self::Other(_) => None,
+            Self::PublicKey(_) | Self::EncryptedKey | Self::Other(_) => None,
         }
     }
 }
@@ -109,6 +111,19 @@ pub(crate) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
     Ok(found)
 }
 
+/// The DER of each public key and certificate in a PEM text. Other sections are skipped.
+///
+/// # Errors
+/// The text is not valid PEM.
+pub fn public_sections(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
+    let der = |section| match section {
+        Section::PublicKey(der) | Section::Certificate(der, _) => Some(der),
+        Section::Key(_) | Section::EncryptedKey | Section::Other(_) => None,
+    };
+    let found = sections(text.as_bytes())?;
+    Ok(found.into_iter().filter_map(der).collect())
+}
+
 fn section(label: &str, body: &str) -> Result<Section, Flaw> {
     let label = match label {
         "CERTIFICATE" | "X509 CERTIFICATE" => "CERTIFICATE",
@@ -121,7 +136,7 @@ fn section(label: &str, body: &str) -> Result<Section, Flaw> {
         }
         "ENCRYPTED PRIVATE KEY" => return Ok(Section::EncryptedKey),
         "OPENSSH PRIVATE KEY" => return Ok(Section::Other("a key of OpenSSH")),
-        "PUBLIC KEY" | "RSA PUBLIC KEY" => return Ok(Section::Other("a public key")),
+        "PUBLIC KEY" | "RSA PUBLIC KEY" => "PUBLIC KEY",
         "CERTIFICATE REQUEST" | "NEW CERTIFICATE REQUEST" => {
             return Ok(Section::Other("a request for a certificate"));
         }
@@ -139,6 +154,7 @@ fn section(label: &str, body: &str) -> Result<Section, Flaw> {
     let tidy = format!("{BEGIN}{label}{DASHES}\n{body}\n{END}{label}{DASHES}\n");
     match <(SectionKind, Vec<u8>)>::from_pem_slice(tidy.as_bytes()) {
         Ok((SectionKind::Certificate, der)) => Ok(Section::Certificate(der, tidy)),
+        Ok((SectionKind::PublicKey, der)) => Ok(Section::PublicKey(der)),
         Ok(_) => Ok(Section::Key(tidy)),
         Err(_) => Err(Flaw::Base64),
     }
@@ -152,6 +168,7 @@ pub(crate) fn instead(found: &[Section]) -> String {
         Some(Section::Key(_) | Section::EncryptedKey) => {
             ", but a private key; are the two files swapped?".into()
         }
+        Some(Section::PublicKey(_)) => ", but a public key".into(),
         Some(Section::Other(what)) => format!(", but {what}"),
     }
 }

@@ -37,7 +37,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::pem::{self, Section};
 use crate::{config, limits};
 
-pub use crate::pem::Flaw;
+pub use crate::pem::{Flaw, public_sections};
 pub use identity::Identity;
 pub use trust::Trust;
 
@@ -338,7 +338,7 @@ fn certificates(path: &Path, file: &[u8]) -> Result<Vec<CertificateDer<'static>>
     let found = sections(path, file)?;
     let der = |section: &Section| match section {
         Section::Certificate(der, _) => Some(CertificateDer::from(der.clone())),
-        Section::Key(_) | Section::EncryptedKey | Section::Other(_) => None,
+        Section::Key(_) | Section::PublicKey(_) | Section::EncryptedKey | Section::Other(_) => None,
     };
     let chain: Vec<_> = found.iter().filter_map(der).collect();
     if chain.is_empty() {

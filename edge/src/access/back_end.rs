@@ -28,7 +28,7 @@ use self::lines::{Line, Lines};
 use self::memory::Memory;
 use super::address::{Address, Failure};
 use super::{AccessError, unix_time};
-use crate::config::{Ask, May};
+use crate::config::{Ask, May, Method};
 
 /// A back end. Clones are the same.
 #[derive(Clone, Debug)]
@@ -38,6 +38,7 @@ pub(crate) struct BackEnd(Arc<Inner>);
 struct Inner {
     addresses: Addresses,
     style: Style,
+    method: Method,
     secret: Option<Secret>,
     about: Vec<Verb>,
     timeout: Duration,
@@ -152,6 +153,7 @@ impl BackEnd {
                 record_done: other("ask.record_done_url", &config.record_done_url)?,
             },
             style: config.style.into(),
+            method: config.method,
             secret: config.secret.clone(),
             about: May::verbs(&config.about),
             timeout: config.timeout,
@@ -304,7 +306,7 @@ impl Inner {
         let address = self.addresses.asked(question.verb, about);
         let asking = async {
             let _place = self.questions.acquire().await?;
-            self.post(address, question, about).await
+            self.send(address, question, about).await
         };
         let (code, location, body) = match timeout(self.timeout, asking).await {
             Ok(Ok(response)) => response,
@@ -343,7 +345,7 @@ impl Inner {
         };
         let mut pauses = RETRIES.iter();
         loop {
-            let telling = self.post(address, question, about);
+            let telling = self.send(address, question, about);
             let failure: Failure = match timeout(self.timeout, telling).await {
                 Ok(Ok((..500, _, _))) => return,
                 Ok(Ok((code, _, _))) => format!("status {code}").into(),
@@ -359,13 +361,16 @@ impl Inner {
         }
     }
 
-    async fn post(
+    async fn send(
         &self,
         address: &Address,
         question: &Question,
         about: About,
     ) -> Result<super::address::Response, Failure> {
         let body = self.style.request(question, about, unix_time());
+        if self.method == Method::Get {
+            return address.get_form(&body).await;
+        }
         let secret = self
             .secret
             .as_ref()

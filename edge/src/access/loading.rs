@@ -14,7 +14,7 @@ use super::InForce;
 use super::address::Address;
 use super::back_end::BackEnd;
 use super::issued::Issued;
-use super::key_set;
+use super::key_set::KeySet;
 use super::tokens::Tokens;
 use crate::config::{Access, KeyFileError, read_file};
 
@@ -46,7 +46,7 @@ type Files = BTreeMap<PathBuf, String>;
 struct Servers {
     back_end: Option<BackEnd>,
     /// The keys for tokens.
-    keys: Option<watch::Receiver<String>>,
+    keys: Option<KeySet>,
 }
 
 /// Loads the rules, and keeps them up to date until the sender of their configuration is gone. Must be called within
@@ -146,10 +146,12 @@ where
 }
 
 fn read(config: &Access) -> Result<Files, KeyFileError> {
-    let files = config.files();
-    files
-        .map(|path| Ok((path.to_owned(), read_file(path)?)))
-        .collect()
+    let read = |path: &Path| match read_file(path) {
+        Ok(text) => Ok((path.to_owned(), text)),
+        Err(error) if config.tokens.key_file.as_deref() == Some(path) => Err(error.with_der_hint()),
+        Err(error) => Err(error),
+    };
+    config.files().map(read).collect()
 }
 
 fn in_force(
@@ -161,16 +163,14 @@ fn in_force(
     let text_of = |path: &Path| files.get(path).map_or("", String::as_str);
     let policy = config.policy(|path| keys_in(text_of(path)));
     let policy = policy.map_err(AccessError::Invalid)?;
-    let tokens =
-        |text: &str| Tokens::new(text, config.tokens.audience.clone(), policy.tokens.clone());
+    let (audience, about) = (config.tokens.audience.clone(), policy.tokens.clone());
     let tokens = match (&config.tokens.key_file, &servers.keys) {
         (Some(path), _) => {
             let invalid = |expected| Invalid::new("tokens.key_file", path.display(), expected);
-            let tokens = tokens(text_of(path));
+            let tokens = Tokens::new(text_of(path), audience, about);
             Some(tokens.map_err(|expected| AccessError::Invalid(invalid(expected)))?)
         }
-        // Until the first answer, no token is valid.
-        (None, Some(keys)) => tokens(&keys.borrow()).ok(),
+        (None, Some(keys)) => Some(Tokens::published(keys.clone(), audience, about)),
         (None, None) => None,
     };
     Ok(InForce {
@@ -191,7 +191,7 @@ impl Servers {
         let keys = match &tokens.key_url {
             Some(url) => {
                 let address = Address::new("tokens.key_url", url, tokens.ca.as_deref())?;
-                Some(key_set::follow(address))
+                Some(KeySet::follow(address))
             }
             None => None,
         };
@@ -200,12 +200,20 @@ impl Servers {
 
     /// Resolves when the keys for tokens have changed.
     async fn keys_changed(&mut self) {
-        let is_changed = match &mut self.keys {
-            Some(keys) => keys.changed().await.is_ok(),
-            None => false,
-        };
-        if !is_changed {
-            std::future::pending::<()>().await;
+        match &mut self.keys {
+            Some(keys) => keys.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl InForce {
+    /// Fetches the key set of `tokens.key_url` again, at a limited rate. Resolves within a few seconds; these rules then
+    /// verify tokens with the new keys, if there are any.
+    #[allow(dead_code, reason = "for the gate")]
+    pub(crate) async fn refresh_keys(&self) {
+        if let Some(tokens) = &self.tokens {
+            tokens.refresh_keys().await;
         }
     }
 }

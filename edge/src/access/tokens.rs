@@ -1,31 +1,30 @@
 //! JSON Web Tokens (RFC 7519) of another server.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Grant, Key, Network, Pattern, Verb, keys_in};
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use access::{Grant, Network, Pattern, Verb};
+use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde::Deserialize;
 
+use super::key_set::KeySet;
+use super::token_keys::{self, Family, TokenKey};
 use crate::config::May;
 
 /// Verifies tokens.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Tokens {
-    keys: Vec<(Family, DecodingKey)>,
+    keys: Keys,
     audience: Option<String>,
     /// What a token allows that does not say it.
     about: Vec<Verb>,
 }
 
-/// The algorithms that a key is good for. A public key must never be taken for a shared secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Family {
-    Secret,
-    Rsa,
-    Ec,
-    Ed,
+#[derive(Clone)]
+enum Keys {
+    File(Arc<[TokenKey]>),
+    Published(KeySet),
 }
 
 /// Bytes of a token. FFmpeg's addresses end at 1,024.
@@ -69,7 +68,7 @@ impl Texts {
 }
 
 impl Tokens {
-    /// Takes the keys of a file: a public key in PEM, a JSON Web Key Set, or shared secrets, one in each line.
+    /// Verifies with the keys in the text of a [file](token_keys::from_file).
     ///
     /// # Errors
     /// What is expected instead.
@@ -78,59 +77,56 @@ impl Tokens {
         audience: Option<String>,
         about: Vec<Verb>,
     ) -> Result<Self, &'static str> {
-        let keys = if text.contains("-----BEGIN") {
-            let pem = text.trim_start_matches('\u{feff}').as_bytes();
-            let tried = [
-                (Family::Rsa, DecodingKey::from_rsa_pem(pem)),
-                (Family::Ec, DecodingKey::from_ec_pem(pem)),
-                (Family::Ed, DecodingKey::from_ed_pem(pem)),
-            ];
-            let keys = tried
-                .into_iter()
-                .filter_map(|(family, key)| Some((family, key.ok()?)));
-            keys.take(1).collect()
-        } else if let Some(set) = key_set(text) {
-            set
-        } else {
-            let secrets = keys_in(text);
-            let key = |key: &Key| (Family::Secret, DecodingKey::from_secret(key.as_bytes()));
-            secrets.iter().map(key).collect::<Vec<_>>()
-        };
-        if keys.is_empty() {
-            return Err("a public key in PEM, a JSON Web Key Set, or a shared secret");
-        }
         Ok(Self {
-            keys,
+            keys: Keys::File(token_keys::from_file(text)?.into()),
             audience,
             about,
         })
     }
 
+    /// Verifies with the keys that a set has at the time of each call.
+    pub(super) const fn published(set: KeySet, audience: Option<String>, about: Vec<Verb>) -> Self {
+        Self {
+            keys: Keys::Published(set),
+            audience,
+            about,
+        }
+    }
+
+    /// Whether [fetching the key set again](Self::refresh_keys) might make a token valid. Never true for keys of a file.
+    #[allow(dead_code, reason = "for the gate")]
+    pub(crate) fn lacks_key_for(&self, token: &str) -> bool {
+        let Keys::Published(set) = &self.keys else {
+            return false;
+        };
+        let Some(header) = header(token) else {
+            return false;
+        };
+        let family = Family::of(header.alg);
+        let is_for_token = |key: &TokenKey| match (&header.kid, &key.id) {
+            (Some(wanted), Some(id)) => wanted == id,
+            (Some(_), None) => claims(token, header.alg, key).is_some(),
+            (None, _) => key.family == family,
+        };
+        family != Family::Secret && !set.keys().iter().any(is_for_token)
+    }
+
+    /// Fetches a published key set again; see [`KeySet::refresh`].
+    pub(crate) async fn refresh_keys(&self) {
+        if let Keys::Published(set) = &self.keys {
+            set.refresh().await;
+        }
+    }
+
     /// What a token allows a client at this address; `None` if it is not valid, or not yet.
     pub(crate) fn verify(&self, token: &str, address: IpAddr, now: Duration) -> Option<Grant> {
-        if token.len() > TOKEN_MAX {
-            return None;
-        }
-        let algorithm = decode_header(token).ok()?.alg;
-        let family = match algorithm {
-            Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => Family::Secret,
-            Algorithm::ES256 | Algorithm::ES384 => Family::Ec,
-            Algorithm::EdDSA => Family::Ed,
-            Algorithm::RS256
-            | Algorithm::RS384
-            | Algorithm::RS512
-            | Algorithm::PS256
-            | Algorithm::PS384
-            | Algorithm::PS512 => Family::Rsa,
+        let algorithm = header(token)?.alg;
+        let keys = match &self.keys {
+            Keys::File(keys) => keys.clone(),
+            Keys::Published(set) => set.keys(),
         };
-        let mut validation = Validation::new(algorithm);
-        // Times and the audience are compared below, with the time of the caller.
-        validation.required_spec_claims.clear();
-        validation.validate_exp = false;
-        validation.validate_aud = false;
-        let mut keys = self.keys.iter().filter(|(of, _)| *of == family);
-        let claims = keys.find_map(|(_, key)| decode::<Claims>(token, key, &validation).ok())?;
-        let grant = self.grant(&claims.claims, address, now)?;
+        let claims = keys.iter().find_map(|key| claims(token, algorithm, key))?;
+        let grant = self.grant(&claims, address, now)?;
         let id = token.to_owned();
         Some(Grant { id, ..grant })
     }
@@ -178,31 +174,21 @@ impl Tokens {
     }
 }
 
-/// Whether a text is a JSON Web Key Set with a usable key.
-pub(super) fn is_key_set(text: &str) -> bool {
-    key_set(text).is_some_and(|keys| !keys.is_empty())
+fn header(token: &str) -> Option<jsonwebtoken::Header> {
+    (token.len() <= TOKEN_MAX).then(|| decode_header(token).ok())?
 }
 
-/// The public keys in a JSON Web Key Set; `None` if the text is none. Keys of other kinds are skipped.
-fn key_set(text: &str) -> Option<Vec<(Family, DecodingKey)>> {
-    #[derive(Deserialize)]
-    struct Set {
-        keys: Vec<serde_json::Value>,
+/// The claims of a token that is signed with this key.
+fn claims(token: &str, algorithm: Algorithm, key: &TokenKey) -> Option<Claims> {
+    if key.family != Family::of(algorithm) {
+        return None;
     }
-    let set: Set = serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()?;
-    let key = |key| {
-        let key: Jwk = serde_json::from_value(key).ok()?;
-        let family = match key.algorithm {
-            AlgorithmParameters::RSA(_) => Family::Rsa,
-            AlgorithmParameters::EllipticCurve(_) => Family::Ec,
-            AlgorithmParameters::OctetKeyPair(_) => Family::Ed,
-            AlgorithmParameters::OctetKey(_) => return None,
-        };
-        let is_for_encryption = key.common.public_key_use == Some(PublicKeyUse::Encryption);
-        let key = DecodingKey::from_jwk(&key).ok()?;
-        (!is_for_encryption).then_some((family, key))
-    };
-    Some(set.keys.into_iter().filter_map(key).collect())
+    let mut validation = Validation::new(algorithm);
+    // The caller compares times and the audience, with its own clock.
+    validation.required_spec_claims.clear();
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    Some(decode(token, &key.key, &validation).ok()?.claims)
 }
 
 /// How far the clocks of signer and edge may be apart.
@@ -297,19 +283,47 @@ mod tests {
         assert!(Tokens::new("-----BEGIN PUBLIC KEY-----\nAAAA", None, Vec::new()).is_err());
     }
 
-    #[test]
-    fn keys_of_a_set_are_good_for_what_they_say() {
-        // The set of RFC 7517, appendix A.1, with a key of an unknown kind.
-        let ec = r#"{"kty":"EC","crv":"P-256","kid":"1",
-            "x":"MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4",
-            "y":"4Etl6SRW2YiLUrN5vfvVHuhp7x8PxltmWWlbbM4IFyM"USE}"#;
-        let (signs, encrypts) = (ec.replace("USE", ""), ec.replace("USE", ",\"use\":\"enc\""));
-        let other = r#"{"kty":"AKP","pub":"AA"}"#;
-        let of = |keys: &str| key_set(&format!("{{\"keys\":[{keys}]}}")).unwrap();
-        assert_eq!(of(&format!("{other},{signs}")).len(), 1);
-        assert!(of(&encrypts).is_empty());
-        assert!(of(r#"{"kty":"oct","k":"AAAA"}"#).is_empty());
-        assert!(key_set("a-shared-secret").is_none());
+    /// A token with this `kid`, and the set that verifies it.
+    fn issued(kid: &str) -> (String, String) {
+        use base64::Engine as _;
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        let x = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(pair.public_key_raw());
+        let set = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": kid, "x": x}]});
+        let mut header = Header::new(Algorithm::EdDSA);
+        header.kid = Some(kid.to_owned());
+        let key = EncodingKey::from_ed_der(&pair.serialize_der());
+        let token = encode(&header, &json!({"on": "live"}), &key).unwrap();
+        (token, set.to_string())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_key_id_fetches_the_set_at_a_limited_rate() {
+        // The text that the signer publishes, and the number of fetches.
+        let signer = Arc::new(std::sync::Mutex::new((String::new(), 0)));
+        let shared = signer.clone();
+        let download = move || {
+            let mut signer = shared.lock().unwrap();
+            signer.1 += 1;
+            node::task::boxed(std::future::ready(Ok(signer.0.clone())))
+        };
+        let set = KeySet::start(String::new(), Box::new(download));
+        let tokens = Tokens::published(set, None, vec![Verb::Play]);
+        tokens.refresh_keys().await;
+        let (old, new) = (issued("old"), issued("new"));
+        for (token, set) in [&old, &new] {
+            assert!(tokens.lacks_key_for(token));
+            signer.lock().unwrap().0.clone_from(set);
+            tokens.refresh_keys().await;
+            assert!(!tokens.lacks_key_for(token) && tokens.verify(token, AT, NOW).is_some());
+        }
+        assert!(tokens.verify(&old.0, AT, NOW).is_none());
+        assert!(!tokens.lacks_key_for("a.b.c") && !tokens.lacks_key_for(&signed(&json!({}))));
+        let (began, before) = (tokio::time::Instant::now(), signer.lock().unwrap().1);
+        for _ in 0..10 {
+            futures_util::future::join_all((0..100).map(|_| tokens.refresh_keys())).await;
+        }
+        assert_eq!(signer.lock().unwrap().1 - before, 10);
+        assert_eq!(began.elapsed().as_secs(), 20);
     }
 
     /// A public key as a shared secret would let everybody sign.

@@ -9,7 +9,8 @@ use access::{Key, Network, Page, Pattern, Policy, Rule, Verb};
 use node::config::{Invalid, Secret};
 use serde::{Deserialize, Serialize};
 
-pub use self::ask::{Ask, Style};
+pub(crate) use self::ask::http_url;
+pub use self::ask::{Ask, Method, Style};
 pub use self::bitrate::Bitrate;
 
 /// Access control. Everybody may play and read what no rule is about.
@@ -124,6 +125,17 @@ impl May {
 pub struct KeyFileError {
     path: PathBuf,
     source: std::io::Error,
+}
+
+impl KeyFileError {
+    /// Adds what to do if the file is no text because it is a public key in DER.
+    pub(crate) fn with_der_hint(mut self) -> Self {
+        if self.source.kind() == std::io::ErrorKind::InvalidData {
+            let hint = "convert a key in DER with `openssl pkey -pubin -inform der`";
+            self.source = std::io::Error::other(format!("{}, or {hint}", self.source));
+        }
+        self
+    }
 }
 
 impl Access {

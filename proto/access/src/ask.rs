@@ -13,9 +13,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use hmac::{KeyInit, Mac};
+use model::url::encode_path;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use url::{Host, Url};
 
+pub use self::nginx_rtmp::form_as_query;
 use crate::Verb;
 
 /// The language of a back end.
@@ -198,7 +201,7 @@ impl Style {
             Self::NginxRtmp => nginx_rtmp::answer(asked, code, location),
             Self::Srs => srs::answer(code, body),
             Self::MediaMtx => mediamtx::answer(code),
-            Self::OvenMediaEngine => ovenmediaengine::answer(code, body),
+            Self::OvenMediaEngine => ovenmediaengine::answer(asked, code, body),
         };
         match answer {
             Answer::Allowed {
@@ -281,23 +284,47 @@ impl Question {
     /// The path of its recording at the HTTP port of every edge.
     fn recording(&self) -> String {
         let path = self.renamed.as_deref().unwrap_or(&self.path);
-        let parts = path.split('/').map(text::escaped);
-        format!("/recordings/{}.flv", parts.collect::<Vec<_>>().join("/"))
+        format!("/recordings/{}.flv", encode_path(path))
     }
 
     fn ip(&self) -> String {
         self.address.to_canonical().to_string()
     }
 
-    fn value(&self, name: &str) -> &str {
-        let mut pairs = self
-            .query
-            .split('&')
-            .filter_map(|pair| pair.split_once('='));
-        let found = pairs.find(|(key, _)| *key == name);
-        found.map_or("", |(_, value)| value)
+    /// The protocol for styles that say `rtmp` for every transport of RTMP. `hls` is their name for HLS.
+    fn protocol_family(&self, hls: &'static str) -> &'static str {
+        match self.protocol {
+            _ if self.is_hls => hls,
+            "http" | "https" => "http",
+            _ => "rtmp",
+        }
+    }
+
+    /// Scheme, host and port of `tcUrl`, such as `rtmp://host:1935`. The client chooses `tcUrl`, so nothing in the
+    /// result can be read as a path or a query.
+    fn server_url(&self) -> String {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+        let url = Url::parse(&self.tc_url).ok().filter(|url| {
+            let has_plain_host = url.host().is_some_and(|host| match host {
+                Host::Domain(name) => name.bytes().all(is_plain),
+                Host::Ipv4(_) | Host::Ipv6(_) => true,
+            });
+            has_plain_host && SCHEMES.contains(&url.scheme())
+        });
+        match url {
+            Some(url) => {
+                let server = &url[url::Position::BeforeHost..url::Position::AfterPort];
+                format!("{}://{server}", url.scheme())
+            }
+            None => "rtmp://localhost".to_owned(),
+        }
     }
 }
+
+/// The schemes with which clients reach an edge.
+const SCHEMES: [&str; 11] = [
+    "rtmp", "rtmps", "rtmpe", "rtmpt", "rtmpts", "rtmpte", "rtmfp", "http", "https", "ws", "wss",
+];
 
 impl Answer {
     /// Yes, without more.

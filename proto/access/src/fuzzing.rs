@@ -70,6 +70,8 @@ pub fn run(input: &[u8]) {
     let form = Style::NginxRtmp
         .request(&question, About::Begin, Duration::ZERO)
         .text;
-    let names = form.split('&').filter(|pair| pair.starts_with("name="));
+    let names = form
+        .split(['&', ';'])
+        .flat_map(|pair| model::url::values(pair, "name"));
     assert_eq!(names.count(), 1, "a client names its stream once");
 }

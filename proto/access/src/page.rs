@@ -28,19 +28,8 @@ impl FromStr for Page {
 }
 
 fn origin_of(url: &str) -> Option<String> {
-    let (scheme, rest) = url.trim().split_once("://")?;
-    let scheme = scheme.to_ascii_lowercase();
-    let port = match scheme.as_str() {
-        "http" => ":80",
-        "https" => ":443",
-        _ => return None,
-    };
-    let end = rest.find(['/', '?', '#', '\\']).unwrap_or(rest.len());
-    let host = rest[..end].to_ascii_lowercase();
-    // What is before an @ is no host, whatever it looks like.
-    let host = host.rsplit('@').next().unwrap_or_default();
-    let host = host.strip_suffix(port).unwrap_or(host);
-    (!host.is_empty()).then(|| format!("{scheme}://{host}"))
+    let url = url::Url::parse(url).ok()?;
+    matches!(url.scheme(), "http" | "https").then(|| url.origin().ascii_serialization())
 }
 
 #[cfg(test)]

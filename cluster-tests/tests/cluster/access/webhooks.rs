@@ -22,6 +22,8 @@ use serde_json::Value;
 /// A request to a back end.
 #[derive(Clone, Debug, Default)]
 struct Asked {
+    /// Method and target.
+    line: String,
     signature: String,
     body: String,
 }
@@ -135,7 +137,8 @@ impl BackEnd {
 
 fn read(socket: &TcpStream) -> Asked {
     let mut reader = BufReader::new(socket);
-    let (mut len, mut signature) = (0, String::new());
+    let (mut len, mut signature, mut line) = (0, String::new(), String::new());
+    reader.read_line(&mut line).unwrap();
     loop {
         let mut line = String::new();
         reader.read_line(&mut line).unwrap();
@@ -153,7 +156,11 @@ fn read(socket: &TcpStream) -> Asked {
     let mut body = vec![0; len];
     reader.read_exact(&mut body).unwrap();
     let body = String::from_utf8(body).unwrap();
-    Asked { signature, body }
+    Asked {
+        line,
+        signature,
+        body,
+    }
 }
 
 fn value(form: &str, key: &str) -> Option<String> {
@@ -225,6 +232,27 @@ fn decides(back_end: &BackEnd, edge: SocketAddr, why: &str) {
     assert_eq!(late.count(), 0, "on air before the answer");
     back_end.release();
     until("the late stream is on air", PLAYER, || late.count() > 50);
+}
+
+#[test]
+fn a_client_cannot_replace_the_fields_of_a_form_by_post_or_get() {
+    for method in ["post", "get"] {
+        let back_end = BackEnd::start(|_| Response::Now("403 Forbidden", "", ""));
+        let rules = format!("style = 'nginx-rtmp'\nmethod = '{method}'\n");
+        let (cluster, _folder) = guarded(&back_end, &rules);
+        let mut raw = Raw::connect(cluster.edges[0].addr, "live").unwrap();
+        let stream = raw.create_stream().unwrap();
+        let name = "paid?n%61me=free&app[]=free&key=k&t=1;name=free";
+        assert_eq!(raw.play(stream, name).unwrap(), "NetStream.Play.Failed");
+        let Asked { line, body, .. } = &back_end.received()[0];
+        let (begin, end) = match method {
+            "post" => ("POST /ask?key=s3cret HTTP", "&key=k&t=1%3Bname=free"),
+            _ => ("GET /ask?key=s3cret&app=live&", "&t=1%3Bname=free HTTP"),
+        };
+        let sent = format!("{line}{body}");
+        let is_as_expected = sent.starts_with(begin) && sent.contains(&format!("&reset=0{end}"));
+        assert!(is_as_expected && sent.contains("&name=paid&"), "{sent}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access::ask;
 use node::config::{Invalid, Secret};
+use reqwest::Url;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::May;
@@ -18,6 +19,8 @@ pub struct Ask {
     pub url: Option<String>,
     /// The language that it speaks.
     pub style: Style,
+    /// The HTTP method of requests in the style `nginx-rtmp`.
+    pub method: Method,
     /// What it decides about: `publish`, `play`.
     pub about: Vec<May>,
     /// How long it may take.
@@ -70,11 +73,23 @@ pub enum Style {
     OvenMediaEngine,
 }
 
+/// How a form is sent, as `notify_method` of nginx-rtmp.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Method {
+    /// In the body.
+    #[default]
+    Post,
+    /// In the query.
+    Get,
+}
+
 impl Default for Ask {
     fn default() -> Self {
         Self {
             url: None,
             style: Style::default(),
+            method: Method::default(),
             about: Vec::new(),
             timeout: Duration::from_secs(3),
             ca: None,
@@ -118,7 +133,7 @@ impl Ask {
             ("ask.record_done_url", &self.record_done_url),
         ];
         for (key, url) in std::iter::once(("ask.url", &self.url)).chain(others) {
-            if let Some(url) = url.as_ref().filter(|url| !url.starts_with("http")) {
+            if let Some(url) = url.as_ref().filter(|url| http_url(url).is_none()) {
                 let expected = "an address such as http://127.0.0.1:8000/on_publish";
                 return Err(Invalid::new(key, public(url), expected));
             }
@@ -141,6 +156,10 @@ impl Ask {
             let remember = node::config::format_duration(remember);
             let expected = "play in ask.about, because only answers about viewers are remembered";
             return Err(Invalid::new("ask.remember", remember, expected));
+        }
+        if self.method == Method::Get && self.style != Style::NginxRtmp {
+            let expected = "post, because only the style nginx-rtmp can be sent by GET";
+            return Err(Invalid::new("ask.method", "get", expected));
         }
         let style = ask::Style::from(self.style);
         if self.secret.is_some() && !style.has_signature() {
@@ -179,22 +198,24 @@ pub(super) fn without_secrets<S: Serializer>(
     url.as_deref().map(public).serialize(to)
 }
 
-/// An address without user, password and query: back ends are protected with them.
-fn public(url: &str) -> String {
-    let (address, has_query) = match url.split_once('?') {
-        Some((address, _)) => (address, true),
-        None => (url, false),
+/// Parses a URL with `http` or `https`, as the HTTP client does.
+pub(crate) fn http_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    matches!(url.scheme(), "http" | "https").then_some(url)
+}
+
+/// A URL without user, password and query, which protect webhooks. In an invalid URL, any part may be a secret.
+fn public(text: &str) -> String {
+    let Some(mut url) = http_url(text) else {
+        return "***".to_owned();
     };
-    let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
-    let (authority, _) = rest.split_once('/').unwrap_or((rest, ""));
-    let mut shown = match authority.rsplit_once('@') {
-        Some((login, _)) => format!("{scheme}://***{}", &rest[login.len()..]),
-        None => address.to_owned(),
-    };
-    if has_query {
-        shown.push_str("?***");
+    if !url.username().is_empty() || url.password().is_some() {
+        // These fail only for URLs without a host.
+        let _ = (url.set_username("***"), url.set_password(None));
     }
-    shown
+    url.set_query(url.query().map(|_| "***"));
+    url.set_fragment(None);
+    url.into()
 }
 
 /// The least time between questions about the same client.
@@ -219,6 +240,7 @@ mod tests {
         }
         for (wrong, expected) in [
             ("style = 'srs'\nsecret = 's3cret'", "ovenmediaengine"),
+            ("method = 'get'", "nginx-rtmp"),
             ("again = '0s'", "at least 1s"),
             ("remember = '10s'", "play in ask.about"),
             ("again_url = 'host:8000'", "http://127.0.0.1:8000"),
@@ -242,8 +264,9 @@ mod tests {
             ("http://host:8000/ask", "http://host:8000/ask"),
             ("http://host/ask?key=s3cret", "http://host/ask?***"),
             ("https://amy:s3cret@host/a@b", "https://***@host/a@b"),
-            ("http://amy:s3@cret@host", "http://***@host"),
-            ("s3cret@host", "://***@host"),
+            ("http://amy:s3@cret@host", "http://***@host/"),
+            ("s3cret@host", "***"),
+            ("http://amy:s3/cret@host", "***"),
         ] {
             let ask = Ask {
                 url: Some(url.to_owned()),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::Hmac;
+use model::url::{decode, encode, encode_path, sanitize_query};
 use serde_json::{Value, json};
 use sha1::Sha1;
 
@@ -25,7 +26,7 @@ pub(super) fn request(asked: &Question, about: About, now: Duration) -> Body {
                 Verb::Publish => "incoming",
                 Verb::Play | Verb::Read | Verb::Write | Verb::Peer => "outgoing",
             },
-            "protocol": asked.protocol,
+            "protocol": asked.protocol_family("llhls"),
             // OvenMediaEngine never asks again: the first question is the nearest that its back ends know.
             "status": match about {
                 About::Begin | About::Again { .. } => "opening",
@@ -46,14 +47,17 @@ pub(super) fn request(asked: &Question, about: About, now: Duration) -> Body {
     json_body(&said)
 }
 
-/// The address of a stream at the server that the client has connected to.
+/// `scheme://host/app/stream/file?query`. Slashes in the stream's name are encoded: otherwise the stream
+/// `live/room/private` would look like a file of the stream `live/room`.
 fn url(asked: &Question, path: &str) -> String {
-    let (scheme, rest) = asked.tc_url.split_once("://").unwrap_or(("rtmp", ""));
-    let host = rest.split(['/', '?']).next().unwrap_or_default();
-    let host = if host.is_empty() { "localhost" } else { host };
+    let (app, stream) = path.split_once('/').unwrap_or((path, ""));
+    let mut url = format!("{}/{}/{}", asked.server_url(), encode(app), encode(stream));
+    if !asked.file.is_empty() {
+        url = format!("{url}/{}", encode_path(&asked.file));
+    }
     match asked.query.as_str() {
-        "" => format!("{scheme}://{host}/{path}"),
-        query => format!("{scheme}://{host}/{path}?{query}"),
+        "" => url,
+        query => format!("{url}?{}", sanitize_query(query)),
     }
 }
 
@@ -63,7 +67,7 @@ pub(super) fn signature(secret: &[u8], text: &str) -> (&'static str, String) {
     ("x-ome-signature", URL_SAFE_NO_PAD.encode(mac))
 }
 
-pub(super) fn answer(code: u16, body: &[u8]) -> Answer {
+pub(super) fn answer(asked: &Question, code: u16, body: &[u8]) -> Answer {
     let said: Value = match code {
         200 => serde_json::from_slice(body).unwrap_or_default(),
         _ => Value::Null,
@@ -71,7 +75,7 @@ pub(super) fn answer(code: u16, body: &[u8]) -> Answer {
     let text = |key: &str| said.get(key).and_then(Value::as_str);
     match said.get("allowed") {
         Some(Value::Bool(true)) => {
-            let path = match text("new_url").map(path_of) {
+            let path = match text("new_url").map(|url| path_of(url, &asked.file)) {
                 Some(None) => {
                     let expected = "\"new_url\" as an address such as rtmp://host/app/stream";
                     return Answer::Unclear { expected };
@@ -95,10 +99,16 @@ pub(super) fn answer(code: u16, body: &[u8]) -> Answer {
     }
 }
 
-/// Application and stream of an address.
-fn path_of(url: &str) -> Option<String> {
-    let (_, rest) = url.split_once("://")?;
-    let (_, path) = rest.split_once('/')?;
-    let path = path.split(['?', '#']).next()?.trim_matches('/');
-    path.contains('/').then(|| path.to_owned())
+/// Application and stream of `new_url`, without the file that the viewer requested or another playlist.
+fn path_of(url: &str, file: &str) -> Option<String> {
+    let url = url::Url::parse(url).ok().filter(url::Url::has_host)?;
+    let path = url.path().trim_matches('/');
+    let is_file =
+        |last: &str| !file.is_empty() && (decode(last) == file || last.ends_with(".m3u8"));
+    let path = match path.rsplit_once('/') {
+        Some((stream, last)) if stream.contains('/') && is_file(last) => stream,
+        Some(_) => path,
+        None => return None,
+    };
+    Some(decode(path).into_owned())
 }

@@ -27,6 +27,13 @@ pub(super) fn request(asked: &Question, about: About) -> Body {
         "client": asked.client.to_string(),
         "epoch": asked.epoch,
     });
+    if !asked.bearer.is_empty() {
+        said["token"] = Value::from(asked.bearer.as_str());
+    }
+    if let Some((user, password)) = &asked.login {
+        said["user"] = Value::from(user.as_str());
+        said["password"] = Value::from(password.as_str());
+    }
     if is_again {
         said["again"] = Value::Bool(true);
     }

@@ -1,5 +1,6 @@
 //! JSON as SRS sends it to `http_hooks`.
 
+use model::url::{encode_path, sanitize_query};
 use serde_json::{Value, json};
 
 use super::{About, Answer, Body, Question, json_body};
@@ -26,7 +27,7 @@ pub(super) fn request(asked: &Question, about: About) -> Body {
         "app": app,
         "stream": name,
         "param": param,
-        "tcUrl": asked.tc_url,
+        "tcUrl": tc_url(asked, app),
         "pageUrl": asked.page_url,
         "stream_url": format!("/{}", asked.path),
         "stream_id": asked.path,
@@ -38,6 +39,15 @@ pub(super) fn request(asked: &Question, about: About) -> Body {
         said["file"] = Value::from(asked.recording());
     }
     json_body(&said)
+}
+
+/// SRS takes the application from `tcUrl`, so its webhooks may rely on the two being the same.
+fn tc_url(asked: &Question, app: &str) -> String {
+    let url = format!("{}/{}", asked.server_url(), encode_path(app));
+    match asked.tc_url.split_once('?') {
+        Some((_, query)) => format!("{url}?{}", sanitize_query(query)),
+        None => url,
+    }
 }
 
 pub(super) fn answer(code: u16, body: &[u8]) -> Answer {

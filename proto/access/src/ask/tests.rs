@@ -84,7 +84,7 @@ fn ovenmediaengine_sends_addresses() {
             "direction": "incoming",
             "protocol": "rtmp",
             "status": "opening",
-            "url": "rtmp://host:1935/live/room/a?token=t",
+            "url": "rtmp://host:1935/live/room%2Fa?token=t",
             "time": "2021-05-12T13:45:00.000Z",
         },
     });
@@ -277,4 +277,141 @@ fn only_clients_with_the_same_link_are_asked_about_once() {
         ..first
     };
     assert_ne!(one.link(), two.link());
+}
+
+#[test]
+fn a_link_includes_the_credentials() {
+    let changes: [fn(&mut Question); 6] = [
+        |it| it.bearer.push('t'),
+        |it| it.login = Some(("a".to_owned(), "b".to_owned())),
+        |it| it.login = Some(("a".to_owned(), "c".to_owned())),
+        |it| it.file.push('f'),
+        |it| it.is_hls = true,
+        |it| it.publish_type = "record",
+    ];
+    let mut links = std::collections::BTreeSet::from([asked().link()]);
+    for change in changes {
+        let mut other = asked();
+        change(&mut other);
+        assert!(links.insert(other.link()));
+    }
+}
+
+fn form(query: &str) -> Body {
+    let mut asked = asked();
+    (asked.query, asked.publish_type) = (query.to_owned(), "record");
+    Style::NginxRtmp.request(&asked, About::Begin, NOW)
+}
+
+#[test]
+fn a_query_replaces_no_field_of_a_form() {
+    let own = form("").text;
+    assert!(own.ends_with("&type=record"), "{own}");
+    for (field, _) in model::url::pairs(&own).chain([("_method", "")]) {
+        let (first, rest) = (field.as_bytes()[0], &field[1..]);
+        for name in [
+            field.to_uppercase(),
+            format!("%{first:02x}{rest}"),
+            format!("%25{first:02x}{rest}"),
+            format!("%u00{first:02x}{rest}"),
+            format!("+{field}"),
+            format!("%20{field}"),
+            format!("{field}%00x"),
+            format!("{field}[]"),
+            format!("{field}%5Bx%5D"),
+            format!("[{field}]"),
+            format!("{field}.x"),
+        ] {
+            assert_eq!(form(&format!("{name}=x&{name}")).text, own, "{name}");
+        }
+    }
+    assert_eq!(form(".method=x&\u{17f}wfurl=x").text, own);
+    let kept = "app_id=1&username=a+b%40&sig=a/b==&ids[]=1&time=5&method=x&flag";
+    assert_eq!(form(kept).text, format!("{own}&{kept}"));
+    assert_eq!(form("a=1;name=x#").text, format!("{own}&a=1%3Bname=x%23"));
+}
+
+#[test]
+fn a_query_replaces_no_parameter_of_the_webhook_url() {
+    let query = form_as_query("api_key=s", &form("api_key=1&api.key=2&api+key[]=3&t=4"));
+    assert_eq!(query, format!("api_key=s&{}&t=4", form("").text));
+}
+
+#[test]
+fn only_the_stream_decides_the_path_of_a_url() {
+    let mut asked = asked();
+    (asked.path, asked.query) = ("live/free#?/%2e".to_owned(), "a#b".to_owned());
+    for (tc_url, server) in [
+        ("rtmp://host/live/free?://x", "rtmp://host"),
+        ("rtmps://u:p@[::1]:443/other", "rtmps://[::1]:443"),
+        ("rtmp://host#/live", "rtmp://host"),
+        ("http://host\\live\\free/live", "http://host"),
+        ("x/live/free?://host/live", "rtmp://localhost"),
+        ("rtmp://host%2Flive%2Ffree/live", "rtmp://localhost"),
+        ("", "rtmp://localhost"),
+    ] {
+        asked.tc_url = tc_url.to_owned();
+        let url = &said(Style::OvenMediaEngine, &asked, About::Begin)["request"]["url"];
+        assert_eq!(*url, format!("{server}/live/free%23%3F%2F%252e?a%23b"));
+        let srs = said(Style::Srs, &asked, About::Begin);
+        let url = srs["tcUrl"].as_str().unwrap().split('?').next().unwrap();
+        assert_eq!(url, format!("{server}/live/free%23%3F"));
+    }
+}
+
+fn hls_viewer() -> Question {
+    Question {
+        path: "live/a".to_owned(),
+        protocol: "http",
+        tc_url: "http://host:1935/live".to_owned(),
+        file: "index.m3u8".to_owned(),
+        is_hls: true,
+        ..Question::new(Verb::Play, [192, 0, 2, 1].into())
+    }
+}
+
+#[test]
+fn ovenmediaengine_names_the_file_of_an_hls_viewer() {
+    let request = &said(Style::OvenMediaEngine, &hls_viewer(), About::Begin)["request"];
+    assert_eq!(request["protocol"], "llhls");
+    assert_eq!(request["url"], "http://host:1935/live/a/index.m3u8");
+    for (new, path) in [
+        ("app/b/index.m3u8", "app/b"),
+        ("app/b/llhls.m3u8?a=b", "app/b"),
+        ("app/b", "app/b"),
+        ("app/room%2Fb%20c/index.m3u8", "app/room/b c"),
+    ] {
+        let body = format!(r#"{{"allowed":true,"new_url":"http://host/{new}"}}"#);
+        let answer = Style::OvenMediaEngine.answer(&hls_viewer(), 200, None, body.as_bytes());
+        let (path, lasts) = (Some(path.to_owned()), None);
+        assert_eq!(answer, Answer::Allowed { path, lasts });
+    }
+}
+
+/// The decoding and the precedence are those of MediaMTX 1.17.1.
+#[test]
+fn mediamtx_decodes_credentials_and_sends_a_uuid() {
+    let credentials = |style, asked: &Question| {
+        let said = said(style, asked, About::Begin);
+        ["user", "password", "token"].map(|key| said[key].as_str().unwrap_or("-").to_owned())
+    };
+    let mut asked = hls_viewer();
+    asked.query = "user=a%40b+c&pass=p%26q+r&user=second".to_owned();
+    assert_eq!(credentials(Style::MediaMtx, &asked), ["a@b c", "p&q r", ""]);
+    assert_eq!(credentials(Style::Selvage, &asked), ["-", "-", "-"]);
+    asked.bearer = "u:p".to_owned();
+    assert_eq!(credentials(Style::MediaMtx, &asked), ["u", "p", ""]);
+    asked.bearer = "tok".to_owned();
+    asked.login = Some(("amy".to_owned(), "s%20x".to_owned()));
+    for style in [Style::MediaMtx, Style::Selvage] {
+        assert_eq!(credentials(style, &asked), ["amy", "s%20x", "tok"]);
+    }
+    let first = said(Style::MediaMtx, &asked, About::Begin);
+    assert_eq!(first["protocol"], "hls");
+    let groups: Vec<_> = first["id"].as_str().unwrap().split('-').collect();
+    assert!(groups.iter().map(|it| it.len()).eq([8, 4, 4, 4, 12]));
+    assert!(groups[2].starts_with('4'));
+    assert_eq!(said(Style::MediaMtx, &asked, AGAIN)["id"], first["id"]);
+    asked.client += 1;
+    assert_ne!(said(Style::MediaMtx, &asked, AGAIN)["id"], first["id"]);
 }

@@ -1,4 +1,4 @@
-//! Times and names as back ends write and read them.
+//! Times as back ends write and read them.
 
 use std::time::Duration;
 
@@ -59,20 +59,6 @@ pub(super) fn iso8601(now: Duration) -> String {
         "{year}-{month:02}-{:02}T{hours:02}:{minutes:02}:{seconds:02}.{millis:03}Z",
         days + 1
     )
-}
-
-/// Percent-encoding for forms and for parts of paths.
-pub(super) fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(char::from(byte));
-            }
-            other => out.push_str(&format!("%{other:02X}")),
-        }
-    }
-    out
 }
 
 #[cfg(test)]
