@@ -209,9 +209,9 @@ fn push(addr: SocketAddr, name: &str) -> Process {
 #[track_caller]
 fn says(ffmpeg: &mut Process, why: &str) {
     until(&format!("FFmpeg ends: {why}"), PLAYER, || {
-        ffmpeg.ended().is_some()
+        // Its last lines may be collected after it has ended.
+        ffmpeg.ended().is_some() && ffmpeg.stderr().contains(why)
     });
-    assert!(ffmpeg.stderr().contains(why), "{why}: {}", ffmpeg.stderr());
 }
 
 /// What FFmpeg prints if the back end gives no reason.
