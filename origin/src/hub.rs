@@ -54,6 +54,12 @@ struct Streams {
 }
 
 impl Streams {
+    /// Whether a publication holds the stream here, or is in its grace period.
+    fn is_held(&self, key: &StreamKey) -> bool {
+        let stream = self.by_key.get(key);
+        stream.is_some_and(|stream| stream.lock().is_held())
+    }
+
     /// Whether the log has ended this publish. An epoch is at least the number of the entry that
     /// granted it: an unknown epoch up to the applied entry is over, a greater one may not be
     /// applied here yet.
@@ -193,7 +199,10 @@ impl Hub {
         if streams.is_over(&key, claimed.epoch) {
             return Err(Reason::Superseded.into());
         }
-        let stream = self.stream(&mut streams, key)?;
+        if self.published() >= self.limits.streams && !streams.is_held(&key) {
+            return Err(Reason::Limit.into());
+        }
+        let stream = self.stream(&mut streams, key);
         let answer = self.with(&stream, |stream| stream.publish(by, claimed));
         drop(streams);
         let grant = answer?;
@@ -373,7 +382,7 @@ impl Hub {
     /// Subscribes an output to a stream, which need not be published.
     ///
     /// # Errors
-    /// The limit of streams is reached.
+    /// The stream is not published, and viewers already wait for `limits.streams` other names.
     pub fn subscribe(
         &self,
         by: SubscriberId,
@@ -382,7 +391,12 @@ impl Hub {
         output: Arc<dyn Output>,
     ) -> Result<Arc<SharedStream>, Refusal> {
         let mut streams = lock(&self.streams);
-        let stream = self.stream(&mut streams, key)?;
+        let awaited = streams.by_key.len().saturating_sub(self.published());
+        let is_known = streams.by_key.contains_key(&key) || streams.claims.contains_key(&key);
+        if !is_known && awaited >= self.limits.streams {
+            return Err(Reason::Limit.into());
+        }
+        let stream = self.stream(&mut streams, key);
         // Before the subscription, which may call `ready` at once.
         output.attached(by.id, Arc::clone(&stream));
         self.with(&stream, |stream| stream.subscribe(by, request, output));
@@ -398,6 +412,13 @@ impl Hub {
     #[must_use]
     pub fn is_claimed(&self, key: &StreamKey) -> bool {
         lock(&self.streams).claims.contains_key(key)
+    }
+
+    /// Whether a stream has a publisher, here or by the replicated log.
+    #[must_use]
+    pub fn has_publisher(&self, key: &StreamKey) -> bool {
+        let streams = lock(&self.streams);
+        streams.claims.contains_key(key) || streams.is_held(key)
     }
 
     /// Ends a subscription.
@@ -457,17 +478,14 @@ impl Hub {
         }
     }
 
-    fn stream(&self, streams: &mut Streams, key: StreamKey) -> Result<Arc<SharedStream>, Refusal> {
+    fn stream(&self, streams: &mut Streams, key: StreamKey) -> Arc<SharedStream> {
         if let Some(stream) = streams.by_key.get(&key) {
-            return Ok(Arc::clone(stream));
-        }
-        if streams.by_key.len() >= self.limits.streams {
-            return Err(Reason::Limit.into());
+            return Arc::clone(stream);
         }
         let stream = SharedStream::new(key.clone(), Stream::new(self.limits.backlog()));
         let stream = Arc::new(stream);
         streams.by_key.insert(key, Arc::clone(&stream));
-        Ok(stream)
+        stream
     }
 
     fn drop_if_idle(&self, streams: &mut Streams, stream: &Arc<SharedStream>) {

@@ -476,7 +476,7 @@ async fn an_edge_that_never_greets_is_sent_away() {
 async fn each_limit_refuses_the_one_too_many() {
     let origin = Running::with(|config| {
         config.limits.links = 2;
-        config.limits.streams = 3;
+        config.limits.streams = 2;
         config.limits.publications_per_link = 2;
         config.limits.subscriptions_per_link = 2;
     });
@@ -486,14 +486,12 @@ async fn each_limit_refuses_the_one_too_many() {
     assert_eq!(edge.publish(3, "three").await.unwrap_err(), Reason::Limit);
     edge.subscribe(1, "one", 1).await;
     edge.source(1).await;
-    edge.subscribe(2, "three", 1).await;
+    edge.subscribe(2, "two", 1).await;
     edge.source(2).await;
     edge.subscribe(3, "two", 1).await;
     assert_eq!(edge.source(3).await, (State::Refused, 0));
     let mut second = Edge::connect(&origin, "b").await;
     assert_eq!(second.publish(1, "four").await.unwrap_err(), Reason::Limit);
-    second.subscribe(1, "four", 1).await;
-    assert_eq!(second.source(1).await, (State::Refused, 0));
     let status = Edge::refused(&origin).await;
     assert_eq!(
         (status.code(), status.message()),
@@ -502,6 +500,35 @@ async fn each_limit_refuses_the_one_too_many() {
     // Released places are free again.
     edge.unpublish(2, false).await;
     assert!(edge.publish(4, "four").await.is_ok());
+}
+
+#[tokio::test]
+async fn viewers_of_absent_names_block_neither_publishers_nor_other_viewers() {
+    let origin = Running::with(|config| {
+        config.limits.streams = 2;
+        config.limits.subscriptions_per_link = 2;
+    });
+    let mut flooded = Edge::connect(&origin, "a").await;
+    for id in [1, 2] {
+        flooded.subscribe(id, &format!("absent{id}"), 1).await;
+        assert_eq!(flooded.source(id).await.0, State::Waiting);
+    }
+    let mut other = Edge::connect(&origin, "b").await;
+    other.subscribe(1, "absent3", 1).await;
+    assert_eq!(other.source(1).await.0, State::Refused);
+
+    assert!(other.publish(1, "one").await.is_ok());
+    assert!(other.publish(2, "absent1").await.is_ok());
+    // A name that has viewers is no way around the limit.
+    let third = other.publish(3, "absent2").await;
+    assert_eq!(third.unwrap_err(), Reason::Limit);
+    assert_eq!(flooded.source(1).await.0, State::Published);
+
+    // The link is full, so the subscription that still waits gives way.
+    flooded.subscribe(3, "one", 1).await;
+    assert_eq!(flooded.source(2).await.0, State::Refused);
+    assert_eq!(flooded.source(3).await.0, State::Published);
+    assert_eq!(origin.hub.streams(), 2);
 }
 
 #[tokio::test]

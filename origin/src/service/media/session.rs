@@ -15,7 +15,7 @@ use fabric::v1::source::State;
 use fabric::v1::{self, ToOrigin, to_edge, to_origin};
 use fabric::{Arrival, Invalid, LinkError, Owed, convert};
 use media::Cursor;
-use model::{EdgeId, EdgeLife, Epoch, OriginId, Position};
+use model::{EdgeId, EdgeLife, Epoch, OriginId, Position, StreamKey};
 use node::moderation;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
 use node::telemetry::{Kind, Phase, SpanPlace};
@@ -40,6 +40,8 @@ pub(super) struct Session {
     life: Option<EdgeLife>,
     publications: HashMap<u32, Publication>,
     subscriptions: HashMap<u32, Subscription>,
+    /// Subscriptions that a limit has refused. Edges repeat each of them every second.
+    refused: node::rate::Counter,
 }
 
 struct Subscription {
@@ -62,6 +64,9 @@ impl Session {
             life: None,
             publications: HashMap::new(),
             subscriptions: HashMap::new(),
+            refused: node::rate::Counter::new(
+                "subscriptions refused by limits.streams or limits.subscriptions_per_link",
+            ),
         }
     }
 
@@ -96,10 +101,7 @@ impl Session {
             }
             Body::Subscribe(subscribe) => self.subscribe(subscribe),
             Body::Unsubscribe(v1::Unsubscribe { id }) => {
-                if let Some(subscription) = self.subscriptions.remove(&id) {
-                    self.hub
-                        .unsubscribe(&subscription.stream, self.on_link(id).into());
-                }
+                self.unsubscribe(id);
                 Ok(())
             }
             Body::Credit(v1::Credit { id, bytes }) => {
@@ -396,9 +398,8 @@ impl Session {
         phase.show("selvage.stream.key", &key);
         phase.show("selvage.owner", &self.id);
         phase.set("selvage.resumed", subscribe.resume.is_some());
-        let most = self.hub.limits().subscriptions_per_link;
-        if self.subscriptions.len() >= most {
-            tracing::warn!(stream = %key, most, "refused: too many subscriptions of one link");
+        if !self.make_room_for_subscription(&key) {
+            self.refused.add(1);
             phase.fail("too many subscriptions of one link");
             self.refuse_subscription(id);
             return Ok(());
@@ -426,12 +427,39 @@ impl Session {
                 self.subscriptions.insert(id, Subscription { stream });
             }
             Err(Refusal { text, .. }) => {
-                tracing::warn!(stream = %key, text, "refused");
+                self.refused.add(1);
                 phase.fail(text);
                 self.refuse_subscription(id);
             }
         }
         Ok(())
+    }
+
+    /// Whether a subscription to `key` is allowed. At the limit, one to a published stream replaces
+    /// one without a publisher, which the edge then repeats.
+    fn make_room_for_subscription(&mut self, key: &StreamKey) -> bool {
+        if self.subscriptions.len() < self.hub.limits().subscriptions_per_link {
+            return true;
+        }
+        if !self.hub.has_publisher(key) {
+            return false;
+        }
+        let mut all = self.subscriptions.iter();
+        let Some((&waiting, _)) = all.find(|(_, it)| !self.hub.has_publisher(it.stream.key()))
+        else {
+            return false;
+        };
+        self.unsubscribe(waiting);
+        self.refused.add(1);
+        self.refuse_subscription(waiting);
+        true
+    }
+
+    fn unsubscribe(&mut self, id: u32) {
+        if let Some(subscription) = self.subscriptions.remove(&id) {
+            self.hub
+                .unsubscribe(&subscription.stream, self.on_link(id).into());
+        }
     }
 
     fn refuse(&self, id: u32, reason: Reason, text: String) {
