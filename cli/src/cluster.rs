@@ -9,7 +9,7 @@ use fabric::v1::{
     AddRequest, ClusterStatus, RemoveReply, RemoveRequest, StatusRequest, TransferRequest,
 };
 use node::config::Validate;
-use node::link::{Address, Settings, Tls};
+use node::link::{Address, SecretFile, Settings, Tls};
 use node::process::chain;
 use tonic::transport::Channel;
 
@@ -57,6 +57,23 @@ pub(crate) struct OriginArgs {
     /// Address of any origin of the cluster.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9350")]
     origin: Address,
+    /// File with the secret of the cluster, as in `link.secret_file`.
+    #[arg(
+        long,
+        env = "SELVAGE_LINK__SECRET_FILE",
+        hide_env_values = true,
+        value_name = "FILE",
+        value_parser = optional::<String>
+    )]
+    secret_file: Option<Setting<String>>,
+    /// Also connect to origins without a secret, as with `link.secret_optional`.
+    #[arg(
+        long,
+        env = "SELVAGE_LINK__SECRET_OPTIONAL",
+        hide_env_values = true,
+        value_parser = clap::builder::FalseyValueParser::new()
+    )]
+    secret_optional: bool,
     #[command(flatten)]
     tls: Certificates,
 }
@@ -146,14 +163,18 @@ pub(crate) fn main(command: &Command) -> ExitCode {
             // The cause of a failed connection is more specific.
             let below = std::error::Error::source(&status);
             let unreachable = status.code() == tonic::Code::Unavailable || below.is_some();
-            match below {
-                Some(below) => print_error(&format!(
+            match (node::link::refusal(&status), below) {
+                (Some(reason), _) => print_error(&format!(
+                    "{}: {reason}; this command takes the file as --secret-file",
+                    asked.get()
+                )),
+                (None, Some(below)) => print_error(&format!(
                     "no connection to an origin at {}: {}; give the address that the origin has \
                      as `listen`",
                     asked.get(),
                     cause(below)
                 )),
-                None => print_error(status.message()),
+                (None, None) => print_error(status.message()),
             }
             ExitCode::from(match (unknown, unreachable) {
                 (true, _) => 4,
@@ -321,7 +342,15 @@ impl OriginArgs {
         })?;
         let loaded = files.load().map_err(|error| wrong(chain(&error)))?;
         let tls = loaded.map(|mutual| mutual.client);
-        let channel = node::link::connect_tls(address, &Settings::default(), tls.as_ref())
+        let secret_file = path_of("--secret-file", self.secret_file.as_ref()).map_err(wrong)?;
+        let settings = Settings {
+            secret_file: secret_file.map(SecretFile::new),
+            secret_optional: self.secret_optional,
+            ..Settings::default()
+        };
+        let checked = settings.check_secret();
+        checked.map_err(|error| wrong(chain(&error)))?;
+        let channel = node::link::connect_tls(address, &settings, tls.as_ref())
             .map_err(|error| wrong(error.to_string()))?;
         Ok(ClusterClient::new(channel))
     }

@@ -102,6 +102,9 @@ pub enum BuildError {
     /// The certificate for links to origins, or the roots of theirs, are unusable.
     #[error("link.tls")]
     LinkTls(#[source] node::tls::Error),
+    /// The secret of links is unusable.
+    #[error(transparent)]
+    LinkSecret(#[from] node::link::SecretError),
     /// The address of an origin is invalid.
     #[error("origins")]
     Origin(#[source] node::link::BadAddress),
@@ -146,6 +149,7 @@ impl Edge {
         let id = EdgeId::new(&config.id).map_err(BuildError::Id)?;
         let entries = entries(&config, origins)?;
         let link_tls = config.link.tls.load().map_err(BuildError::LinkTls)?;
+        config.link.check_secret()?;
         let sockets = Sockets::bind(&config)?;
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);

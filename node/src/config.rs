@@ -460,7 +460,8 @@ fn redact(key: &str, value: String) -> String {
     let last = key.rsplit('.').next().unwrap_or(key);
     let hidden = ["secret", "password", "token", "_key"]
         .iter()
-        .any(|word| last.contains(word));
+        .any(|word| last.contains(word))
+        && last != "secret_optional";
     if hidden || crate::pem::is_in(&value) {
         return REDACTED.into();
     }

@@ -24,12 +24,26 @@ pub const STREAMS_PER_CONNECTION: u32 = 1024;
 /// backlog, in the kernel.
 pub const ACCEPTED_WAITING: usize = 64;
 
-/// TLS handshakes under way on one listener. Each holds some tens of kilobytes until
-/// [`HANDSHAKE_TIME`] is over.
-pub const HANDSHAKES: usize = 256;
+/// Connections of one listener that are not admitted yet. With TLS, each holds some tens of
+/// kilobytes until `link.connect_timeout` is over. A further connection displaces one of them.
+pub const HANDSHAKES: usize = 512;
 
-/// Time that a peer has for its TLS handshake.
-pub const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+/// Bytes that are read from a refused peer in order to answer its first call. The headers of a call
+/// have some hundred.
+pub const REFUSED_BYTES: u64 = 64 << 10;
+
+/// A refusal of a peer is logged as a warning once in this time.
+pub const REFUSALS_QUIET: Duration = Duration::from_secs(60);
+
+/// Warnings about refused peers in that time, so that a scan does not fill the log.
+pub const REFUSALS_LOGGED: usize = 64;
+
+/// Secrets in `link.secret_file`. A rotation needs two. The handshake has a proof for each, so a
+/// change of this number is a change of the protocol.
+pub const LINK_SECRETS: usize = 4;
+
+/// Characters of the shortest link secret. Whoever records a handshake can test guesses offline.
+pub const LINK_SECRET_MIN: usize = 16;
 
 /// Pause after a failed accept: without it, a process that has run out of file descriptors spins.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -106,7 +120,7 @@ pub const PEM_FILE: u64 = 1 << 20;
 /// Largest configuration file that is read: one with every key and its explanation has 20 kB.
 pub const CONFIGURATION_FILE: u64 = 1 << 20;
 
-/// Largest file of a token that is read: a token is some tens of bytes.
+/// Largest file of a token or of link secrets that is read: each is some tens of bytes.
 pub const TOKEN_FILE: u64 = 4096;
 
 /// Spans queued for export. The default of 2048 overflows at a thousand sessions a second, and

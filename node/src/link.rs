@@ -12,11 +12,20 @@
 //! do not depend on the transport.
 //!
 //! TLS is done here rather than by tonic, so that certificates are replaced without a restart.
+//!
+//! A [`Listener`] passes a connection to the server only after its [`Admission`] has accepted the
+//! peer: by the shared secret, which both ends prove, or by the [`Policy`] for peers without one.
 
 mod address;
+mod admission;
+mod handshake;
 mod io;
 mod listen;
+mod pending;
+mod policy;
 mod reconnect;
+mod refusals;
+mod secret;
 mod tls;
 
 use std::fmt;
@@ -34,16 +43,20 @@ use tower::service_fn;
 use crate::limits;
 
 pub use address::{Address, Addresses, BadAddress, Duplex, DuplexListener, duplex};
+pub use admission::Admission;
 pub use io::{Io, Peer};
 pub use listen::{Incoming, Listener};
+pub use policy::Policy;
 pub use reconnect::{Backoff, PerAddress, Reconnect};
+pub use refusals::{refusal, warn_if_refused};
+pub use secret::{SecretError, SecretFile};
 pub use tls::{Mutual, Tls};
 
 /// How links behave. One value serves clients and servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Timeout for establishing a connection, TLS included.
+    /// Timeout for establishing a connection, TLS and the proof of the secret included.
     #[serde(with = "crate::config::duration")]
     pub connect_timeout: Duration,
     /// How often a quiet link is pinged.
@@ -63,6 +76,35 @@ pub struct Settings {
     pub frame_size: u32,
     /// Certificates of links over TCP.
     pub tls: Tls,
+    /// File with the secret that all nodes of the cluster share.
+    pub secret_file: Option<SecretFile>,
+    /// Whether links with nodes that have no secret are still made, as if this node had none. For
+    /// introducing the secret into a running cluster.
+    pub secret_optional: bool,
+    /// Whether an origin accepts peers at public addresses that have neither secret nor certificate.
+    pub open: bool,
+}
+
+impl Settings {
+    /// Reads the secret's file, if there is one.
+    ///
+    /// # Errors
+    /// The file is unusable.
+    pub fn check_secret(&self) -> Result<(), SecretError> {
+        self.secret_file.as_ref().map_or(Ok(()), SecretFile::check)
+    }
+
+    const fn policy(&self) -> Policy {
+        if self.secret_file.is_some() && !self.secret_optional {
+            Policy::Nobody
+        } else if self.tls.ca.is_some() {
+            Policy::Certified
+        } else if self.open {
+            Policy::Everybody
+        } else {
+            Policy::Private
+        }
+    }
 }
 
 impl Default for Settings {
@@ -75,6 +117,9 @@ impl Default for Settings {
             connection_window: limits::CONNECTION_WINDOW,
             frame_size: limits::FRAME_SIZE,
             tls: Tls::default(),
+            secret_file: None,
+            secret_optional: false,
+            open: false,
         }
     }
 }
@@ -85,6 +130,15 @@ impl crate::config::Validate for Settings {
         self.tls
             .validate()
             .map_err(|invalid| invalid.within("tls"))?;
+        if self.secret_optional && self.secret_file.is_none() {
+            let expected = "false, unless link.secret_file is set";
+            return Err(Invalid::new("secret_optional", true, expected));
+        }
+        if self.open && self.policy() == Policy::Nobody {
+            let expected =
+                "false together with link.secret_file, unless link.secret_optional is set";
+            return Err(Invalid::new("open", true, expected));
+        }
         // RFC 9113, 6.5.2: SETTINGS_MAX_FRAME_SIZE and SETTINGS_INITIAL_WINDOW_SIZE.
         if !(16_384..=16_777_215).contains(&self.frame_size) {
             let value = format_bytes(self.frame_size.into());
@@ -179,7 +233,7 @@ pub fn connect_tls(
     settings: &Settings,
     tls: Option<&ClientTls>,
 ) -> Result<Channel, Error> {
-    let dialler = Dialler::new(address, tls)?;
+    let dialler = Dialler::new(address, settings, tls)?;
     Ok(endpoint(settings).connect_with_connector_lazy(dialler.into_service()))
 }
 
@@ -192,7 +246,7 @@ pub async fn dial(
     settings: &Settings,
     tls: Option<&ClientTls>,
 ) -> Result<Channel, Error> {
-    let dialler = Dialler::new(address, tls)?;
+    let dialler = Dialler::new(address, settings, tls)?;
     connect_now(endpoint(settings), dialler)
         .await
         .map_err(|source| Error::Unreachable {
@@ -239,10 +293,12 @@ fn endpoint(settings: &Settings) -> Endpoint {
 struct Dialler {
     address: Address,
     tls: Option<(TlsConnector, ServerName<'static>)>,
+    secret: Option<SecretFile>,
+    is_secret_optional: bool,
 }
 
 impl Dialler {
-    fn new(address: &Address, tls: Option<&ClientTls>) -> Result<Self, Error> {
+    fn new(address: &Address, settings: &Settings, tls: Option<&ClientTls>) -> Result<Self, Error> {
         let tls = match (address, tls) {
             (Address::Tcp(_), Some(tls)) => {
                 let name = tls.server_name.as_deref().unwrap_or_else(|| address.host());
@@ -257,15 +313,32 @@ impl Dialler {
         Ok(Self {
             address: address.clone(),
             tls,
+            secret: settings.secret_file.clone(),
+            is_secret_optional: settings.secret_optional,
         })
     }
 
+    /// Opens a connection, and proves the secret if there is one.
     async fn dial(self) -> std::io::Result<Io> {
+        let secrets = match (&self.secret, &self.address) {
+            (None, _) | (_, Address::Duplex(_)) => return self.open().await,
+            (Some(file), Address::Tcp(_) | Address::Unix(_)) => file.current().await?,
+        };
+        let mut io = self.open().await?;
+        match handshake::as_client(&mut io, &secrets).await {
+            Ok(()) => Ok(io),
+            Err(handshake::Error::NoSecret) if self.is_secret_optional => self.open().await,
+            Err(handshake::Error::Io(error)) => Err(error),
+            Err(error) => Err(std::io::Error::other(error)),
+        }
+    }
+
+    async fn open(&self) -> std::io::Result<Io> {
         match &self.address {
             Address::Tcp(host_port) => {
                 let tcp = TcpStream::connect(host_port.as_str()).await?;
                 tcp.set_nodelay(true)?;
-                match self.tls {
+                match self.tls.clone() {
                     None => Ok(Io::tcp(tcp)),
                     Some((tls, name)) => Ok(Io::tls_client(tls.connect(name, tcp).await?)),
                 }
@@ -286,7 +359,7 @@ impl Dialler {
     + 'static {
         service_fn(move |_: http::Uri| {
             let dialler = self.clone();
-            async move { dialler.dial().await.map(TokioIo::new) }
+            crate::task::boxed(async move { dialler.dial().await.map(TokioIo::new) })
         })
     }
 }

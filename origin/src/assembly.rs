@@ -10,7 +10,7 @@ use std::sync::Arc;
 use model::{NameError, NodeId, OriginId};
 use node::admin::Admin;
 use node::health::{Health, Server};
-use node::link::{Address, Listener, Mutual};
+use node::link::{Address, Admission, Listener, Mutual};
 use node::metrics::{Calls, Metrics};
 use node::resolve::Entry;
 use node::shutdown::Drain;
@@ -21,6 +21,7 @@ use crate::fms::{self, Port};
 use crate::hub::Hub;
 use crate::log::{Disk, Folder, Log, Owner, Recovered};
 use crate::raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
+use crate::status::Exposure;
 use crate::{metrics, operators, raft, service, status};
 
 /// An origin whose listeners are bound, and that does not serve yet.
@@ -37,6 +38,7 @@ pub struct Origin {
     config: Config,
     listener: Listener,
     tls: Option<Mutual>,
+    exposure: Exposure,
     http: Option<(Server, Health, Drain)>,
     admin: Option<Server>,
     fms_admin: Option<Port>,
@@ -99,6 +101,9 @@ pub enum BuildError {
     /// The certificates of links are unusable.
     #[error("link.tls")]
     Tls(#[source] node::tls::Error),
+    /// The secret of links is unusable.
+    #[error(transparent)]
+    Secret(#[from] node::link::SecretError),
     /// The log cannot be used.
     #[error("the log in {folder}")]
     Log {
@@ -217,8 +222,15 @@ impl Origin {
             Some(tls) => listener.with_tls(Arc::clone(&tls.server)),
             None => listener,
         };
+        config.link.check_secret()?;
+        let admission = Admission::new(&config.link);
+        let listener = listener.with_admission(admission.clone());
         let log = open_log(&config, disk)?;
         let grpc_addr = listener.local_addr();
+        let exposure = Exposure::new(admission, grpc_addr);
+        if let Some(warning) = exposure.warning {
+            tracing::warn!("{warning}");
+        }
         let hub = Arc::new(Hub::new(config.limits.clone(), config.publish_grace));
         let metrics = Metrics::new("origin", &config.id);
         metrics::of_hub(&metrics, &hub);
@@ -257,6 +269,7 @@ impl Origin {
             config,
             listener,
             tls,
+            exposure,
             http: None,
             admin: None,
             fms_admin: None,
@@ -273,14 +286,16 @@ impl Origin {
     fn admin_interface(&self) -> Admin {
         let (hub, raft) = (Arc::clone(&self.hub), self.raft.clone());
         let published = Arc::clone(&hub);
-        let keys = service::access::Service::new(raft.clone(), self.lead.clone());
+        let keys = service::access::Service::new(raft.clone(), self.lead.clone(), hub.limits());
+        let exposure = self.exposure.clone();
         let kicks = keys.clone();
         Admin {
             drain: self.admin_drain.clone(),
             left: Arc::new(move || published.published()),
             status: Arc::new(move || {
                 let (hub, raft) = (Arc::clone(&hub), raft.clone());
-                Box::pin(async move { status::json(&raft, &hub).await })
+                let exposure = exposure.clone();
+                Box::pin(async move { status::json(&raft, &hub, &exposure).await })
             }),
             follow: None,
             kick: Some(Arc::new(move |whom, time| {

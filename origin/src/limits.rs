@@ -17,6 +17,18 @@ pub const STREAMS_LISTED: usize = 256;
 /// Recordings that are read from the disk at a time. Each takes the memory of a piece.
 pub const PIECES_READ: usize = 16;
 
+/// Calls of peers that work on the files of recordings at a time. Each takes a thread of the
+/// blocking pool, which the Raft log needs, too. Further calls wait.
+pub const FILE_CALLS: usize = 64;
+
+/// Snapshots that are received at a time. Each takes a thread and the memory of a state. There is
+/// one leader; the others are transfers that were given up.
+pub const SNAPSHOTS_RECEIVED: usize = 4;
+
+/// Addresses that other origins have reported for themselves. Beyond, those of non-members are
+/// forgotten; origins report theirs with each connection.
+pub const REPORTED_ADDRESSES: usize = 256;
+
 /// Milliseconds of media that edges can make a stream keep. They want 16 s for the playlists of HLS.
 pub const PAST_MS_MAX: u32 = 30_000;
 
@@ -47,12 +59,13 @@ pub struct Limits {
     /// Concurrent links. An edge needs one; the rest is room for dead links that are not yet
     /// detected.
     pub links: usize,
-    /// Streams that are published or subscribed at this origin. A stream without publisher costs
-    /// some hundred bytes; this many published ones at 100 kbit/s make up the 1 Gbit/s of one node.
+    /// Streams that are published at this origin: this many at 100 kbit/s make up the 1 Gbit/s of
+    /// one node. Viewers may wait for as many other names, which cost some hundred bytes each.
     pub streams: usize,
     /// Publications of one link. As many as streams: one edge may have all publishers.
     pub publications_per_link: usize,
-    /// Subscriptions of one link. As many as streams: one edge may subscribe to all.
+    /// Subscriptions of one link. As many as streams: one edge may subscribe to all. At the limit,
+    /// a subscription to a published stream replaces one that waits for a publisher.
     pub subscriptions_per_link: usize,
     /// Queued control messages of one link. An edge that sends requests without reading the answers
     /// is disconnected. Normal bursts, such as all streams reconnecting after a failure, stay
@@ -91,6 +104,13 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Open calls of each streaming method: one for each link, as many again for dead calls that
+    /// are not yet detected, and some for other origins and for operators.
+    #[must_use]
+    pub const fn calls(&self) -> usize {
+        self.links.saturating_mul(2).saturating_add(16)
+    }
+
     /// The limits of one backlog.
     #[must_use]
     pub fn backlog(&self) -> media::Limits {
@@ -132,7 +152,7 @@ pub const FRAME_OVERHEAD: usize = 64;
 /// share each batch, and a lock is taken once for tens of frames.
 pub const QUANTUM: usize = fabric::BATCH_BYTES / 4;
 
-/// Timeout for the first message of an edge.
+/// Timeout for the first message of a call.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(QUANTUM > 0 && QUANTUM <= fabric::BATCH_BYTES);

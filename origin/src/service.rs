@@ -9,4 +9,5 @@ pub(crate) mod peers;
 pub(crate) mod raft;
 pub(crate) mod recordings;
 pub(crate) mod shared;
+mod slots;
 pub(crate) mod tunnels;

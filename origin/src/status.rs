@@ -1,8 +1,10 @@
 //! The status of the cluster for operators, as JSON.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use fabric::v1::ClusterStatus;
+use node::link::Admission;
 use serde_json::{Value, json};
 
 use crate::hub::Hub;
@@ -11,8 +13,25 @@ use crate::raft::RaftHandle;
 /// Listed streams. For more, there are the metrics.
 const STREAMS_MAX: usize = 1000;
 
+/// How well the gRPC port is protected.
+#[derive(Clone)]
+pub(crate) struct Exposure {
+    admission: Admission,
+    /// Set if other machines can connect without authentication.
+    pub(crate) warning: Option<&'static str>,
+}
+
+impl Exposure {
+    /// `addr` is the TCP address of the listener, if it has one.
+    pub(crate) fn new(admission: Admission, addr: Option<SocketAddr>) -> Self {
+        let is_reachable = addr.is_some_and(|addr| !addr.ip().to_canonical().is_loopback());
+        let warning = admission.policy().warning().filter(|_| is_reachable);
+        Self { admission, warning }
+    }
+}
+
 /// The cluster as this origin sees it.
-pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>) -> String {
+pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure) -> String {
     let status = match raft.status(false).await {
         Ok(status) => status,
         Err(status) => return format!("{}\n", json!({"error": status.message()})),
@@ -43,7 +62,7 @@ pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>) -> String {
             })
         })
         .collect();
-    let status = json!({
+    let mut status = json!({
         "node": status.name,
         "role": "origin",
         "term": status.term,
@@ -52,7 +71,11 @@ pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>) -> String {
         "origins": members(&status),
         "edges": edges,
         "streams": streams,
+        "links_without_secret": exposure.admission.without_secret(),
     });
+    if let Some(warning) = exposure.warning {
+        status["warning"] = warning.into();
+    }
     format!("{status}\n")
 }
 

@@ -5,3 +5,4 @@ mod members;
 mod pause;
 mod rolling;
 mod scale;
+mod secret;

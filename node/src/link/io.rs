@@ -9,15 +9,19 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio_rustls::{client, server};
+use tokio_rustls::{TlsAcceptor, client, server};
 use tonic::transport::server::Connected;
 
 /// One connection of a link.
 #[derive(Debug)]
 pub struct Io {
     carrier: Carrier,
+    /// Bytes that the listener has read from the carrier, and that the server must still get.
+    unread: &'static [u8],
     /// Its share of the listener's limit of links.
     _place: Option<OwnedSemaphorePermit>,
+    /// Counts it among the connections without a secret.
+    _counted: Option<Arc<()>>,
 }
 
 #[derive(Debug)]
@@ -40,45 +44,54 @@ pub struct Peer {
 }
 
 impl Io {
-    pub(super) fn tcp(io: TcpStream) -> Self {
+    const fn new(carrier: Carrier) -> Self {
         Self {
-            carrier: Carrier::Tcp(io),
+            carrier,
+            unread: &[],
             _place: None,
+            _counted: None,
         }
+    }
+
+    pub(super) const fn tcp(io: TcpStream) -> Self {
+        Self::new(Carrier::Tcp(io))
     }
 
     pub(super) fn tls_client(io: client::TlsStream<TcpStream>) -> Self {
-        Self {
-            carrier: Carrier::TlsClient(Box::new(io)),
-            _place: None,
-        }
+        Self::new(Carrier::TlsClient(Box::new(io)))
     }
 
-    pub(super) fn tls_server(io: server::TlsStream<TcpStream>) -> Self {
-        Self {
-            carrier: Carrier::TlsServer(Box::new(io)),
-            _place: None,
-        }
+    pub(super) const fn unix(io: UnixStream) -> Self {
+        Self::new(Carrier::Unix(io))
     }
 
-    pub(super) fn unix(io: UnixStream) -> Self {
-        Self {
-            carrier: Carrier::Unix(io),
-            _place: None,
-        }
+    pub(super) const fn duplex(io: DuplexStream) -> Self {
+        Self::new(Carrier::Duplex(io))
     }
 
-    pub(super) fn duplex(io: DuplexStream) -> Self {
-        Self {
-            carrier: Carrier::Duplex(io),
-            _place: None,
-        }
+    /// Runs the server's TLS handshake on a TCP connection. Other carriers are never encrypted.
+    pub(super) async fn accept_tls(self, tls: &TlsAcceptor) -> std::io::Result<Self> {
+        let Carrier::Tcp(tcp) = self.carrier else {
+            return Ok(self);
+        };
+        let carrier = Carrier::TlsServer(Box::new(tls.accept(tcp).await?));
+        Ok(Self { carrier, ..self })
     }
 
     /// The same link, which releases `place` when it ends.
     pub(super) fn at(self, place: OwnedSemaphorePermit) -> Self {
         Self {
             _place: Some(place),
+            ..self
+        }
+    }
+
+    /// The link of a peer that began with HTTP/2: `read` is read again, and the link holds a clone
+    /// of `counter`.
+    pub(super) fn without_secret(self, read: &'static [u8], counter: &Arc<()>) -> Self {
+        Self {
+            unread: read,
+            _counted: Some(Arc::clone(counter)),
             ..self
         }
     }
@@ -154,10 +167,16 @@ macro_rules! on_carrier {
 
 impl AsyncRead for Io {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
+        if !self.unread.is_empty() {
+            let (now, later) = self.unread.split_at(self.unread.len().min(buf.remaining()));
+            buf.put_slice(now);
+            self.unread = later;
+            return Poll::Ready(Ok(()));
+        }
         on_carrier!(self, io => io.poll_read(cx, buf))
     }
 }

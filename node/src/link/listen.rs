@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustls::ServerConfig;
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
 
-use super::{Address, DuplexListener, Io};
+use super::pending::Pending;
+use super::{Address, Admission, DuplexListener, Io, Settings};
 use crate::{descriptors, limits};
 
 /// A bound listener that does not accept connections yet.
@@ -23,6 +24,7 @@ use crate::{descriptors, limits};
 pub struct Listener {
     socket: Socket,
     tls: Option<Arc<ServerConfig>>,
+    admission: Admission,
 }
 
 #[derive(Debug)]
@@ -43,6 +45,14 @@ impl Drop for SocketFile {
 }
 
 impl Listener {
+    fn on(socket: Socket) -> Self {
+        Self {
+            socket,
+            tls: None,
+            admission: Admission::new(&Settings::default()),
+        }
+    }
+
     /// Binds a TCP address. Port 0 takes a free port.
     ///
     /// # Errors
@@ -50,10 +60,7 @@ impl Listener {
     pub async fn tcp(addr: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
-        Ok(Self {
-            socket: Socket::Tcp(listener, addr),
-            tls: None,
-        })
+        Ok(Self::on(Socket::Tcp(listener, addr)))
     }
 
     /// Binds a Unix socket. The socket file of a dead process is replaced, that of a running one is
@@ -71,18 +78,15 @@ impl Listener {
             std::fs::remove_file(path)?;
         }
         let listener = UnixListener::bind(path)?;
-        Ok(Self {
-            socket: Socket::Unix(listener, SocketFile(path.to_owned())),
-            tls: None,
-        })
+        Ok(Self::on(Socket::Unix(
+            listener,
+            SocketFile(path.to_owned()),
+        )))
     }
 
     /// Serves an in-process link.
     pub fn duplex(listener: DuplexListener) -> Self {
-        Self {
-            socket: Socket::Duplex(listener),
-            tls: None,
-        }
+        Self::on(Socket::Duplex(listener))
     }
 
     /// Binds `address`. TCP names are resolved, and the first address is used.
@@ -109,6 +113,13 @@ impl Listener {
         }
     }
 
+    /// Decides which peers may connect. By default these are the peers in private networks.
+    /// In-process links are always admitted.
+    #[must_use]
+    pub fn with_admission(self, admission: Admission) -> Self {
+        Self { admission, ..self }
+    }
+
     /// The TCP address it got.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         match &self.socket {
@@ -122,9 +133,8 @@ impl Listener {
         let (accepted, connections) = mpsc::channel(limits::ACCEPTED_WAITING);
         let tls = self.tls.map(TlsAcceptor::from);
         let accepting = match self.socket {
-            Socket::Tcp(listener, _) => crate::task::spawn(accept_tcp(listener, tls, accepted)),
-            Socket::Unix(listener, file) => {
-                crate::task::spawn(accept_unix(listener, file, accepted))
+            socket @ (Socket::Tcp(..) | Socket::Unix(..)) => {
+                crate::task::spawn(accept_sockets(socket, (tls, self.admission), accepted))
             }
             Socket::Duplex(listener) => crate::task::spawn(accept_duplex(listener, accepted)),
         };
@@ -145,7 +155,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// The accepted connections, for `serve_with_incoming`. Failed accepts and handshakes are logged
+/// The admitted connections, for `serve_with_incoming`. Failed accepts and handshakes are logged
 /// and do not end it. Dropping it closes the listener.
 #[derive(Debug)]
 pub struct Incoming {
@@ -167,48 +177,60 @@ impl Drop for Incoming {
     }
 }
 
-async fn accept_tcp(listener: TcpListener, tls: Option<TlsAcceptor>, accepted: mpsc::Sender<Io>) {
-    let mut handshakes = JoinSet::new();
+/// An accepted connection, with the peer's address and the local one if it is TCP.
+type Accepted = (Io, Option<(SocketAddr, SocketAddr)>);
+
+impl Socket {
+    async fn accept(&self) -> io::Result<Option<Accepted>> {
+        match self {
+            Self::Tcp(listener, _) => {
+                let (io, peer) = listener.accept().await?;
+                // `serve_with_incoming` does not set it, and delayed window updates cost a factor
+                // of ten. Both calls fail only if the peer has closed the connection.
+                let local = io.set_nodelay(true).and_then(|()| io.local_addr()).ok();
+                Ok(local.map(|local| (Io::tcp(io), Some((peer, local)))))
+            }
+            Self::Unix(listener, _) => Ok(Some((Io::unix(listener.accept().await?.0), None))),
+            Self::Duplex(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+}
+
+async fn accept_sockets(
+    socket: Socket,
+    (tls, admission): (Option<TlsAcceptor>, Admission),
+    admitted: mpsc::Sender<Io>,
+) {
     // Leaves descriptors for the files of the log: edges can wait, the log cannot.
     let places = descriptors::for_peers(0).min(Semaphore::MAX_PERMITS);
+    // Peers that are not admitted never take all places.
+    let mut pending = Pending::<AbortHandle>::new((places / 2).clamp(1, limits::HANDSHAKES));
     let places = Arc::new(Semaphore::new(places));
-    loop {
-        let accept = async {
-            // Accepts only with a free place: further connections wait in the kernel.
-            let room = accepted.reserve().await;
-            let place = place(&places).await;
-            (room, place, listener.accept().await)
-        };
-        let (room, place, io) = tokio::select! {
-            took = accept, if handshakes.len() < limits::HANDSHAKES => took,
-            Some(_) = handshakes.join_next() => continue,
-        };
-        let (Ok(room), Ok(place)) = (room, place) else {
-            return;
-        };
-        let io = match io {
-            Ok((io, _)) => io,
+    let mut handshakes = JoinSet::new();
+    // Accepts only while the server takes connections and a place is free: further connections wait
+    // in the kernel.
+    while admitted.reserve().await.is_ok()
+        && let Ok(place) = place(&places).await
+    {
+        let (io, ends) = match socket.accept().await {
+            Ok(Some(accepted)) => accepted,
+            Ok(None) => continue,
             Err(error) => {
                 pause(&error).await;
                 continue;
             }
         };
-        // `serve_with_incoming` does not set it, and delayed window updates cost a factor of ten.
-        if let Err(error) = io.set_nodelay(true) {
-            tracing::debug!(%error, "a link was closed before it was accepted");
-            continue;
-        }
-        match &tls {
-            None => room.send(Io::tcp(io).at(place)),
-            Some(tls) => {
-                drop(room);
-                handshakes.spawn(crate::task::boxed(handshake(
-                    tls.clone(),
-                    io,
-                    place,
-                    accepted.clone(),
-                )));
+        while handshakes.try_join_next().is_some() {}
+        pending.forget(AbortHandle::is_finished);
+        let (tls, admission, admitted) = (tls.clone(), admission.clone(), admitted.clone());
+        let handshake = handshakes.spawn(crate::task::boxed(async move {
+            if let Some(io) = admission.admit(io.at(place), tls, ends).await {
+                // It fails only if the server has ended.
+                let _ = admitted.send(io).await;
             }
+        }));
+        if let Some(displaced) = pending.add(ends.map(|(peer, _)| peer.ip()), handshake) {
+            displaced.abort();
         }
     }
 }
@@ -223,32 +245,6 @@ async fn place(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, AcquireE
         );
     }
     Arc::clone(places).acquire_owned().await
-}
-
-async fn handshake(
-    tls: TlsAcceptor,
-    io: TcpStream,
-    place: OwnedSemaphorePermit,
-    accepted: mpsc::Sender<Io>,
-) {
-    let peer = io.peer_addr().ok();
-    match tokio::time::timeout(limits::HANDSHAKE_TIME, tls.accept(io)).await {
-        Ok(Ok(io)) => {
-            // It fails only if the server has ended.
-            let _ = accepted.send(Io::tls_server(io).at(place)).await;
-        }
-        Ok(Err(error)) => tracing::warn!(?peer, %error, "a TLS handshake on a link failed"),
-        Err(_) => tracing::warn!(?peer, "a TLS handshake on a link timed out"),
-    }
-}
-
-async fn accept_unix(listener: UnixListener, _file: SocketFile, accepted: mpsc::Sender<Io>) {
-    while let Ok(room) = accepted.reserve().await {
-        match listener.accept().await {
-            Ok((io, _)) => room.send(Io::unix(io)),
-            Err(error) => pause(&error).await,
-        }
-    }
 }
 
 async fn accept_duplex(mut listener: DuplexListener, accepted: mpsc::Sender<Io>) {

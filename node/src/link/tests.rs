@@ -1,3 +1,5 @@
+mod secrets;
+
 use std::path::Path;
 
 use axum::Router;
@@ -5,6 +7,7 @@ use axum::extract::Extension;
 use axum::routing::get;
 use http::{Request, Response};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tonic::body::Body;
@@ -87,13 +90,19 @@ fn addresses_print_as_they_are_read_and_are_ordered_by_that() {
 }
 
 #[test]
-fn settings_that_http_2_forbids_are_refused_by_name() {
+fn invalid_settings_are_refused_by_name() {
     assert_eq!(Settings::default().validate(), Ok(()));
     let refused = |change: fn(&mut Settings)| {
         let mut settings = Settings::default();
         change(&mut settings);
         settings.validate().expect_err("it is refused").key
     };
+    assert_eq!(refused(|s| s.secret_optional = true), "secret_optional");
+    let open_and_secret = |s: &mut Settings| {
+        s.open = true;
+        s.secret_file = Some(SecretFile::new("secret".into()));
+    };
+    assert_eq!(refused(open_and_secret), "open");
     assert_eq!(refused(|s| s.frame_size = 16_383), "frame_size");
     assert_eq!(refused(|s| s.frame_size = 1 << 24), "frame_size");
     assert_eq!(refused(|s| s.stream_window = 1 << 31), "stream_window");
@@ -121,7 +130,9 @@ async fn a_link_runs_over_tcp_and_the_server_sees_the_peer() {
 async fn both_ends_of_a_tcp_link_send_without_delay() {
     let (listener, address) = tcp().await;
     let mut incoming = listener.incoming();
-    let ours = Dialler::new(&address, None).unwrap().dial().await.unwrap();
+    let dialler = Dialler::new(&address, &Settings::default(), None).unwrap();
+    let mut ours = dialler.dial().await.unwrap();
+    ours.write_all(handshake::PREFACE).await.unwrap();
     let theirs = incoming.next().await.unwrap().unwrap();
     assert!(ours.tcp_ref().unwrap().nodelay().unwrap());
     assert!(theirs.tcp_ref().unwrap().nodelay().unwrap());

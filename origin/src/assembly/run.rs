@@ -101,6 +101,7 @@ impl Origin {
         }
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
+        let limits = &config.limits;
         let grpc = node::link::server(&config.link)
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
@@ -113,17 +114,18 @@ impl Origin {
                 hub.clone(),
                 recorder.clone(),
             ))
-            .add_service(service::peers::Service::server(directory.clone()))
-            .add_service(service::tunnels::Service::server(stopped.clone()))
+            .add_service(service::peers::Service::server(directory.clone(), limits))
+            .add_service(service::tunnels::Service::server(stopped.clone(), limits))
             .add_service(service::apps::Service::server(
                 apps.clone(),
                 (witnesses, metrics.clone()),
                 stopped.clone(),
+                limits,
             ))
-            .add_service(service::shared::Service::server(raft.clone()))
-            .add_service(service::raft::Service::server(raft.clone()))
+            .add_service(service::shared::Service::server(raft.clone(), limits))
+            .add_service(service::raft::Service::server(raft.clone(), limits))
             .add_service(service::cluster::Service::server(raft.clone(), hub.clone()))
-            .add_service(service::access::Service::new(raft.clone(), lead.clone()).server())
+            .add_service(service::access::Service::new(raft.clone(), lead.clone(), limits).server())
             .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
         tokio::pin!(grpc);
         let shutdown = Shutdown {

@@ -236,7 +236,9 @@ pub(crate) async fn ask(address: &Address, raft: &RaftHandle) -> Option<ClusterS
     let channel = raft.connector().channel(address).ok()?;
     let mut client = ClusterClient::new(channel);
     let answer = tokio::time::timeout(ANSWER, client.status(StatusRequest::default())).await;
-    let status = answer.ok()?.ok()?.into_inner();
+    let answer = answer.ok()?;
+    let answer = answer.inspect_err(|error| node::link::warn_if_refused(address, error));
+    let status = answer.ok()?.into_inner();
     let ours = status.cluster == raft.cluster();
     if !ours {
         tracing::warn!(%address, "an origin belongs to another cluster");

@@ -13,6 +13,16 @@ pub struct Leadership {
     pub state: MemberState,
 }
 
+impl Leadership {
+    /// Whether a majority may have committed entries that this origin lacks. The state alone
+    /// tolerates five seconds without a majority, so that elections do not end the readiness. An
+    /// origin that is cut off, also a leader, forgets the leader within two election timeouts.
+    #[must_use]
+    pub fn may_be_behind(&self) -> bool {
+        self.state != MemberState::UpToDate || self.leader.is_none()
+    }
+}
+
 /// How far an origin takes part in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {

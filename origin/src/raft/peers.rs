@@ -27,6 +27,7 @@ use tonic::transport::Channel;
 use tracing::Level;
 
 use super::queue::Queue;
+use crate::limits::REPORTED_ADDRESSES;
 use crate::log::measure;
 
 /// Bytes that may be queued for one peer: what the leader may have in flight to one follower.
@@ -80,7 +81,13 @@ impl AddressBook {
 
     /// An origin has answered at this address.
     pub(crate) fn set_reachable(&self, node: NodeId, address: Address) {
-        self.lock().reported.insert(node, address);
+        let Addresses {
+            reported, members, ..
+        } = &mut *self.lock();
+        if reported.len() >= REPORTED_ADDRESSES {
+            reported.retain(|node, _| members.contains_key(node));
+        }
+        reported.insert(node, address);
     }
 
     /// Replaces the addresses of the membership.

@@ -25,13 +25,16 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
 use super::forward::{forwarded, is_forwarded, leader};
-use crate::raft::{self, Changed, Leadership, MemberState, RaftHandle, ask, unix_seconds};
+use super::slots::Slots;
+use crate::limits::Limits;
+use crate::raft::{self, Changed, Leadership, RaftHandle, ask, unix_seconds};
 
 /// The access service.
 #[derive(Clone)]
 pub(crate) struct Service {
     raft: RaftHandle,
     lead: watch::Receiver<Leadership>,
+    watches: Slots,
 }
 
 /// Messages that wait for an edge. The next change is computed when it has taken the one before.
@@ -50,8 +53,17 @@ const NAME_MAX: usize = 64;
 const SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
 
 impl Service {
-    pub(crate) const fn new(raft: RaftHandle, lead: watch::Receiver<Leadership>) -> Self {
-        Self { raft, lead }
+    pub(crate) fn new(
+        raft: RaftHandle,
+        lead: watch::Receiver<Leadership>,
+        limits: &Limits,
+    ) -> Self {
+        let watches = Slots::per_link(limits);
+        Self {
+            raft,
+            lead,
+            watches,
+        }
     }
 
     pub(crate) fn server(self) -> AccessServer<Self> {
@@ -170,13 +182,14 @@ impl access_server::Access for Service {
     ) -> Result<Response<Self::WatchStream>, Status> {
         // Before it has read its log, it would say that there are no keys.
         self.raft.running()?;
+        let slot = self.watches.take()?;
         let (mut access, mut lead) = (self.raft.access(), self.lead.clone());
         let have = request.get_ref().have;
         let (sender, messages) = mpsc::channel(AHEAD);
         node::task::spawn(async move {
             let mut told: Option<(Access, bool)> = None;
             loop {
-                let behind = lead.borrow_and_update().state != MemberState::UpToDate;
+                let behind = lead.borrow_and_update().may_be_behind();
                 let now = access.borrow_and_update().clone();
                 let is_new = !told.as_ref().is_some_and(|it| *it == (now.clone(), behind));
                 let before = match &told {
@@ -204,7 +217,7 @@ impl access_server::Access for Service {
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(messages))))
+        Ok(slot.respond(ReceiverStream::new(messages)))
     }
 
     async fn change(

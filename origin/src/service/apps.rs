@@ -20,8 +20,10 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::slots::Slots;
 use crate::apps::{Apps, ClientRef, EdgeLink, Inbox, ToInstance};
 use crate::fms::{Witnesses, machine};
+use crate::limits::Limits;
 
 /// Actions of one message.
 const ACTIONS_MAX: usize = 1024;
@@ -37,6 +39,8 @@ pub(crate) struct Service {
     metrics: Metrics,
     links: Arc<AtomicU64>,
     stopped: Drain,
+    serving: Slots,
+    attending: Slots,
 }
 
 impl Service {
@@ -45,6 +49,7 @@ impl Service {
         apps: Apps,
         (witnesses, metrics): (Witnesses, Metrics),
         stopped: Drain,
+        limits: &Limits,
     ) -> AppsServer<Self> {
         let links = Arc::default();
         AppsServer::new(Self {
@@ -53,6 +58,8 @@ impl Service {
             metrics,
             links,
             stopped,
+            serving: Slots::per_link(limits),
+            attending: Slots::per_link(limits),
         })
         .max_decoding_message_size(GRPC_MESSAGE_MAX)
         .max_encoding_message_size(GRPC_MESSAGE_MAX)
@@ -150,6 +157,7 @@ impl AppsService for Service {
         &self,
         request: Request<Streaming<ToApps>>,
     ) -> Result<Response<Self::ServeStream>, Status> {
+        let slot = self.serving.take()?;
         let number = self.links.fetch_add(1, Ordering::Relaxed);
         let (link, mut queue) = EdgeLink::new(number);
         let (out, outgoing) = mpsc::channel(OUT_QUEUE);
@@ -187,7 +195,7 @@ impl AppsService for Service {
                 () = service.stopped.draining() => {}
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+        Ok(slot.respond(ReceiverStream::new(outgoing)))
     }
 
     async fn report(&self, request: Request<AppsQuery>) -> Result<Response<AppsReport>, Status> {
@@ -205,6 +213,7 @@ impl AppsService for Service {
         &self,
         request: Request<Streaming<EdgeAnswer>>,
     ) -> Result<Response<Self::AttendStream>, Status> {
+        let slot = self.attending.take()?;
         let (out, questions) = mpsc::channel(OUT_QUEUE);
         let (witnesses, stopped) = (self.witnesses.clone(), self.stopped.clone());
         let incoming = request.into_inner();
@@ -214,7 +223,7 @@ impl AppsService for Service {
                 () = stopped.draining() => {}
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(questions))))
+        Ok(slot.respond(ReceiverStream::new(questions)))
     }
 
     async fn reload(&self, request: Request<AppReload>) -> Result<Response<AppReloaded>, Status> {

@@ -20,9 +20,10 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::slots::Slots;
 use crate::directory::names::Names;
 use crate::directory::{Counts, Directory, Life, Output, PeersLinkId, Presence};
-use crate::limits::{HELLO_TIMEOUT, PEERS_QUEUE};
+use crate::limits::{HELLO_TIMEOUT, Limits, PEERS_QUEUE};
 use crate::now;
 
 /// The directory, and the links of the edges to it. Clones refer to the same one.
@@ -144,11 +145,13 @@ impl SharedDirectory {
 #[derive(Clone)]
 pub(crate) struct Service {
     shared: SharedDirectory,
+    slots: Slots,
 }
 
 impl Service {
-    pub(crate) fn server(shared: SharedDirectory) -> PeersServer<Self> {
-        PeersServer::new(Self { shared })
+    pub(crate) fn server(shared: SharedDirectory, limits: &Limits) -> PeersServer<Self> {
+        let slots = Slots::per_link(limits);
+        PeersServer::new(Self { shared, slots })
             .max_decoding_message_size(GRPC_MESSAGE_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
@@ -162,6 +165,7 @@ impl Peers for Service {
         &self,
         request: Request<Streaming<ToDirectory>>,
     ) -> Result<Response<Self::KeepStream>, Status> {
+        let slot = self.slots.take()?;
         let (out, outgoing) = mpsc::channel(PEERS_QUEUE);
         let (over, ended) = oneshot::channel();
         let link = {
@@ -194,7 +198,7 @@ impl Peers for Service {
                 let _ = out.try_send(Err(error.into()));
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+        Ok(slot.respond(ReceiverStream::new(outgoing)))
     }
 
     async fn check_name(&self, request: Request<Greeting>) -> Result<Response<NameCheck>, Status> {

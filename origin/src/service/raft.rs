@@ -9,17 +9,26 @@ use model::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::slots::Slots;
+use crate::limits::{HELLO_TIMEOUT, Limits, SNAPSHOTS_RECEIVED};
 use crate::raft::{Input, RaftHandle};
 
 /// The service for other origins.
 #[derive(Clone)]
 pub(crate) struct Service {
     raft: RaftHandle,
+    exchanges: Slots,
+    snapshots: Slots,
 }
 
 impl Service {
-    pub(crate) fn server(raft: RaftHandle) -> RaftServer<Self> {
-        RaftServer::new(Self { raft })
+    pub(crate) fn server(raft: RaftHandle, limits: &Limits) -> RaftServer<Self> {
+        let service = Self {
+            raft,
+            exchanges: Slots::per_link(limits),
+            snapshots: Slots::new(SNAPSHOTS_RECEIVED),
+        };
+        RaftServer::new(service)
             .max_decoding_message_size(GRPC_MESSAGE_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
@@ -66,14 +75,20 @@ const PIECES_AHEAD: usize = 8;
 /// Bytes of an address: a DNS name, a colon and a port, or the path of a socket.
 const ADDRESS_MAX: usize = 512;
 
+async fn first_message<T>(incoming: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
+    first.map_err(|_| Status::deadline_exceeded("no first message"))?
+}
+
 #[tonic::async_trait]
 impl Raft for Service {
     async fn exchange(
         &self,
         request: Request<Streaming<RaftBatch>>,
     ) -> Result<Response<RaftTaken>, Status> {
+        let _slot = self.exchanges.take()?;
         let mut incoming = request.into_inner();
-        let Some(first) = incoming.message().await? else {
+        let Some(first) = first_message(&mut incoming).await? else {
             return Err(Status::invalid_argument("the hello is missing"));
         };
         let from = self.check_hello(first.hello.as_ref())?;
@@ -108,9 +123,9 @@ impl Raft for Service {
         &self,
         request: Request<Streaming<SnapshotPiece>>,
     ) -> Result<Response<SnapshotTaken>, Status> {
+        let _slot = self.snapshots.take()?;
         let mut incoming = request.into_inner();
-        let head = incoming
-            .message()
+        let head = first_message(&mut incoming)
             .await?
             .and_then(|first| first.head)
             .ok_or_else(|| Status::invalid_argument("the head of the snapshot is missing"))?;

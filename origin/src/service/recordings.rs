@@ -23,7 +23,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::films::Found;
 use crate::hub::Hub;
-use crate::limits::PIECES_READ;
+use crate::limits::{FILE_CALLS, PIECES_READ};
 use crate::recorder::{Recorder, from_wire, plain, to_wire};
 
 /// How long the object store may take to list pieces. Edges wait for 2 s.
@@ -40,6 +40,8 @@ pub(crate) struct Service {
     recorder: Recorder,
     /// Bounds the memory of pieces that are read.
     reads: Arc<Semaphore>,
+    /// Bounds the threads that work on files.
+    threads: Arc<Semaphore>,
 }
 
 type Answer<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -51,6 +53,7 @@ impl Service {
             hub,
             recorder,
             reads,
+            threads: Arc::new(Semaphore::new(FILE_CALLS)),
         })
         .max_decoding_message_size(GRPC_MESSAGE_MAX)
     }
@@ -75,7 +78,13 @@ impl Service {
         act: impl FnOnce(&Recorder) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
         let recorder = self.recorder.clone();
-        let done = node::task::spawn_blocking(move || act(&recorder)).await;
+        let thread = Arc::clone(&self.threads).acquire_owned().await;
+        let work = move || {
+            // The work goes on if the call is cancelled.
+            let _held = thread;
+            act(&recorder)
+        };
+        let done = node::task::spawn_blocking(work).await;
         done.map_err(|_| Status::internal("reading recordings failed"))?
             .map_err(|error| status(&error))
     }

@@ -10,18 +10,21 @@ use fabric::{GRPC_MESSAGE_MAX, LinkError};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::limits::{ATTACHMENT_BYTES, ATTACHMENT_MESSAGES};
+use super::slots::Slots;
+use crate::limits::{ATTACHMENT_BYTES, ATTACHMENT_MESSAGES, Limits};
 use crate::raft::{Input, Queue, QueueEnd, RaftHandle};
 
 /// The service for the replicated state.
 #[derive(Clone)]
 pub(crate) struct Service {
     raft: RaftHandle,
+    slots: Slots,
 }
 
 impl Service {
-    pub(crate) fn server(raft: RaftHandle) -> SharedServer<Self> {
-        SharedServer::new(Self { raft })
+    pub(crate) fn server(raft: RaftHandle, limits: &Limits) -> SharedServer<Self> {
+        let slots = Slots::per_link(limits);
+        SharedServer::new(Self { raft, slots })
             .max_decoding_message_size(GRPC_MESSAGE_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
@@ -46,6 +49,7 @@ impl Shared for Service {
         &self,
         request: Request<Streaming<ToLedger>>,
     ) -> Result<Response<Self::AttachStream>, Status> {
+        let slot = self.slots.take()?;
         let attach = self.raft.attach_id();
         let queue = Queue::new(ATTACHMENT_BYTES, ATTACHMENT_MESSAGES);
         let given = Input::Attach {
@@ -70,7 +74,7 @@ impl Shared for Service {
             let next = attachment.queue.next().await?;
             Some((next.map(|messages| ToReplica { messages }), attachment))
         });
-        Ok(Response::new(Box::pin(messages)))
+        Ok(slot.respond(messages))
     }
 }
 

@@ -14,13 +14,15 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::limits::{HELLO_TIMEOUT, TUNNEL_MESSAGE, TUNNELS_QUEUE};
+use super::slots::Slots;
+use crate::limits::{HELLO_TIMEOUT, Limits, TUNNEL_MESSAGE, TUNNELS_QUEUE};
 
 /// Serves edges. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Service {
     edges: Arc<Mutex<HashMap<String, Queue>>>,
     stopped: Drain,
+    slots: Slots,
 }
 
 /// What waits for an edge. It is bounded by the bytes of the messages.
@@ -35,11 +37,15 @@ const NAME_MAX: usize = 64;
 
 impl Service {
     /// Serves until `stopped`.
-    pub(crate) fn server(stopped: Drain) -> TunnelsServer<Self> {
-        let edges = Arc::default();
-        TunnelsServer::new(Self { edges, stopped })
-            .max_decoding_message_size(GRPC_MESSAGE_MAX)
-            .max_encoding_message_size(GRPC_MESSAGE_MAX)
+    pub(crate) fn server(stopped: Drain, limits: &Limits) -> TunnelsServer<Self> {
+        let (edges, slots) = (Arc::default(), Slots::per_link(limits));
+        TunnelsServer::new(Self {
+            edges,
+            stopped,
+            slots,
+        })
+        .max_decoding_message_size(GRPC_MESSAGE_MAX)
+        .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 
     fn edges(&self) -> MutexGuard<'_, HashMap<String, Queue>> {
@@ -88,6 +94,7 @@ impl Tunnels for Service {
         &self,
         request: Request<Streaming<TunnelMessage>>,
     ) -> Result<Response<Self::PassStream>, Status> {
+        let slot = self.slots.take()?;
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no first message"))??;
@@ -118,8 +125,6 @@ impl Tunnels for Service {
             }
         });
         let outgoing = UnboundedReceiverStream::new(outgoing);
-        Ok(Response::new(Box::pin(
-            outgoing.map(|(message, _room)| Ok(message)),
-        )))
+        Ok(slot.respond(outgoing.map(|(message, _room)| Ok(message))))
     }
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fake_cluster::{Attached, Cluster, node_id, stream};
+use fabric::v1::AccessWatch;
+use fabric::v1::access_client::AccessClient;
 use ledger::{Answer, Request, claim, edge};
 use model::Epoch;
 use selvage_origin::Config;
@@ -63,6 +65,45 @@ async fn a_killed_leader_is_replaced_and_returns_with_its_log() {
     assert_ne!(cluster.leader().await, leader);
     cluster.restart(leader).await;
     cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_without_a_majority_reports_its_keys_as_behind() {
+    for survivor_leads in [true, false] {
+        let mut cluster = Cluster::start(3).await;
+        let survivor = (cluster.leader().await + usize::from(!survivor_leads)) % 3;
+        let others = [(survivor + 1) % 3, (survivor + 2) % 3];
+        cluster.until_behind(survivor, false).await;
+        for other in others {
+            cluster.kill(other);
+        }
+        cluster.until_leaderless(survivor).await;
+        assert_eq!(cluster.is_behind(survivor).await, Some(true));
+
+        cluster.kill(survivor);
+        cluster.restart(survivor).await;
+        assert_ne!(cluster.is_behind(survivor).await, Some(false));
+        cluster.until_behind(survivor, true).await;
+        cluster.restart(others[0]).await;
+        cluster.until_behind(survivor, false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streaming_calls_are_limited_by_the_number_of_links() {
+    let cluster = Cluster::with(1, |config| config.limits.links = 1).await;
+    let mut client = AccessClient::new(cluster.channel(0));
+    let mut open = Vec::new();
+    let refused = loop {
+        match client.watch(AccessWatch::default()).await {
+            Ok(call) => open.push(call),
+            Err(status) => break status,
+        }
+        assert!(open.len() < 100, "there is no limit");
+    };
+    assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
+    open.pop();
+    cluster.until_behind(0, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,6 +6,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fabric::v1::AccessWatch;
+use fabric::v1::access_client::AccessClient;
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::shared_client::SharedClient;
 use fabric::v1::{ClusterStatus, StatusRequest, ToLedger, ToReplica};
@@ -294,7 +296,32 @@ impl Cluster {
         }
     }
 
-    fn channel(&self, index: usize) -> Channel {
+    /// Whether an origin tells a new edge that its keys may be outdated. `None` if it does not answer.
+    pub(crate) async fn is_behind(&self, index: usize) -> Option<bool> {
+        let mut client = AccessClient::new(self.channel(index));
+        let mut states = client.watch(AccessWatch::default()).await.ok()?;
+        Some(states.get_mut().message().await.ok()??.behind)
+    }
+
+    pub(crate) async fn until_behind(&self, index: usize, behind: bool) {
+        within(async {
+            while self.is_behind(index).await != Some(behind) {
+                breathe().await;
+            }
+        })
+        .await;
+    }
+
+    pub(crate) async fn until_leaderless(&self, index: usize) {
+        within(async {
+            while self.plain_status(index).await.leader != 0 {
+                breathe().await;
+            }
+        })
+        .await;
+    }
+
+    pub(crate) fn channel(&self, index: usize) -> Channel {
         node::link::connect(&address(self.addresses[index]), &Settings::default()).unwrap()
     }
 }

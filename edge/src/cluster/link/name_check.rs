@@ -21,8 +21,8 @@ use tracing::{debug, info, warn};
 
 use super::LinkSetup;
 
-/// How long an origin may take to answer.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// How long an origin may take to answer: five round trips with TLS and the link secret.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// How long the other origins may take after the first answer. All origins know the same edges, unless
 /// they have just started.
@@ -118,7 +118,10 @@ async fn ask_all(setup: &LinkSetup, addresses: &watch::Receiver<Addresses>) -> R
             let asked = tokio::time::timeout(ANSWER_TIME, ask(setup, address)).await;
             let failed = match asked {
                 Ok(Ok(answer)) => return Some(answer),
-                Ok(Err(error)) => chain(&*error),
+                Ok(Err(error)) => {
+                    node::link::warn_if_refused(address, &*error);
+                    chain(&*error)
+                }
                 Err(_) => "no answer in time".to_owned(),
             };
             debug!(origin = %address, error = failed, "cannot ask whether the name is free");
