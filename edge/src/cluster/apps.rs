@@ -19,7 +19,7 @@ use fabric::v1::{EdgeAnswer, EdgeQuestion, to_app};
 use model::{AppInstance, AppName};
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::Instant;
 
 use self::link::{FromLink, Links};
@@ -104,6 +104,21 @@ pub(crate) struct Folders {
 pub(crate) struct ClientEvent {
     pub(crate) client: u64,
     pub(crate) wish: Wish,
+    /// Slows the link to the origin down until this event is handled.
+    pub(crate) held: Held,
+}
+
+/// Room for actions of scripts at this edge. It is free again when all clones are dropped.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Held {
+    _room: Option<Arc<OwnedSemaphorePermit>>,
+}
+
+impl PartialEq for Held {
+    /// It is no part of an event's meaning.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The applications, as clients see them. Clones are the same.
@@ -211,7 +226,7 @@ impl Task {
                 event = self.links.next() => self.handle_link(event),
                 () = sleep_until(deadline) => self.table.handle_timeout(now()),
             }
-            self.carry_out();
+            self.carry_out(&Held::default());
         }
     }
 
@@ -224,20 +239,28 @@ impl Task {
                 *with_script.unwrap_or_else(PoisonError::into_inner) = names;
                 self.inbox.is_known.send_replace(true);
             }
-            FromLink::Actions(link, actions) => {
+            FromLink::Actions(link, actions, held) => {
                 for action in actions {
                     self.table.handle_action(link, action, now());
                 }
+                self.carry_out(&held);
             }
             FromLink::Lost(link) => self.table.handle_lost(link, now()),
         }
     }
 
-    fn carry_out(&mut self) {
+    fn carry_out(&mut self, held: &Held) {
         while let Some(output) = self.table.poll_output() {
             match output {
-                Output::ToOrigin(link, event) => self.links.push(link, event),
-                Output::ToClient(event) => self.clients.send_to(event.client, event),
+                Output::ToOrigin(link, event) => {
+                    if let Err((client, request)) = self.links.push(link, event) {
+                        self.table.handle_overload(client, request);
+                    }
+                }
+                Output::ToClient(mut event) => {
+                    event.held = held.clone();
+                    self.clients.send_to(event.client, event);
+                }
             }
         }
         self.links.flush();

@@ -1,21 +1,22 @@
 //! The links to the origins that run applications.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fabric::v1::apps_client::AppsClient;
-use fabric::v1::{AppList, FromApp, FromApps, ToApp, ToApps, from_app::Action};
+use fabric::v1::{AppList, FromApp, FromApps, ToApp, ToApps, from_app::Action, to_app};
 use node::failure::Failure;
 use node::link::{Address, Backoff, PerAddress, Reconnect};
 use node::resolve::Addresses;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 use tracing::{Level, warn};
 
 use super::Connector;
+use super::Held;
 use super::Witness;
 use super::attending;
 use super::operators::Origins;
@@ -26,11 +27,21 @@ use crate::cluster::link::LinkSetup;
 /// Messages in front of HTTP/2. What waits behind a short queue leaves together.
 const OUT_QUEUE: usize = 4;
 
-/// Events of one message.
-const EVENTS_MAX: usize = 1024;
+/// Bytes of the events of one message, which its last event may exceed.
+const MESSAGE_BYTES: usize = 256 << 10;
 
-/// Events that wait for an origin. One that does not take them is as good as lost.
-const WAITING_MAX: usize = 65_536;
+/// What an event or action counts besides its content.
+const EVENT_COST: usize = 128;
+
+/// Bytes that wait for an origin at which further calls of clients fail.
+const CALLS_BYTES_MAX: usize = 16 << 20;
+
+/// Bytes that wait for an origin at which it is as good as lost. All clients may be presented at once, with their arguments.
+const WAITING_BYTES_MAX: usize = 128 << 20;
+
+/// Bytes of one origin's actions that are on their way to clients, counted for each recipient. Beyond, the link is not read,
+/// and scripts wait.
+const ACTION_BYTES_MAX: usize = 16 << 20;
 
 const RECONNECT: Reconnect = Reconnect {
     link: "applications",
@@ -50,7 +61,7 @@ pub(super) enum FromLink {
     /// The applications that the origin has; none if it does not know of any.
     Apps(LinkId, Known),
     /// What scripts want.
-    Actions(LinkId, Vec<FromApp>),
+    Actions(LinkId, Vec<FromApp>, Held),
     /// The link is over.
     Lost(LinkId),
 }
@@ -63,7 +74,9 @@ enum Event {
 
 struct Link {
     out: mpsc::Sender<ToApps>,
-    waiting: Vec<ToApp>,
+    waiting: VecDeque<ToApp>,
+    /// Of `waiting`.
+    bytes: usize,
 }
 
 /// All links.
@@ -124,8 +137,8 @@ impl Links {
                 Some(event) = self.events.recv() => match event {
                     Event::Open(id, out, client) => {
                         self.origins.add(id, client);
-                        let waiting = Vec::new();
-                        self.open.insert(id, Link { out, waiting });
+                        let (waiting, bytes) = (VecDeque::new(), 0);
+                        self.open.insert(id, Link { out, waiting, bytes });
                     }
                     Event::Said(said) => {
                         if let FromLink::Lost(id) = said {
@@ -142,16 +155,26 @@ impl Links {
     }
 
     /// Queues an event. One for a link that is lost is dropped: the clients are presented elsewhere.
-    pub(super) fn push(&mut self, link: LinkId, event: ToApp) {
+    ///
+    /// # Errors
+    /// It is a call, and too much waits. Returns the numbers of its client and request.
+    pub(super) fn push(&mut self, link: LinkId, event: ToApp) -> Result<(), (u64, u64)> {
         let Some(open) = self.open.get_mut(&link) else {
-            return;
+            return Ok(());
         };
-        open.waiting.push(event);
-        if open.waiting.len() > WAITING_MAX {
+        if let Some(to_app::Event::Call(call)) = &event.event
+            && open.bytes > CALLS_BYTES_MAX
+        {
+            return Err((event.client, call.request));
+        }
+        open.bytes += event_size(&event);
+        open.waiting.push_back(event);
+        if open.bytes > WAITING_BYTES_MAX {
             warn!("an origin does not take what clients of applications do: leaving it");
             // Its task sees that, and reports the loss.
             self.open.remove(&link);
         }
+        Ok(())
     }
 
     /// Sends what there is room for.
@@ -160,15 +183,74 @@ impl Links {
             while !link.waiting.is_empty()
                 && let Ok(room) = link.out.try_reserve()
             {
-                let count = link.waiting.len().min(EVENTS_MAX);
+                let (mut events, mut bytes) = (Vec::new(), 0);
+                while bytes < MESSAGE_BYTES
+                    && let Some(event) = link.waiting.pop_front()
+                {
+                    bytes += event_size(&event);
+                    events.push(event);
+                }
+                link.bytes -= bytes;
                 room.send(ToApps {
                     // The first message had it.
                     edge: String::new(),
-                    events: link.waiting.drain(..count).collect(),
+                    events,
                 });
             }
         }
     }
+}
+
+fn event_size(event: &ToApp) -> usize {
+    let content = match &event.event {
+        Some(to_app::Event::Entered(entered)) => entered.about.len() + entered.args.len(),
+        Some(to_app::Event::Call(call)) => call.method.len() + call.args.len(),
+        Some(to_app::Event::Answer(answer)) => answer.value.len(),
+        Some(to_app::Event::Published(it)) => it.name.len() + it.query.len(),
+        Some(to_app::Event::Unpublished(it)) => it.name.len(),
+        Some(to_app::Event::Left(_)) | None => 0,
+    };
+    EVENT_COST + content
+}
+
+/// Bytes of an action for all its recipients.
+fn action_size(action: &FromApp) -> usize {
+    let content = match &action.action {
+        Some(Action::Call(call)) => call.method.len() + call.args.len(),
+        Some(Action::Answer(answer)) => answer.value.len(),
+        Some(Action::Inserted(inserted)) => inserted.name.len() + inserted.data.len(),
+        Some(Action::Accepted(it) | Action::Access(it)) => it.read.len() + it.write.len(),
+        Some(Action::Rejected(it)) => {
+            it.description.len() + it.application.len() + it.redirect.len()
+        }
+        Some(Action::Closed(closed)) => closed.description.len(),
+        Some(Action::Moved(_) | Action::Pipe(_) | Action::Limit(_)) | None => 0,
+    };
+    (EVENT_COST + content).saturating_mul(action.clients.len())
+}
+
+/// Passes actions on, some at a time: those of one message may be for many clients each.
+async fn pass_on(
+    shared: &Shared,
+    id: LinkId,
+    room: &Arc<Semaphore>,
+    actions: Vec<FromApp>,
+) -> Result<(), Failure> {
+    let mut actions = actions.into_iter().peekable();
+    while actions.peek().is_some() {
+        let (mut batch, mut bytes) = (Vec::new(), 0_usize);
+        while bytes < MESSAGE_BYTES
+            && let Some(action) = actions.next()
+        {
+            bytes = bytes.saturating_add(action_size(&action));
+            batch.push(action);
+        }
+        let count = u32::try_from(bytes.min(ACTION_BYTES_MAX))?;
+        let _room = Some(Arc::new(room.clone().acquire_many_owned(count).await?));
+        let said = FromLink::Actions(id, batch, Held { _room });
+        shared.events.send(Event::Said(said)).await?;
+    }
+    Ok(())
 }
 
 /// Resolves when one more message can be sent.
@@ -243,6 +325,7 @@ async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
         .events
         .send(Event::Open(id, out, client.clone()))
         .await?;
+    let room = Arc::new(Semaphore::new(ACTION_BYTES_MAX));
     let served = async {
         while let Some(FromApps { apps, actions }) = incoming.message().await? {
             if let Some(apps) = apps {
@@ -264,10 +347,7 @@ async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
                     node::task::spawn(pipe::open(client.clone(), shared.connector.clone(), number));
                 }
             }
-            if !actions.is_empty() {
-                let said = FromLink::Actions(id, actions);
-                shared.events.send(Event::Said(said)).await?;
-            }
+            pass_on(shared, id, &room, actions).await?;
             if closed.upgrade().is_none() {
                 return Err("the edge has left".into());
             }

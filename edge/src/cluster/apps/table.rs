@@ -13,7 +13,7 @@ use fabric::v1::{FromApp, ToApp, from_app::Action};
 use model::AppInstance;
 use relay::route::preference;
 
-use super::{ClientEvent, Entering, Folders, Request, Wish};
+use super::{ClientEvent, Entering, Folders, Held, Request, Wish};
 
 /// A link to an origin. A number is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,6 +44,8 @@ pub(super) struct Table {
     names: BTreeMap<String, BTreeSet<String>>,
     instances: HashMap<AppInstance, Instance>,
     clients: HashMap<u64, Client>,
+    /// The sum of [`excess`] of all clients.
+    excess: usize,
     outputs: VecDeque<Output>,
 }
 
@@ -75,6 +77,16 @@ const MOVES_AT_ONCE: u32 = 3;
 /// How long they wait.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Bytes of its properties and the arguments of its `connect` that every client may have. They are kept while it is connected.
+const ENTERING_BYTES: usize = 4 << 10;
+
+/// Bytes beyond that, of all clients together. Further clients with such arguments are rejected.
+const EXCESS_MAX: usize = 32 << 20;
+
+fn excess(entering: &Entering) -> usize {
+    (entering.about.len() + entering.args.len()).saturating_sub(ENTERING_BYTES)
+}
+
 impl Table {
     /// Clients wait for an origin for as long as `patience`.
     pub(super) fn new(patience: Duration) -> Self {
@@ -84,6 +96,7 @@ impl Table {
             names: BTreeMap::new(),
             instances: HashMap::new(),
             clients: HashMap::new(),
+            excess: 0,
             outputs: VecDeque::new(),
         }
     }
@@ -207,6 +220,10 @@ impl Table {
     pub(super) fn handle_request(&mut self, number: u64, request: Request, now: Instant) {
         match request {
             Request::Enter(entering) => {
+                if self.excess + excess(&entering) > EXCESS_MAX {
+                    return self.reject(number, OVERLOADED);
+                }
+                self.excess += excess(&entering);
                 let at = entering.at.clone();
                 let client = Client {
                     entering: *entering,
@@ -255,6 +272,7 @@ impl Table {
                         self.instances.remove(&client.entering.at);
                     }
                 }
+                self.excess -= excess(&client.entering);
                 self.clients.remove(&number);
             }
             Event::Call(_) | Event::Answer(_) | Event::Entered(_) => {}
@@ -268,8 +286,26 @@ impl Table {
         }
     }
 
+    /// A call was not sent, because too much waits for the origin.
+    pub(super) fn handle_overload(&mut self, number: u64, request: u64) {
+        let client = self.clients.get_mut(&number);
+        if client.is_some_and(|client| client.open.remove(&request)) {
+            self.fail(number, request, OVERLOADED);
+        }
+    }
+
+    fn reject(&mut self, client: u64, why: &str) {
+        let reject = Wish::Reject {
+            description: why.to_owned(),
+            application: Bytes::new(),
+            redirect: String::new(),
+        };
+        self.tell(client, reject);
+    }
+
     fn tell(&mut self, client: u64, wish: Wish) {
-        let event = ClientEvent { client, wish };
+        let held = Held::default();
+        let event = ClientEvent { client, wish, held };
         self.outputs.push_back(Output::ToClient(event));
     }
 
@@ -406,12 +442,7 @@ impl Table {
         }
         for number in refused {
             if self.clients.get(&number).is_some_and(|it| !it.is_accepted) {
-                let reject = Wish::Reject {
-                    description: AWAY.to_owned(),
-                    application: Bytes::new(),
-                    redirect: String::new(),
-                };
-                self.tell(number, reject);
+                self.reject(number, AWAY);
             }
         }
     }
@@ -419,6 +450,9 @@ impl Table {
 
 /// What clients are told when there is no origin for their application.
 const AWAY: &str = "The application cannot be reached now.";
+
+/// What clients are told when the edge holds too much for applications.
+const OVERLOADED: &str = "The application is overloaded. Try again later.";
 
 /// What clients are told about calls that an origin has taken with it.
 const LOST: &str = "The server of the application was lost. The call may have been carried out.";

@@ -57,7 +57,7 @@ fn seen(table: &mut Table) -> Vec<String> {
             };
             format!("{link}: {client} {event}")
         }
-        Output::ToClient(ClientEvent { client, wish }) => match wish {
+        Output::ToClient(ClientEvent { client, wish, .. }) => match wish {
             Wish::Accept(_) => format!("{client} accepted"),
             Wish::Grant(_) => format!("{client} granted"),
             Wish::Reject { .. } => format!("{client} rejected"),
@@ -195,4 +195,27 @@ fn without_an_origin_clients_wait_for_some_time() {
         table.handle_request(client, Request::Event(Event::Left(Left {})), due);
     }
     assert!(table.instances.is_empty() && table.clients.is_empty());
+}
+
+#[test]
+fn large_arguments_of_connect_share_a_limit() {
+    let (mut table, now) = (Table::new(Duration::from_secs(10)), Instant::now());
+    table.handle_apps(LinkId(0), known("a"), now);
+    let args = Bytes::from(vec![0; ENTERING_BYTES + EXCESS_MAX / 2]);
+    let is_presented = |table: &mut Table, client, args: &Bytes| {
+        let entering = Entering {
+            at: at("chat"),
+            about: Bytes::new(),
+            args: args.clone(),
+        };
+        table.handle_request(client, Request::Enter(Box::new(entering)), now);
+        seen(table).contains(&format!("0: {client} enters"))
+    };
+    assert_eq!(
+        [1, 2, 3].map(|client| is_presented(&mut table, client, &args)),
+        [true, true, false]
+    );
+    assert!(is_presented(&mut table, 4, &args.slice(..ENTERING_BYTES)));
+    table.handle_request(1, Request::Event(Event::Left(Left {})), now);
+    assert!(is_presented(&mut table, 5, &args));
 }
