@@ -91,10 +91,6 @@ impl Port {
 
     /// Serves until it is dropped.
     pub(crate) async fn serve(self, cluster: Cluster) {
-        let service = listener::Service {
-            users: self.users,
-            methods: Methods::new(cluster),
-        };
-        listener::serve(self.listener, service).await;
+        listener::serve(self.listener, self.users, Methods::new(cluster)).await;
     }
 }

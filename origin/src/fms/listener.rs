@@ -4,32 +4,36 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::Router;
 use node::http::Slot;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::debug;
 
 use super::methods::Methods;
-use super::users::Users;
+use super::users::{Logins, Users};
 use super::{http, rtmp};
 
 /// How long a client may take to send its first byte.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// What connections share.
+/// What a connection uses.
 #[derive(Clone)]
 pub(super) struct Service {
-    pub(super) users: Users,
+    pub(super) users: Logins,
     pub(super) methods: Methods,
 }
 
 /// Serves until it is dropped.
-pub(super) async fn serve(listener: TcpListener, service: Service) {
-    let router = http::router(service.clone());
-    let handle = move |socket, peer, slot| {
-        let answering = answer(socket, peer, slot, router.clone(), service.clone());
+pub(super) async fn serve(listener: TcpListener, users: Users, methods: Methods) {
+    let handle = move |socket, peer: SocketAddr, slot| {
+        let service = users.admit(peer.ip()).map(|users| Service {
+            users,
+            methods: methods.clone(),
+        });
         node::task::boxed(async move {
-            if let Err(error) = answering.await {
+            let Some(service) = service else {
+                return debug!(%peer, "an address has too many connections to the administration API");
+            };
+            if let Err(error) = answer(socket, peer, slot, service).await {
                 debug!(%peer, %error, "a client of the administration API was interrupted");
             }
         })
@@ -41,7 +45,6 @@ async fn answer(
     socket: TcpStream,
     peer: SocketAddr,
     slot: Slot,
-    router: Router,
     service: Service,
 ) -> io::Result<()> {
     let mut first = [0];
@@ -50,7 +53,7 @@ async fn answer(
         0 => Ok(()),
         // RTMP begins with the number of its version, and HTTP with a letter.
         _ if first[0].is_ascii_alphabetic() => {
-            slot.serve(socket, peer, router).await;
+            slot.serve(socket, peer, http::router(service)).await;
             Ok(())
         }
         _ => rtmp::serve(socket, peer, service, slot.begin()).await,

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use amf::Value;
 use bytes::BytesMut;
@@ -24,6 +24,12 @@ use super::methods::Caller;
 
 /// Bytes of one read.
 const READ: usize = 16 * 1024;
+
+/// Bytes that a client may send before it has logged in: the handshake and `connect`. A carrier would take 16 MiB.
+const LOGIN_BYTES: usize = 16 * 1024;
+
+/// How long a client may take to read [`READ`] bytes.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Window Acknowledgement Size and Set Peer Bandwidth, as Flash Media Server sends them.
 const WINDOW: u32 = 2_500_000;
@@ -58,11 +64,14 @@ pub(super) async fn serve(
         caller: None,
     };
     let mut input = BytesMut::new();
+    let mut received = 0;
     loop {
         // A full listener may close a client that has not logged in.
         work.set_waiting(client.caller.is_none());
         while let Some(bytes) = client.carrier.poll_transmit() {
-            socket.write_all(&bytes).await?;
+            for part in bytes.chunks(READ) {
+                tokio::time::timeout(WRITE_TIMEOUT, socket.write_all(part)).await??;
+            }
         }
         if client.session.is_closed() {
             return socket.shutdown().await;
@@ -77,7 +86,13 @@ pub(super) async fn serve(
         input.reserve(READ);
         tokio::select! {
             read = socket.read_buf(&mut input) => {
-                if read? == 0 {
+                let read = read?;
+                if read == 0 {
+                    return Ok(());
+                }
+                received = read.saturating_add(received);
+                if client.caller.is_none() && received > LOGIN_BYTES {
+                    info!(%peer, "administration API: a client sends too much before its login");
                     return Ok(());
                 }
                 client.session.handle_traffic(Instant::now());

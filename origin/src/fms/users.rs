@@ -3,15 +3,16 @@
 //! A file has a line for each user: `NAME:HASH:RIGHTS`. The hash is what `openssl passwd -6` prints. The rights are `server`,
 //! or the names of applications.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use node::config::Secret;
 use sha_crypt::{PasswordVerifier as _, ShaCrypt};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::warn;
 
 /// Bytes of the file: some ten thousand users.
@@ -20,7 +21,13 @@ const FILE_MAX: u64 = 1 << 20;
 /// Passwords that are checked at a time. Each takes a thread for some milliseconds.
 const CHECKS: usize = 2;
 
-/// How long a wrong password is not answered.
+/// Connections of one address. The other half of the listener's slots stays available, whatever that address does.
+const CONNECTIONS_PER_ADDRESS: usize = node::limits::HTTP_CONNECTIONS / 2;
+
+/// Bytes of a password, as in `openssl passwd`. The time of SHA-crypt grows with the square of the length.
+const PASSWORD_MAX: usize = 256;
+
+/// How long a wrong password is not answered. No other password from its address is checked meanwhile.
 const REFUSED_AFTER: Duration = Duration::from_secs(1);
 
 /// Is compared with the password of an unknown user, so that the time does not tell which users there are.
@@ -34,7 +41,49 @@ struct Inner {
     path: PathBuf,
     /// As they were in the file when it was valid last.
     known: Mutex<BTreeMap<String, User>>,
-    checks: Semaphore,
+    checks: Arc<Semaphore>,
+    addresses: Mutex<HashMap<IpAddr, Weak<Address>>>,
+}
+
+/// The limits of one client address.
+struct Address {
+    connections: Arc<Semaphore>,
+    /// It has one login at a time, and so at most one place in the queue for `checks`.
+    turn: Arc<Semaphore>,
+}
+
+/// Checks the logins of one connection. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Logins {
+    users: Users,
+    address: Arc<Address>,
+    _connection: Arc<OwnedSemaphorePermit>,
+}
+
+impl Logins {
+    /// The rights of the user with this name and password. If they are wrong, the answer is `None`, after a second unless the
+    /// password is too long to be checked.
+    pub(crate) async fn log_in(&self, name: String, password: Secret) -> Option<Rights> {
+        if password.expose().len() > PASSWORD_MAX {
+            return None;
+        }
+        // Neither is ever closed.
+        let turn = self.address.turn.clone().acquire_owned().await.ok()?;
+        let check = self.users.0.checks.clone().acquire_owned().await.ok()?;
+        let (users, address) = (self.users.clone(), self.address.clone());
+        // The task keeps both permits if the client disconnects.
+        let login = node::task::spawn(async move {
+            let checking = node::task::spawn_blocking(move || users.check(&name, &password));
+            let rights = checking.await.ok().flatten();
+            drop(check);
+            if rights.is_none() {
+                tokio::time::sleep(REFUSED_AFTER).await;
+            }
+            drop((turn, address));
+            rights
+        });
+        login.await.ok()?
+    }
 }
 
 #[derive(Clone)]
@@ -72,24 +121,36 @@ impl Users {
         Ok(Self(Arc::new(Inner {
             path: path.to_owned(),
             known: Mutex::new(known),
-            checks: Semaphore::new(CHECKS),
+            checks: Arc::new(Semaphore::new(CHECKS)),
+            addresses: Mutex::default(),
         })))
     }
 
-    /// The rights of the user with this name and password. If they are wrong, the answer is `None` after a second.
-    pub(crate) async fn log_in(&self, name: String, password: Secret) -> Option<Rights> {
-        let check = async {
-            // It is never closed.
-            let _turn = self.0.checks.acquire().await.ok()?;
-            let users = self.clone();
-            let checking = node::task::spawn_blocking(move || users.check(&name, &password));
-            checking.await.ok()?
+    /// Admits a connection, unless its address has too many. An IPv6 client counts with its whole /64.
+    pub(crate) fn admit(&self, peer: IpAddr) -> Option<Logins> {
+        let key = match peer.to_canonical() {
+            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
+            v4 @ IpAddr::V4(_) => v4,
         };
-        let rights = check.await;
-        if rights.is_none() {
-            tokio::time::sleep(REFUSED_AFTER).await;
-        }
-        rights
+        let mut all = self
+            .0
+            .addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, address| address.strong_count() > 0);
+        let address = all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            Arc::new(Address {
+                connections: Arc::new(Semaphore::new(CONNECTIONS_PER_ADDRESS)),
+                turn: Arc::new(Semaphore::new(1)),
+            })
+        });
+        all.insert(key, Arc::downgrade(&address));
+        let connection = address.connections.clone().try_acquire_owned().ok()?;
+        Some(Logins {
+            users: self.clone(),
+            address,
+            _connection: Arc::new(connection),
+        })
     }
 
     fn check(&self, name: &str, password: &Secret) -> Option<Rights> {
@@ -201,6 +262,32 @@ mod tests {
         assert_eq!(check("ann", "s3cret"), None);
         std::fs::write(file.path(), "ann").unwrap();
         assert_eq!(check("bob", "s3cret"), Some(Rights::Server));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_has_its_own_connections_and_its_own_pace() {
+        let (_file, users) = users(&format!("ann:{}:server", HASHES[0]));
+        let users = users.unwrap();
+        let admit = |peer: &str| users.admit(peer.parse().unwrap());
+        let open = (0..100).map_while(|last| admit(&format!("2001:db8::{last}")));
+        let open: Vec<Logins> = open.collect();
+        assert_eq!(open.len(), CONNECTIONS_PER_ADDRESS);
+        let other = admit("2001:db8:0:1::1").unwrap();
+
+        let began = tokio::time::Instant::now();
+        let log_in = async |from: &Logins, password: &str| {
+            let rights = from.log_in("ann".into(), Secret::new(password)).await;
+            (rights.is_some(), began.elapsed().as_secs())
+        };
+        let long = "x".repeat(200_000);
+        let answers = tokio::join!(
+            biased;
+            log_in(&open[0], "wrong"),
+            log_in(&open[1], "wrong"),
+            log_in(&open[2], &long),
+            log_in(&other, "s3cret"),
+        );
+        assert_eq!(answers, ((false, 1), (false, 2), (false, 0), (true, 0)));
     }
 
     #[test]
