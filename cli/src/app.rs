@@ -33,7 +33,7 @@ pub(crate) enum Command {
     },
     /// Take a new version of an application to all origins. Running instances go on with theirs.
     Deploy {
-        /// Folder with main.asc, such as apps/chat.
+        /// Folder with main.asc or main.far, such as apps/chat.
         folder: PathBuf,
         /// Application [default: the name of the folder].
         #[arg(long)]

@@ -18,6 +18,8 @@ mod deployments;
 mod edges;
 mod homes;
 mod host;
+mod idle;
+mod inbox;
 mod instance;
 mod journal;
 mod library;
@@ -26,20 +28,21 @@ mod objects;
 mod outside;
 mod pipes;
 mod recordings;
+mod room;
+mod startup;
 mod traffic;
 mod writer;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use fabric::v1::{self, AppState, AppsReport, InstanceState};
 use model::{AppInstance, AppName};
-use script::Scripts;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -47,16 +50,17 @@ use self::clearing::Clearing;
 use self::deployments::Deployer;
 pub(crate) use self::edges::{ClientRef, EdgeLink};
 use self::homes::{Home, Homes};
-pub(crate) use self::instance::ToInstance;
+use self::idle::IdleList;
+pub(crate) use self::inbox::{Inbox, ToInstance};
 use self::instance::{Running, Watched};
 use self::journal::Journal;
 pub(crate) use self::library::Library;
-use self::load::Load;
 use self::objects::Objects;
 use self::pipes::Pipes;
+use self::room::SharedRoom;
+use self::startup::Startup;
 use crate::config;
-use crate::limits::{APP_WAITING, APPS_MESSAGE};
-use crate::raft::RaftHandle;
+use crate::raft::{Leadership, RaftHandle};
 
 /// The applications of this origin. Clones are the same.
 #[derive(Clone)]
@@ -70,21 +74,20 @@ struct Inner {
     homes: Homes,
     pipes: Pipes,
     instances: Mutex<HashMap<AppInstance, Inbox>>,
+    idle: IdleList<Inbox>,
+    room: SharedRoom,
     journal: Journal,
     /// Takes the threads of instances.
     watch: UnboundedSender<Watched>,
     /// This origin ends, and begins no instance any more.
     is_ending: watch::Sender<bool>,
-    /// It knows which applications are deployed.
+    /// Its list of applications is complete; see [`startup`].
     is_known: watch::Sender<bool>,
 }
 
 /// How often the log is looked at for new versions, and how often as long as this origin has not read it.
 const EVERY: Duration = Duration::from_secs(2);
 const AT_FIRST: Duration = Duration::from_millis(50);
-
-/// How long edges wait for an origin that has not read its log.
-const KNOWN_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Does not keep the applications.
 pub(crate) struct WeakApps(Weak<Inner>);
@@ -96,69 +99,50 @@ impl WeakApps {
 }
 
 /// Follows what is deployed.
-async fn follow(apps: WeakApps) {
+async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
+    let mut startup = Some(Startup::default());
     while let Some(apps) = apps.upgrade() {
-        let pause = match apps.look().await {
-            Ok(()) => EVERY,
-            Err(_) => AT_FIRST,
-        };
-        drop(apps);
-        tokio::time::sleep(pause).await;
-    }
-}
-
-/// Where an instance takes events.
-#[derive(Clone)]
-pub(crate) struct Inbox {
-    events: mpsc::Sender<ToInstance>,
-    /// Bytes of calls that can still wait for the script.
-    room: Arc<Semaphore>,
-    clients: Arc<AtomicU32>,
-    load: Arc<Load>,
-}
-
-impl Inbox {
-    fn new() -> (Self, mpsc::Receiver<ToInstance>) {
-        let (events, receiver) = mpsc::channel();
-        let inbox = Self {
-            events,
-            room: Arc::new(Semaphore::new(APP_WAITING)),
-            clients: Arc::default(),
-            load: Arc::default(),
-        };
-        (inbox, receiver)
-    }
-
-    /// Returns the event if the instance has ended.
-    pub(crate) fn send(&self, event: ToInstance) -> Result<(), Box<ToInstance>> {
-        self.load.queue();
-        let sent = self.events.send(event);
-        sent.map_err(|mpsc::SendError(event)| Box::new(event))
-    }
-
-    /// Passes on what a client does. Calls fail while the script does not keep up. Returns false if the instance has ended.
-    pub(crate) fn send_client(&self, client: ClientRef, event: v1::to_app::Event) -> bool {
-        let mut room = None;
-        if let v1::to_app::Event::Call(call) = &event {
-            let size = APPS_MESSAGE + call.method.len() + call.args.len();
-            let size = u32::try_from(size).unwrap_or(u32::MAX);
-            room = self.room.clone().try_acquire_many_owned(size).ok();
-            if room.is_none() {
-                client.fail(call, "The application is overloaded. Try again later.");
-                return true;
-            }
+        let leadership = *lead.borrow_and_update();
+        let (mut is_complete, mut is_blank) = (false, false);
+        if let Some(startup) = &mut startup {
+            let status = apps.0.raft.status(false).await.ok();
+            is_complete = startup.is_complete(status.as_ref(), leadership, crate::now());
+            is_blank = status.is_some_and(|status| status.blank);
         }
-        self.send(ToInstance::Client(client, event, room)).is_ok()
+        // The state is read after the status, so it is at least as new. An origin without data has none.
+        let has_looked = apps.look().await.is_ok();
+        if is_complete && (has_looked || is_blank) {
+            startup = None;
+            info!("the list of applications is complete");
+            apps.0.is_known.send_replace(true);
+        }
+        drop(apps);
+        let pause = if has_looked && startup.is_none() {
+            EVERY
+        } else {
+            AT_FIRST
+        };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            Ok(()) = lead.changed() => {}
+        }
     }
 }
 
 impl Apps {
     /// Must be called in a tokio runtime.
-    pub(crate) fn new(settings: config::Apps, data: PathBuf, raft: RaftHandle) -> Self {
+    pub(crate) fn new(
+        settings: config::Apps,
+        data: PathBuf,
+        raft: RaftHandle,
+        lead: watch::Receiver<Leadership>,
+    ) -> Self {
         let objects = Objects::new(raft.clone());
         let (watch, begun) = unbounded_channel();
         let apps = Self(Arc::new(Inner {
-            library: Library::start(settings.folder.clone(), data),
+            library: Library::start(&settings, data),
+            idle: IdleList::new(settings.idle_instances),
+            room: SharedRoom::default(),
             homes: Homes::new(raft.clone(), objects.clone()),
             pipes: Pipes::default(),
             settings,
@@ -170,16 +154,15 @@ impl Apps {
             is_ending: watch::Sender::default(),
             is_known: watch::Sender::default(),
         }));
-        node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0))));
+        node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0)), lead));
         node::task::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
         apps
     }
 
-    /// Resolves when this origin knows which applications are deployed, or does not find out for some time.
+    /// Resolves when this origin knows all its applications: the deployed ones, and those in its folder.
     pub(crate) async fn until_known(&self) {
-        let mut is_known = self.0.is_known.subscribe();
-        let known = is_known.wait_for(|is_known| *is_known);
-        let _ = tokio::time::timeout(KNOWN_PATIENCE, known).await;
+        let _ = self.0.is_known.subscribe().wait_for(|it| *it).await;
+        self.library().until_listed().await;
     }
 
     /// Keeps a new version of an application in the log, or goes back one version if there are no files. Returns its number.
@@ -192,10 +175,9 @@ impl Apps {
             return Err(Status::invalid_argument(why));
         }
         if !files.is_empty() {
-            let scripts =
-                Scripts::files(deployments::unpack(files).map_err(Status::invalid_argument)?);
+            let files = deployments::unpack(files).map_err(Status::invalid_argument)?;
             let name = app.clone();
-            let checking = node::task::spawn_blocking(move || library::check(&name, &scripts));
+            let checking = node::task::spawn_blocking(move || library::load(&name, files));
             let checked = checking
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?;
@@ -217,7 +199,6 @@ impl Apps {
         let state = self.0.raft.state().await?;
         let library = self.library();
         library.deploy(|known| deployments::read(state.ledger(), known));
-        self.0.is_known.send_replace(true);
         Ok(())
     }
 
@@ -270,22 +251,18 @@ impl Apps {
             client.moved("");
             return None;
         }
-        let mut event = ToInstance::Enter { client, entered };
         if let Some(inbox) = instances.get(at) {
-            match inbox.send(event) {
-                Ok(()) => return Some(inbox.clone()),
-                // Its thread has failed.
-                Err(returned) => event = *returned,
+            // Otherwise its thread has failed.
+            if inbox.send_entered(&client, &entered) {
+                return Some(inbox.clone());
             }
         } else if instances.len() >= self.0.settings.instances {
-            if let ToInstance::Enter { client, .. } = event {
-                warn!(instance = %at, "a client is rejected: apps.instances is reached");
-                client.reject("The server runs as many applications as it may.");
-            }
+            warn!(instance = %at, "a client is rejected: apps.instances is reached");
+            client.reject("The server runs as many applications as it may.");
             return None;
         }
-        let (inbox, receiver) = Inbox::new();
-        let _ = inbox.send(event);
+        let (inbox, receiver) = Inbox::new(&self.0.room);
+        inbox.send_entered(&client, &entered);
         instances.insert(at.clone(), inbox.clone());
         drop(instances);
         node::task::spawn(self.clone().begin(at.clone(), inbox.clone(), receiver));
@@ -401,7 +378,7 @@ impl Apps {
         let mut count = 0;
         for (at, inbox) in &*self.instances() {
             if at.app == *app {
-                let _ = inbox.send(ToInstance::Again);
+                inbox.send(ToInstance::Again);
                 count += 1;
             }
         }
@@ -414,7 +391,7 @@ impl Apps {
         for (at, inbox) in &*self.instances() {
             let is_meant = instance.is_empty() || at.instance.as_str() == instance;
             if at.app.as_str() == app && is_meant {
-                let _ = inbox.send(ToInstance::Unload);
+                inbox.send(ToInstance::Unload);
                 count += 1;
             }
         }
@@ -425,7 +402,7 @@ impl Apps {
     pub(crate) fn stop(&self) {
         self.0.is_ending.send_replace(true);
         for inbox in self.instances().values() {
-            let _ = inbox.send(ToInstance::End);
+            inbox.send(ToInstance::End);
         }
     }
 }

@@ -58,6 +58,7 @@ pub use assembly::{BuildError, Origin, Parts, RunError};
 pub use config::Config;
 pub use flags::{Flags, main};
 pub use fms::Error as FmsAdminError;
+pub use script::{is_script, main_script};
 
 /// Tokio's time, which tests can pause.
 fn now() -> std::time::Instant {

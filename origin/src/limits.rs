@@ -38,19 +38,45 @@ pub const APPS_QUEUE: usize = 64 << 20;
 /// What a queued message takes besides its content.
 pub const APPS_MESSAGE: usize = 128;
 
-/// Script files of an application, their bytes, and folders within each other. The largest public ones have some dozens
-/// of files.
-pub const APP_FILES: usize = 1024;
-/// See [`APP_FILES`].
-pub const APP_SIZE: u64 = 16 << 20;
-/// See [`APP_FILES`].
+/// The part of [`APPS_QUEUE`] that scripts may fill. Beyond, they wait for the edge.
+pub const APPS_SENDING: usize = 16 << 20;
+
+/// How long a script waits for that. Then the edge is disconnected, and presents its clients again.
+pub const APPS_SENDING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Depth of the folders with an application's scripts.
 pub const APP_DEPTH: usize = 8;
 
 /// Changes and messages of an application's shared objects that the log has not answered. The script waits beyond that.
 pub const APP_UNANSWERED: usize = 128;
 
-/// Bytes of clients' calls that wait for a script. Further calls fail.
+/// The same limit in bytes.
+pub const APP_UNANSWERED_BYTES: usize = 8 << 20;
+
+/// Bytes of clients' calls and responses, and of updates of shared objects, that wait for a script. Further calls fail.
 pub const APP_WAITING: usize = 16 << 20;
+
+/// Bytes of connects and publishes that wait for a script: some 50,000 clients, which arrive together when another origin
+/// takes their instance over. Further clients are rejected.
+pub const APP_ARRIVING: usize = 32 << 20;
+
+/// Bytes from other servers that wait for a script, including HTTP responses that are being downloaded.
+pub const APP_RESPONSES: usize = 32 << 20;
+
+/// Bytes of these three kinds for all instances of an origin together.
+pub const APPS_WAITING: usize = 128 << 20;
+
+/// Bytes of each kind that may wait for an instance even when [`APPS_WAITING`] is reached.
+pub const APP_WAITING_ALWAYS: usize = 64 << 10;
+
+/// HTTP requests of an instance that run at a time. Each takes a socket; further ones wait.
+pub const APP_REQUESTS: usize = 128;
+
+/// Open `XMLSocket`s of an instance. Further ones do not open.
+pub const APP_SOCKETS: usize = 64;
+
+/// The same, including closed ones that still send what was queued.
+pub const APP_SOCKETS_CLOSING: usize = 4 * APP_SOCKETS;
 
 /// The configurable limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,9 +22,10 @@ pub(super) fn read(folder: &Path, name: Option<&str>) -> Result<(String, String)
     scripts
         .read(&whole, "", 0)
         .map_err(|error| wrong(error.to_string()))?;
-    if !scripts.all.keys().any(|path| !path.contains('/')) {
+    if origin::main_script(name, scripts.all.keys().map(String::as_str)).is_none() {
         return Err(wrong(
-            "there is no script such as main.asc in this folder".to_owned(),
+            "there is no script such as main.asc, scripts/main.asc or main.far in this folder"
+                .to_owned(),
         ));
     }
     let text = serde_json::to_string(&scripts.all);
@@ -57,8 +58,7 @@ impl Scripts {
                 }
                 continue;
             }
-            let kind = path.extension().unwrap_or_default().to_ascii_lowercase();
-            if kind != "asc" && kind != "js" && kind != "as" {
+            if !origin::is_script(&name) {
                 continue;
             }
             let script = fs::read(&path)?;

@@ -1,8 +1,12 @@
 //! Applications (`main.asc`).
 
 mod bandwidth;
+mod bounds;
 mod deploy;
+mod destinations;
+mod finding;
 mod fms_admin;
+mod fms_logins;
 mod groups;
 mod input;
 mod neighbours;
@@ -10,6 +14,7 @@ mod order;
 mod peers;
 mod samples;
 mod scripts;
+mod served;
 mod speed;
 
 /// The beginning of an origin's table `apps`. The time for an event is wall time, which a busy

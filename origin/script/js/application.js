@@ -153,7 +153,7 @@
         broadcastMsg(method, ...args) {
             totals.msg_out += clients.length;
             if (clients.length > 0) {
-                host("broadcast", String(method), args);
+                host("broadcast", String(method), args, clients.length);
             }
         }
         registerClass(name, constructor) {

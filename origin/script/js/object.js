@@ -142,6 +142,11 @@
         const { slots, unanswered } = own;
         const isOld = version <= own.known;
         api.hide(object, { version });
+        if (events.length === 1 && events[0][0] === "all") {
+            const all = new Map(events[0][2]);
+            const removed = [...slots.keys()].filter((name) => !all.has(name)).map((name) => ["delete", name]);
+            events = removed.concat([...all].map(([name, value]) => ["change", name, value]));
+        }
         let changes = [];
         const report = () => {
             if (changes.length > 0) {

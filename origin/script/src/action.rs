@@ -3,6 +3,7 @@
 use amf::Value;
 
 use crate::Failure;
+use crate::limits::{PENDING_COST, TASK_COST};
 
 /// What a script wants. Clients, objects and the like have the numbers that events gave them, or that the script's side
 /// has chosen.
@@ -271,4 +272,43 @@ pub enum Action {
     },
     /// Ends the instance.
     Shutdown,
+}
+
+impl Action {
+    /// What an action counts besides its content if it stays pending after its event; `None` if it does not.
+    pub(crate) const fn pending_cost(&self) -> Option<usize> {
+        match self {
+            Self::Http { .. } | Self::CallServer { .. } | Self::Record { .. } => Some(TASK_COST),
+            Self::Play { .. }
+            | Self::SendData { .. }
+            | Self::Join { .. }
+            | Self::Connect { .. }
+            | Self::AnswerServer { .. }
+            | Self::Header { .. }
+            | Self::OpenSocket { .. }
+            | Self::SendSocket { .. } => Some(PENDING_COST),
+            // The shell waits for the Raft log itself, but the answers wait for the script.
+            Self::Write { .. } | Self::Send { .. } => Some(0),
+            Self::Trace(_)
+            | Self::Warn(_)
+            | Self::Failed(_)
+            | Self::Accept { .. }
+            | Self::Reject { .. }
+            | Self::Redirect { .. }
+            | Self::Access { .. }
+            | Self::Limit { .. }
+            | Self::Disconnect { .. }
+            | Self::Call { .. }
+            | Self::Broadcast { .. }
+            | Self::Result { .. }
+            | Self::Fail { .. }
+            | Self::Unlock { .. }
+            | Self::CloseObject { .. }
+            | Self::Stop { .. }
+            | Self::Leave { .. }
+            | Self::CloseConnection { .. }
+            | Self::CloseSocket { .. }
+            | Self::Shutdown => None,
+        }
+    }
 }

@@ -10,13 +10,29 @@ use rquickjs::function::Rest;
 use rquickjs::{Array, Ctx, Exception, Function, IntoJs as _, Object, Result, Value};
 use sha2::{Digest as _, Sha256};
 
+use crate::arguments::{Args, action};
 use crate::evaluation::evaluate;
+use crate::failure::line;
 use crate::files::Files;
-use crate::limits::ACTIONS_MAX;
+use crate::limits::{
+    ACTIONS_MAX, CONNECT_BYTES_MAX, PENDING_BYTES_MAX, RESERVE_ACTIONS, RESERVE_BYTES,
+};
+use crate::meter::{Charge, Meter};
 use crate::source::decode;
 use crate::timers::Timers;
-use crate::value::{Helpers, from_js, packed, plain, text_of, to_js, unpacked};
+use crate::value::{Helpers, packed, text_of, to_js, unpacked};
 use crate::{Action, Scripts, parts};
+
+/// Where a script wants to connect to. Each kind is parsed by another client, so each is checked in its own way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination<'a> {
+    /// The URL of an HTTP request.
+    Web(&'a str),
+    /// The URL of a `NetConnection`: RTMP, or HTTP for Flash Remoting.
+    Connection(&'a str),
+    /// The host and port of an `XMLSocket`.
+    Socket(&'a str, u16),
+}
 
 /// Slots of a shared object.
 pub type Slots = Vec<(String, Amf)>;
@@ -36,8 +52,15 @@ pub trait Host {
     fn recording(&mut self, name: &str) -> Option<(f64, f64)>;
     /// Seconds that a stream of the script has played.
     fn stream_time(&mut self, stream: u32) -> f64;
-    /// Whether scripts may connect to this address.
-    fn may_connect(&mut self, address: &str) -> bool;
+    /// Checks whether scripts may connect there.
+    ///
+    /// # Errors
+    /// The reason, for the log.
+    fn check_destination(&mut self, to: Destination<'_>) -> std::result::Result<(), String>;
+    /// Bytes of earlier actions that are still pending, and of their results that wait for the script.
+    fn pending(&mut self) -> usize {
+        0
+    }
     /// Asks the script's member of a group for something, such as to post a message. `Undefined` if it is in no group now.
     fn ask_group(&mut self, group: u32, method: &str, args: Vec<Amf>) -> Amf;
     /// Bytes of the calls and responses that have come from a client, and gone to it.
@@ -66,8 +89,8 @@ impl Host for Idle {
     fn stream_time(&mut self, _: u32) -> f64 {
         0.0
     }
-    fn may_connect(&mut self, _: &str) -> bool {
-        false
+    fn check_destination(&mut self, _: Destination<'_>) -> std::result::Result<(), String> {
+        Err("apps.connect lists no host".to_owned())
     }
     fn ask_group(&mut self, _: u32, _: &str, _: Vec<Amf>) -> Amf {
         Amf::Undefined
@@ -93,142 +116,92 @@ pub(crate) struct Api {
     pub(crate) timers: RefCell<Timers>,
     /// Milliseconds on the clock of the shell.
     pub(crate) now: Cell<u64>,
-    pub(crate) actions: RefCell<VecDeque<Action>>,
-    /// Actions of this event.
-    pub(crate) count: Cell<usize>,
+    /// With their bytes.
+    pub(crate) actions: RefCell<VecDeque<(Action, usize)>>,
+    pub(crate) meter: Meter,
     /// They live in the engine, and are dropped before it.
     pub(crate) helpers: RefCell<Option<Rc<Helpers>>>,
-}
-
-/// The arguments of a call.
-struct Args<'a, 'js> {
-    ctx: &'a Ctx<'js>,
-    helpers: Option<Rc<Helpers>>,
-    rest: std::vec::IntoIter<Value<'js>>,
-}
-
-impl<'js> Args<'_, 'js> {
-    fn any(&mut self) -> Value<'js> {
-        let next = self.rest.next();
-        next.unwrap_or_else(|| Value::new_undefined(self.ctx.clone()))
-    }
-
-    fn text(&mut self) -> String {
-        self.any().as_string().map(text_of).unwrap_or_default()
-    }
-
-    fn number(&mut self) -> f64 {
-        self.any().as_number().unwrap_or_default()
-    }
-
-    fn flag(&mut self) -> bool {
-        self.any().as_bool().unwrap_or_default()
-    }
-
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "numbers of ours, which saturate"
-    )]
-    fn id(&mut self) -> u32 {
-        self.number() as u32
-    }
-
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "numbers of ours, which saturate"
-    )]
-    fn long(&mut self) -> u64 {
-        self.number() as u64
-    }
-
-    fn value(&mut self) -> Result<Amf> {
-        let value = self.any();
-        self.read(&value)
-    }
-
-    fn read(&self, value: &Value<'js>) -> Result<Amf> {
-        // Most results are no objects.
-        if let Some(plain) = plain(value) {
-            return Ok(plain);
-        }
-        match &self.helpers {
-            Some(helpers) => from_js(self.ctx, helpers, value),
-            None => Ok(Amf::Undefined),
-        }
-    }
-
-    fn list(&mut self) -> Result<Vec<Amf>> {
-        let list = self.any();
-        let Some(list) = list.as_array() else {
-            return Ok(Vec::new());
-        };
-        list.iter().map(|value| self.read(&value?)).collect()
-    }
-
-    /// Pairs of a name and something else.
-    fn pairs(&mut self) -> Result<Vec<(String, Value<'js>)>> {
-        let list = self.any();
-        let Some(list) = list.as_array() else {
-            return Ok(Vec::new());
-        };
-        let pairs = list.iter::<Array<'js>>().map(|pair| {
-            let pair = pair?;
-            Ok((
-                text_of(&pair.get::<rquickjs::String<'js>>(0)?),
-                pair.get(1)?,
-            ))
-        });
-        pairs.collect()
-    }
 }
 
 impl Api {
     /// The function, for `js/`.
     pub(crate) fn function<'js>(self: Rc<Self>, ctx: &Ctx<'js>) -> Result<Function<'js>> {
         let call = move |ctx: Ctx<'js>, name: String, rest: Rest<Value<'js>>| {
-            let args = Args {
-                ctx: &ctx,
-                helpers: self.helpers.borrow().clone(),
-                rest: rest.into_inner().into_iter(),
+            let reserve = match name.as_str() {
+                "reject" | "redirect" | "fail" | "disconnect" | "objectUnlock" | "objectClose"
+                | "streamStop" | "groupLeave" | "connectionClose" | "socketClose" | "shutdown" => {
+                    RESERVE_BYTES
+                }
+                _ => 0,
             };
-            self.call(&name, args)
+            self.call(&name, self.args(&ctx, rest.into_inner(), reserve))
         };
         Function::new(ctx.clone(), call)
     }
 
-    /// Reads a value of the script.
-    pub(crate) fn read<'js>(&self, ctx: &Ctx<'js>, value: &Value<'js>) -> Result<Amf> {
-        // Most are no objects.
-        if let Some(plain) = plain(value) {
-            return Ok(plain);
-        }
-        let helpers = self.helpers.borrow().clone();
-        match helpers {
-            Some(helpers) => from_js(ctx, &helpers, value),
-            None => Ok(Amf::Undefined),
+    pub(crate) fn args<'a, 'js>(
+        &'a self,
+        ctx: &'a Ctx<'js>,
+        values: Vec<Value<'js>>,
+        reserve: usize,
+    ) -> Args<'a, 'js> {
+        Args {
+            ctx,
+            helpers: self.helpers.borrow().clone(),
+            rest: values.into_iter(),
+            meter: &self.meter,
+            charge: self.meter.charge(reserve),
         }
     }
 
-    pub(crate) fn push(&self, ctx: &Ctx<'_>, action: Action) -> Result<()> {
-        self.count.set(self.count.get() + 1);
-        if self.count.get() > ACTIONS_MAX {
+    /// Queues an action of the script, or throws if it exceeds a limit.
+    pub(crate) fn push(&self, ctx: &Ctx<'_>, action: Action, charge: &Charge<'_>) -> Result<()> {
+        let cost = action.pending_cost();
+        charge.add(ctx, cost.unwrap_or_default())?;
+        if self.meter.actions() >= ACTIONS_MAX + charge.reserve().min(RESERVE_ACTIONS) {
             let why = format!("more than {ACTIONS_MAX} actions in one event");
-            return Err(Exception::throw_range(ctx, &why));
+            return Err(self.meter.refuse(ctx, &why));
         }
-        self.actions.borrow_mut().push_back(action);
+        if cost.is_some()
+            && self.host.borrow_mut().pending() + self.meter.bytes() > PENDING_BYTES_MAX
+        {
+            let most = PENDING_BYTES_MAX >> 20;
+            let why = format!("more than {most} MiB wait for servers, streams and shared objects");
+            return Err(self.meter.refuse(ctx, &why));
+        }
+        self.actions.borrow_mut().push_back((action, charge.keep()));
         Ok(())
+    }
+
+    /// Queues an action of the engine, of which each event has a few at most.
+    pub(crate) fn push_own(&self, action: Action) {
+        self.actions.borrow_mut().push_back((action, 0));
+    }
+
+    /// Whether the script may connect there. If not, the log says why.
+    fn may_connect(&self, ctx: &Ctx<'_>, to: Destination<'_>) -> Result<bool> {
+        let Err(why) = self.host.borrow_mut().check_destination(to) else {
+            return Ok(true);
+        };
+        let why = line(format!("a connection is refused: {why}"));
+        let charge = self.meter.charge(0);
+        charge.count(why.len());
+        self.push(ctx, Action::Warn(why), &charge)?;
+        Ok(false)
     }
 
     fn call<'js>(&self, name: &str, mut args: Args<'_, 'js>) -> Result<Value<'js>> {
         let ctx = args.ctx.clone();
         if let Some(action) = action(name, &mut args)? {
-            self.push(&ctx, action)?;
+            self.push(&ctx, action, &args.charge)?;
             return Ok(Value::new_undefined(ctx));
         }
         if let Some(about) = name.strip_prefix("file") {
-            return self.file(about, args);
+            let result = self.file(about, args);
+            if let Some(why) = self.files.borrow_mut().take_refusal() {
+                self.meter.note(&why);
+            }
+            return result;
         }
         match name {
             "timer" => {
@@ -244,10 +217,12 @@ impl Api {
                 Ok(Value::new_undefined(ctx))
             }
             "load" => {
-                let file = args.text();
+                let file = args.name()?;
                 let read = self.scripts.read(&file);
                 let text =
                     read.map_err(|failure| Exception::throw_message(&ctx, &failure.message))?;
+                // The text is held during the evaluation, which may load it again.
+                args.charge.add(&ctx, text.len())?;
                 evaluate(&ctx, &file, text)
             }
             "part" => parts::evaluate(&ctx, &args.text()),
@@ -294,9 +269,13 @@ impl Api {
             "findLast" => find(&ctx, &args.text(), &args.text(), true),
             "split" => {
                 let (text, separator) = (args.text(), args.text());
-                let parts: Vec<&str> = text.split(separator.as_str()).collect();
-                parts.into_js(&ctx)
+                let parts = Array::new(ctx.clone())?;
+                for (place, part) in text.split(separator.as_str()).enumerate() {
+                    parts.set(place, part)?;
+                }
+                Ok(parts.into_value())
             }
+            "socketOpen" | "connect" | "http" => self.connect(name, args),
             _ => self.ask(name, args),
         }
     }
@@ -304,15 +283,16 @@ impl Api {
     /// Questions to the host.
     fn ask<'js>(&self, name: &str, mut args: Args<'_, 'js>) -> Result<Value<'js>> {
         let ctx = args.ctx.clone();
-        let mut host = self.host.borrow_mut();
+        // Reading a value runs getters of the script, which may call the API: the host is not borrowed meanwhile.
+        let host = || self.host.borrow_mut();
         match name {
             "objectOpen" => {
-                let (object, name) = (args.id(), args.text());
-                let slots = host.open_object(object, &name, args.flag(), args.id());
+                let (object, name) = (args.id(), args.name()?);
+                let slots = host().open_object(object, &name, args.flag(), args.id());
                 self.show_slots(&ctx, &slots)
             }
             "objectLock" => {
-                let Some((version, slots)) = host.lock_object(args.id()) else {
+                let Some((version, slots)) = host().lock_object(args.id()) else {
                     let why = "the object cannot be locked now";
                     return Err(Exception::throw_message(&ctx, why));
                 };
@@ -321,88 +301,86 @@ impl Api {
                 found.set(1, self.show_slots(&ctx, &slots)?)?;
                 Ok(found.into_value())
             }
-            "clearSharedObjects" => host.clear_objects(&args.text()).into_js(&ctx),
-            "clearStreams" => host.clear_streams(&args.text()).into_js(&ctx),
+            "clearSharedObjects" => host().clear_objects(&args.text()).into_js(&ctx),
+            "clearStreams" => host().clear_streams(&args.text()).into_js(&ctx),
             "streamLength" => {
-                let found = host.recording(&args.text());
+                let found = host().recording(&args.text());
                 found.map_or(0.0, |(seconds, _)| seconds).into_js(&ctx)
             }
             "streamSize" => {
-                let found = host.recording(&args.text());
+                let found = host().recording(&args.text());
                 found.map_or(0.0, |(_, bytes)| bytes).into_js(&ctx)
             }
-            "streamTime" => host.stream_time(args.id()).into_js(&ctx),
+            "streamTime" => host().stream_time(args.id()).into_js(&ctx),
             "groupAsk" => {
-                let (group, method) = (args.id(), args.text());
-                let answer = host.ask_group(group, &method, args.list()?);
+                let (group, method, values) = (args.id(), args.text(), args.list()?);
+                let answer = host().ask_group(group, &method, values);
                 self.show(&ctx, &answer)
             }
-            "clientBytes" => host.client_bytes(args.long()).into_js(&ctx),
-            "socketOpen" => {
-                let (socket, server, port) = (args.id(), args.text(), args.id());
-                let is_stream = args.flag();
-                let address = format!("xmlsocket://{server}:{port}");
-                let is_allowed = host.may_connect(&address);
-                drop(host);
-                let action = match u16::try_from(port) {
-                    Ok(port) if is_allowed => Action::OpenSocket {
-                        socket,
-                        host: server,
-                        port,
-                        is_stream,
-                    },
-                    Ok(_) | Err(_) => Action::Warn(refused(&address)),
-                };
-                let is_opened = matches!(action, Action::OpenSocket { .. });
-                self.push(&ctx, action)?;
-                is_opened.into_js(&ctx)
-            }
-            "connect" => {
-                let (connection, address) = (args.id(), args.text());
-                let is_allowed = host.may_connect(&address);
-                drop(host);
-                let action = if is_allowed {
-                    let args = args.list()?;
-                    Action::Connect {
-                        connection,
-                        address,
-                        args,
-                    }
-                } else {
-                    Action::Warn(refused(&address))
-                };
-                self.push(&ctx, action)?;
-                is_allowed.into_js(&ctx)
-            }
-            "http" => {
-                let (request, method, address) = (args.id(), args.text(), args.text());
-                let headers = args.pairs()?.into_iter().map(|(name, value)| {
-                    (name, value.as_string().map(text_of).unwrap_or_default())
-                });
-                let headers = headers.collect();
-                let body = args.any().as_string().map(text_of);
-                let is_allowed = host.may_connect(&address);
-                drop(host);
-                if !is_allowed {
-                    let why = format!(
-                        "a request to {address} is refused: apps.connect does not list its host"
-                    );
-                    self.push(&ctx, Action::Warn(why))?;
-                }
-                self.push(
-                    &ctx,
-                    Action::Http {
-                        request,
-                        method,
-                        address: if is_allowed { address } else { String::new() },
-                        headers,
-                        body,
-                    },
-                )?;
-                Ok(Value::new_undefined(ctx))
-            }
+            "clientBytes" => host().client_bytes(args.long()).into_js(&ctx),
             _ => Err(Exception::throw_message(&ctx, name)),
         }
+    }
+
+    /// Connections and requests to other servers. Returns whether the destination is allowed.
+    fn connect<'js>(&self, name: &str, mut args: Args<'_, 'js>) -> Result<Value<'js>> {
+        let ctx = args.ctx.clone();
+        let (action, is_allowed) = match name {
+            "socketOpen" => {
+                let (socket, host) = (args.id(), args.name()?);
+                let Ok(port) = u16::try_from(args.id()) else {
+                    return false.into_js(&ctx);
+                };
+                let is_allowed = self.may_connect(&ctx, Destination::Socket(&host, port))?;
+                let action = Action::OpenSocket {
+                    socket,
+                    host,
+                    port,
+                    is_stream: args.flag(),
+                };
+                (is_allowed.then_some(action), is_allowed)
+            }
+            "connect" => {
+                let (connection, address, values) = (args.id(), args.setting()?, args.list()?);
+                if args.charge.bytes() > CONNECT_BYTES_MAX {
+                    let why = format!("connect has more than {CONNECT_BYTES_MAX} bytes");
+                    return Err(self.meter.refuse(&ctx, &why));
+                }
+                let is_allowed = self.may_connect(&ctx, Destination::Connection(&address))?;
+                let action = Action::Connect {
+                    connection,
+                    address,
+                    args: values,
+                };
+                (is_allowed.then_some(action), is_allowed)
+            }
+            _ => {
+                let (request, method, address) = (args.id(), args.text(), args.text());
+                let mut headers = Vec::new();
+                for (name, value) in args.pairs()? {
+                    let value = value.as_string().map(text_of).unwrap_or_default();
+                    args.charge.add(&ctx, value.len())?;
+                    headers.push((name, value));
+                }
+                let body = args.any().as_string().map(text_of);
+                args.charge
+                    .add(&ctx, body.as_ref().map_or(0, String::len))?;
+                let is_allowed = self.may_connect(&ctx, Destination::Web(&address))?;
+                // A refused request has no URL, and fails like any other.
+                let action = Action::Http {
+                    request,
+                    method,
+                    address: if is_allowed { address } else { String::new() },
+                    headers,
+                    body,
+                };
+                (Some(action), is_allowed)
+            }
+        };
+        if let Some(action) = action {
+            self.push(&ctx, action, &args.charge)?;
+        }
+        is_allowed.into_js(&ctx)
     }
 
     fn show_slots<'js>(&self, ctx: &Ctx<'js>, slots: &Slots) -> Result<Value<'js>> {
@@ -502,160 +480,6 @@ impl Api {
             _ => Err(Exception::throw_message(&ctx, name)),
         }
     }
-}
-
-fn refused(address: &str) -> String {
-    format!("a connection to {address} is refused: apps.connect does not list its host")
-}
-
-/// What only tells the host something.
-fn action(name: &str, args: &mut Args<'_, '_>) -> Result<Option<Action>> {
-    Ok(Some(match name {
-        "trace" => Action::Trace(args.text()),
-        "warn" => Action::Warn(args.text()),
-        "accept" => Action::Accept {
-            client: args.long(),
-            read: args.text(),
-            write: args.text(),
-        },
-        "access" => Action::Access {
-            client: args.long(),
-            read: args.text(),
-            write: args.text(),
-        },
-        "reject" => Action::Reject {
-            client: args.long(),
-            description: args.text(),
-            application: args.value()?,
-        },
-        "redirect" => {
-            let (client, description) = (args.long(), args.text());
-            args.any();
-            Action::Redirect {
-                client,
-                address: args.text(),
-                description,
-            }
-        }
-        "limit" => Action::Limit {
-            client: args.long(),
-            bytes: args.long(),
-        },
-        "disconnect" => Action::Disconnect {
-            client: args.long(),
-        },
-        "call" => Action::Call {
-            client: args.long(),
-            call: args.id(),
-            method: args.text(),
-            args: args.list()?,
-        },
-        "broadcast" => Action::Broadcast {
-            method: args.text(),
-            args: args.list()?,
-        },
-        "result" => Action::Result {
-            client: args.long(),
-            request: args.long(),
-            value: args.value()?,
-        },
-        "fail" => Action::Fail {
-            client: args.long(),
-            request: args.long(),
-            why: args.text(),
-        },
-        "objectWrite" => {
-            let object = args.id();
-            let mut changes = Vec::new();
-            for (slot, value) in args.pairs()? {
-                let value = (!value.is_undefined())
-                    .then(|| args.read(&value))
-                    .transpose()?;
-                changes.push((slot, value));
-            }
-            Action::Write { object, changes }
-        }
-        "objectSend" => Action::Send {
-            object: args.id(),
-            method: args.text(),
-            args: args.list()?,
-        },
-        "objectUnlock" => Action::Unlock { object: args.id() },
-        "objectClose" => Action::CloseObject { object: args.id() },
-        "streamPlay" => Action::Play {
-            stream: args.id(),
-            name: args.text(),
-            source: args.text(),
-            start: args.number(),
-            length: args.number(),
-            reset: args.flag(),
-            from: args.id(),
-            to: 0,
-            mode: "live".to_owned(),
-        },
-        "publish" => {
-            let (stream, to) = (args.id(), args.id());
-            let (source, name) = (args.text(), args.text());
-            Action::Play {
-                stream,
-                name,
-                source,
-                start: -1.0,
-                length: -1.0,
-                reset: true,
-                from: 0,
-                to,
-                mode: args.text(),
-            }
-        }
-        "streamStop" => Action::Stop { stream: args.id() },
-        "streamRecord" => Action::Record {
-            stream: args.id(),
-            name: args.text(),
-            mode: args.text(),
-        },
-        "streamSend" => Action::SendData {
-            stream: args.id(),
-            name: args.text(),
-            method: args.text(),
-            args: args.list()?,
-            to: args.id(),
-        },
-        "groupJoin" => Action::Join {
-            group: args.id(),
-            through: args.id(),
-            spec: args.text(),
-        },
-        "groupLeave" => Action::Leave { group: args.id() },
-        "connectionCall" => Action::CallServer {
-            connection: args.id(),
-            call: args.id(),
-            method: args.text(),
-            args: args.list()?,
-        },
-        "connectionAnswer" => Action::AnswerServer {
-            connection: args.id(),
-            request: args.id(),
-            is_result: args.flag(),
-            value: args.value()?,
-        },
-        "connectionHeader" => Action::Header {
-            connection: args.id(),
-            name: args.text(),
-            is_required: args.flag(),
-            value: args.value()?,
-        },
-        "connectionClose" => Action::CloseConnection {
-            connection: args.id(),
-        },
-        "socketSend" => Action::SendSocket {
-            socket: args.id(),
-            text: args.text(),
-        },
-        "socketClose" => Action::CloseSocket { socket: args.id() },
-        "shutdown" => Action::Shutdown,
-        _ => return Ok(None),
-    }))
 }
 
 /// Where a text is in another one, in the units that scripts count. In linear time, unlike the engine's search.

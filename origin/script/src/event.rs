@@ -162,6 +162,8 @@ pub enum ObjectChange {
     Remove(String),
     /// All slots were removed.
     Clear,
+    /// The object has exactly these slots. It replaces changes that the script was too busy to receive.
+    All(Vec<(String, Value)>),
     /// A message to all who use the object.
     Send(String, Vec<Value>),
     /// The script's own change of a slot was made.
@@ -231,6 +233,13 @@ impl ObjectChange {
             Self::Set(slot, value) => vec!["change".into(), slot.into(), value.into()],
             Self::Remove(slot) => vec!["delete".into(), slot.into()],
             Self::Clear => vec!["clear".into()],
+            Self::All(slots) => {
+                let pair = |(slot, value): (String, Value)| {
+                    Argument::List(vec![slot.into(), value.into()])
+                };
+                let slots = Argument::List(slots.into_iter().map(pair).collect());
+                vec!["all".into(), "".into(), slots]
+            }
             Self::Send(method, args) => vec!["send".into(), method.into(), list(args)],
             Self::Written(slot) => vec!["written".into(), slot.into()],
             Self::Status(code) => vec!["status".into(), code.into()],

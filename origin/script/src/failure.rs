@@ -2,6 +2,8 @@
 
 use rquickjs::{Ctx, Value};
 
+use crate::limits::LINE_MAX;
+
 /// An error in a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{place}{message}", place = self.place())]
@@ -39,7 +41,12 @@ impl Failure {
 
     /// The exception that the engine has thrown last.
     pub(crate) fn caught(ctx: &Ctx<'_>) -> Self {
-        Self::of(&ctx.catch())
+        let failure = Self::of(&ctx.catch());
+        Self {
+            file: line(failure.file),
+            message: line(failure.message),
+            ..failure
+        }
     }
 
     fn of(thrown: &Value<'_>) -> Self {
@@ -73,6 +80,14 @@ impl Failure {
             is_exhausted,
             is_late,
         }
+    }
+}
+
+/// Shortens a text for the log.
+pub(crate) fn line(text: String) -> String {
+    match text.len() > LINE_MAX {
+        true => format!("{}\u{2026}", &text[..text.floor_char_boundary(LINE_MAX)]),
+        false => text,
     }
 }
 

@@ -4,9 +4,11 @@ use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::limits::{FILES_MAX, READ_MAX};
+use crate::quota::Quota;
 use crate::source::decode;
 
 /// The files of an instance.
@@ -15,7 +17,24 @@ pub(crate) struct Files {
     /// Without it there are none.
     root: Option<PathBuf>,
     last: u32,
-    open: HashMap<u32, BufReader<File>>,
+    open: HashMap<u32, Open>,
+    quota: Quota,
+    /// Why a limit has refused the last operation.
+    refusal: Option<String>,
+}
+
+#[derive(Debug)]
+struct Open {
+    file: BufReader<Arc<File>>,
+    mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Read,
+    Update,
+    Replace,
+    Append,
 }
 
 /// What is known of a file.
@@ -27,12 +46,26 @@ pub(crate) struct About {
 }
 
 impl Files {
-    pub(crate) fn new(root: Option<PathBuf>) -> Self {
+    pub(crate) fn new(root: Option<PathBuf>, quota: Quota) -> Self {
         let root = root.and_then(|root| root.canonicalize().ok());
         Self {
             root,
+            quota,
             ..Self::default()
         }
+    }
+
+    pub(crate) fn take_refusal(&mut self) -> Option<String> {
+        self.refusal.take()
+    }
+
+    /// Whether the quota has room for more bytes and files.
+    fn reserve(&mut self, bytes: u64, files: u64) -> bool {
+        let Some(root) = &self.root else {
+            return false;
+        };
+        self.refusal = self.quota.reserve(root, bytes, files).err();
+        self.refusal.is_none()
     }
 
     /// The path of a file. `/` is the folder of the application; nothing outside of it can be reached, also not by a link.
@@ -55,20 +88,34 @@ impl Files {
     /// Opens a file; 0 if that fails.
     pub(crate) fn open(&mut self, name: &str, mode: &str) -> u32 {
         let mut options = OpenOptions::new();
-        match mode.to_lowercase().as_str() {
-            "read" => options.read(true),
-            "readwrite" | "create" => options.read(true).write(true).create(true).truncate(false),
-            "write" => options.write(true).create(true).truncate(true),
-            "append" => options.append(true).create(true),
+        let (mode, _) = match mode.to_lowercase().as_str() {
+            "read" => (Mode::Read, options.read(true)),
+            "readwrite" | "create" => (Mode::Update, options.read(true).write(true)),
+            "write" => (Mode::Replace, options.write(true).truncate(true)),
+            "append" => (Mode::Append, options.append(true)),
             _ => return 0,
         };
-        let opened = self.resolve(name).filter(|path| !path.is_dir());
-        let opened = opened.and_then(|path| options.open(path).ok());
-        let Some(file) = opened.filter(|_| self.open.len() < FILES_MAX) else {
+        let Some(path) = self.resolve(name).filter(|path| !path.is_dir()) else {
             return 0;
         };
+        if self.open.len() >= FILES_MAX {
+            self.refusal = Some(format!("an instance has at most {FILES_MAX} open files"));
+            return 0;
+        }
+        let creates = mode != Mode::Read && !path.exists();
+        if creates && !self.reserve(0, 1) {
+            return 0;
+        }
+        let Ok(file) = options.create(creates).open(path).map(Arc::new) else {
+            return 0;
+        };
+        if mode == Mode::Replace && !creates {
+            self.quota.shrunk();
+        }
+        self.quota.opened(&file);
         self.last += 1;
-        self.open.insert(self.last, BufReader::new(file));
+        let file = BufReader::new(file);
+        self.open.insert(self.last, Open { file, mode });
         self.last
     }
 
@@ -79,9 +126,9 @@ impl Files {
     fn with<T>(
         &mut self,
         file: u32,
-        act: impl FnOnce(&mut BufReader<File>) -> io::Result<T>,
+        act: impl FnOnce(&mut BufReader<Arc<File>>) -> io::Result<T>,
     ) -> Option<T> {
-        self.open.get_mut(&file).and_then(|file| act(file).ok())
+        act(&mut self.open.get_mut(&file)?.file).ok()
     }
 
     /// Whether nothing is left to read.
@@ -113,13 +160,27 @@ impl Files {
     }
 
     pub(crate) fn write(&mut self, file: u32, bytes: &[u8]) -> bool {
-        let written = self.with(file, |file| {
+        let mode = self.open.get(&file).map(|open| open.mode);
+        if matches!(mode, None | Some(Mode::Read)) {
+            return false;
+        }
+        let growth = self.with(file, |file| {
             // What was read ahead does not count.
-            file.stream_position()
-                .and_then(|at| file.seek(SeekFrom::Start(at)))?;
-            file.get_mut().write_all(bytes)
+            let at = file.stream_position()?;
+            file.seek(SeekFrom::Start(at))?;
+            let length = file.get_ref().metadata()?.len();
+            let at = if mode == Some(Mode::Append) {
+                length
+            } else {
+                at
+            };
+            // A gap before the position counts, too.
+            Ok(at.saturating_add(bytes.len() as u64).saturating_sub(length))
         });
-        written.is_some()
+        growth.is_some_and(|growth| self.reserve(growth, 0))
+            && self
+                .with(file, |file| file.get_mut().write_all(bytes))
+                .is_some()
     }
 
     pub(crate) fn flush(&mut self, file: u32) -> bool {
@@ -149,9 +210,15 @@ impl Files {
         })
     }
 
-    pub(crate) fn copy(&self, from: &str, to: &str) -> bool {
+    pub(crate) fn copy(&mut self, from: &str, to: &str) -> bool {
         let paths = self.resolve(from).zip(self.resolve(to));
-        paths.is_some_and(|(from, to)| from != to && fs::copy(from, to).is_ok())
+        let Some((from, to)) = paths.filter(|(from, to)| from != to) else {
+            return false;
+        };
+        let [new, old] = [&from, &to].map(|path| fs::metadata(path).ok().map(|about| about.len()));
+        let growth = new.map(|new| new.saturating_sub(old.unwrap_or_default()));
+        growth.is_some_and(|growth| self.reserve(growth, old.is_none().into()))
+            && fs::copy(from, to).is_ok()
     }
 
     pub(crate) fn rename(&self, from: &str, to: &str) -> bool {
@@ -169,13 +236,16 @@ impl Files {
                 true => fs::remove_dir(path),
                 false => fs::remove_file(path),
             };
+            self.quota.shrunk();
             removed.is_ok()
         })
     }
 
-    pub(crate) fn make_folder(&self, name: &str) -> bool {
-        self.resolve(name)
-            .is_some_and(|path| fs::create_dir_all(path).is_ok())
+    pub(crate) fn make_folder(&mut self, name: &str) -> bool {
+        self.resolve(name).is_some_and(|path| {
+            let new = path.ancestors().take_while(|it| !it.exists()).count();
+            self.reserve(0, new as u64) && fs::create_dir_all(path).is_ok()
+        })
     }
 
     /// The names in a folder, in order.
@@ -203,7 +273,7 @@ mod tests {
         fs::create_dir(&root).unwrap();
         fs::write(folder.path().join("secret"), "1").unwrap();
         std::os::unix::fs::symlink(folder.path(), root.join("link")).unwrap();
-        let mut files = Files::new(Some(root.clone()));
+        let mut files = Files::new(Some(root.clone()), Quota::default());
         for name in [
             "../secret",
             "/../secret",
@@ -227,10 +297,42 @@ mod tests {
     }
 
     #[test]
+    fn instances_share_a_quota_that_every_way_to_grow_respects() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("before"), [0; 40]).unwrap();
+        let quota = Quota::new(100, 4);
+        let [mut one, mut other] =
+            [(); 2].map(|()| Files::new(Some(folder.path().to_owned()), quota.clone()));
+        let file = one.open("a", "create");
+        assert!(one.write(file, &[0; 60]) && !one.write(file, &[0]));
+        assert!(one.take_refusal().unwrap().contains("apps.disk"));
+        one.seek(file, Some(0));
+        assert!(one.write(file, &[1; 60]), "overwriting takes no room");
+        let appended = other.open("a", "append");
+        assert!(!other.write(appended, &[0]) && !other.copy("before", "b"));
+        other.close(appended);
+
+        assert!(other.remove("a", false));
+        assert!(!other.copy("before", "b"), "the removed file is still open");
+        one.close(file);
+        assert!(other.remove("before", false));
+        let sparse = one.open("c", "write");
+        one.seek(sparse, Some(100));
+        assert!(!one.write(sparse, &[0]));
+        one.seek(sparse, Some(99));
+        assert!(one.write(sparse, &[0]));
+
+        assert!(!one.make_folder("1/2/3/4") && one.make_folder("1/2/3"));
+        assert_eq!(one.open("d", "write"), 0);
+        assert!(one.take_refusal().unwrap().contains("apps.files"));
+        assert!(one.open("c", "read") > 0);
+    }
+
+    #[test]
     fn reading_and_writing_share_one_position() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("log"), "one\r\ntwo\nthree").unwrap();
-        let mut files = Files::new(Some(folder.path().to_owned()));
+        let mut files = Files::new(Some(folder.path().to_owned()), Quota::default());
         let file = files.open("log", "readWrite");
         assert_eq!(files.read_line(file).as_deref(), Some("one"));
         assert!(files.write(file, b"TWO"));

@@ -14,10 +14,11 @@ use crate::evaluation::evaluate;
 use crate::event::{Argument, Called};
 use crate::failure::{Failure, OURS};
 use crate::files::Files;
-use crate::limits::{EVENT_TIME, MEMORY, STACK, TIMERS_MAX};
+use crate::limits::{ACTIONS_MAX, EVENT_TIME, MEMORY, RESERVE_BYTES, STACK, TIMERS_MAX};
+use crate::meter::Meter;
 use crate::timers::Timers;
 use crate::value::{Helpers, to_js};
-use crate::{Action, Event, Scripts, parts};
+use crate::{Action, Event, Quota, Scripts, parts};
 
 /// What an instance is made of.
 #[derive(Clone, Debug)]
@@ -30,8 +31,10 @@ pub struct Setup {
     pub server: String,
     /// The files of the application.
     pub scripts: Scripts,
-    /// The folder that the script may read and write; that of its files by default.
+    /// The folder that the script may read and write; none by default.
     pub folder: Option<PathBuf>,
+    /// How much that folder may hold.
+    pub quota: Quota,
     /// Bytes of its heap.
     pub memory: usize,
     /// The longest time for one event.
@@ -46,7 +49,8 @@ impl Setup {
             name: name.to_owned(),
             hostname: "_defaultVHost_".to_owned(),
             server: concat!("Selvage/", env!("CARGO_PKG_VERSION")).to_owned(),
-            folder: scripts.path().map(std::path::Path::to_owned),
+            folder: None,
+            quota: Quota::default(),
             scripts,
             memory: MEMORY,
             event_time: EVENT_TIME,
@@ -68,6 +72,9 @@ pub struct Isolate {
 
 /// How much longer than an event the main script may take: it reads other scripts, and sets up tables.
 const STARTING: u32 = 10;
+
+/// Bytes of actions after which timers that are due wait for the next [`Event::Timer`].
+const TIMERS_BYTES: u64 = 1 << 20;
 
 /// Makes and recognizes special objects; see [`Helpers`].
 const SPECIAL: &str = "(function (api) { const { Date } = globalThis; return [
@@ -112,11 +119,11 @@ impl Isolate {
             },
             scripts: setup.scripts,
             host: RefCell::new(host),
-            files: RefCell::new(Files::new(setup.folder)),
+            files: RefCell::new(Files::new(setup.folder, setup.quota)),
             timers: RefCell::new(Timers::default()),
             now: Cell::new(0),
             actions: RefCell::new(VecDeque::new()),
-            count: Cell::new(0),
+            meter: Meter::default(),
             helpers: RefCell::new(None),
         });
         let mut isolate = Self {
@@ -139,6 +146,7 @@ impl Isolate {
         });
         isolate.deadline.set(None);
         isolate.on = Some(started?);
+        isolate.log_limit();
         Ok(isolate)
     }
 
@@ -163,8 +171,16 @@ impl Isolate {
 
     fn begin(&self, now: u64) {
         self.api.now.set(now);
-        self.api.count.set(0);
+        self.api.meter.reset();
         self.deadline.set(Some(Instant::now() + self.event_time));
+    }
+
+    /// Logs the limit that the event has reached, even if the script has caught the error.
+    fn log_limit(&self) {
+        if let Some(why) = self.api.meter.take_reached() {
+            let line = format!("the script has reached a limit: {why}");
+            self.api.push_own(Action::Warn(line));
+        }
     }
 
     /// Tells the script what happens. `now` is milliseconds on any clock, which timers are based on. Returns false if the
@@ -173,11 +189,19 @@ impl Isolate {
         let called = event.called();
         let Some((handler, args)) = event.into_call() else {
             // A timer that takes too long does not end the others.
+            let (began, before) = (Instant::now(), self.api.meter.total());
             for _ in 0..TIMERS_MAX {
                 let Some(timer) = self.api.timers.borrow_mut().take(now) else {
                     break;
                 };
                 self.dispatch("timer", vec![f64::from(timer).into()], None, now);
+                // Each timer has the limits of an event. So the shell gets its turn before they add up; the others stay due.
+                if self.api.meter.total() - before > TIMERS_BYTES
+                    || self.api.actions.borrow().len() > ACTIONS_MAX
+                    || began.elapsed() > self.event_time
+                {
+                    break;
+                }
             }
             return true;
         };
@@ -186,6 +210,11 @@ impl Isolate {
 
     /// What the script wants next.
     pub fn poll_action(&mut self) -> Option<Action> {
+        self.poll_action_with_size().map(|(action, _)| action)
+    }
+
+    /// What the script wants next, and the bytes that [`Host::pending`] must count for it while it is pending.
+    pub fn poll_action_with_size(&mut self) -> Option<(Action, usize)> {
         self.api.actions.borrow_mut().pop_front()
     }
 
@@ -223,6 +252,7 @@ impl Isolate {
         // A promise that fails has nobody to tell.
         while self.runtime.is_job_pending() && self.runtime.execute_pending_job().is_ok() {}
         self.deadline.set(None);
+        self.log_limit();
         match handled {
             Ok(answer) => answer,
             Err(mut failure) => {
@@ -238,7 +268,7 @@ impl Isolate {
                         request,
                         why,
                     };
-                    self.api.actions.borrow_mut().push_back(fail);
+                    self.api.push_own(fail);
                 }
                 if failure.is_exhausted && self.memory() < self.memory_max / 2 {
                     // The engine throws it, too, when there is no room for an error.
@@ -262,12 +292,14 @@ impl Isolate {
         if value.is_symbol() {
             return Ok(());
         }
+        // A script that has caught the error of a limit can still answer.
+        let args = self.api.args(ctx, Vec::new(), RESERVE_BYTES);
         let result = Action::Result {
             client: called.client,
             request: called.request,
-            value: self.api.read(ctx, value)?,
+            value: args.read(value)?,
         };
-        self.api.push(ctx, result)
+        self.api.push(ctx, result, &args.charge)
     }
 
     fn call<'js>(
@@ -297,10 +329,7 @@ impl Isolate {
             ("lineno", f64::from(failure.line).into()),
             ("linebuf", "".into()),
         ]);
-        self.api
-            .actions
-            .borrow_mut()
-            .push_back(Action::Failed(failure.clone()));
+        self.api.push_own(Action::Failed(failure.clone()));
         if failure.is_exhausted {
             return;
         }
@@ -311,9 +340,9 @@ impl Isolate {
             told.err().map(|_| Failure::caught(&ctx))
         });
         self.deadline.set(None);
+        self.log_limit();
         if let Some(failure) = failed {
-            let failed = Action::Failed(failure);
-            self.api.actions.borrow_mut().push_back(failed);
+            self.api.push_own(Action::Failed(failure));
         }
     }
 }

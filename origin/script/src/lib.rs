@@ -30,21 +30,26 @@
 
 mod action;
 mod api;
+mod archive;
+mod arguments;
 mod evaluation;
 mod event;
 mod failure;
 mod files;
 mod isolate;
 pub mod limits;
+mod meter;
 mod parts;
+mod quota;
 mod scripts;
 mod source;
 mod timers;
 mod value;
 
 pub use action::Action;
-pub use api::{Host, Idle, Slots};
+pub use api::{Destination, Host, Idle, Slots};
 pub use event::{Event, ObjectChange};
 pub use failure::Failure;
 pub use isolate::{Isolate, Setup};
-pub use scripts::Scripts;
+pub use quota::Quota;
+pub use scripts::{Scripts, is_script, main_script};

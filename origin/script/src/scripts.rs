@@ -1,25 +1,14 @@
-//! The files of an application.
+//! The files of an application, and which of them is its main script.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::Failure;
 use crate::limits::SOURCE_MAX;
-use crate::source;
+use crate::{Failure, archive, source};
 
-/// The script files of an application. Clones are the same.
+/// The script files of an application, by their paths. Clones are the same.
 #[derive(Clone, Debug)]
-pub struct Scripts(Arc<Place>);
-
-#[derive(Debug)]
-enum Place {
-    Folder(PathBuf),
-    Files(BTreeMap<String, Vec<u8>>),
-}
-
-/// The names that Flash Media Server looks for, besides that of the application.
-const MAIN: [&str; 4] = ["main.asc", "main.js", "Main.asc", "main.as"];
+pub struct Scripts(Arc<BTreeMap<String, Vec<u8>>>);
 
 /// What scripts load from the server's own library, and what that does. Most of its parts are always there.
 const BUILT_IN: [(&str, &str); 5] = [
@@ -30,16 +19,83 @@ const BUILT_IN: [(&str, &str); 5] = [
     ("webservices/webservices.asc", ""),
 ];
 
+/// Whether a file can be part of an application's scripts: source text, an archive (`.far`), or bytecode (`.ase`).
+#[must_use]
+pub fn is_script(path: &str) -> bool {
+    ["asc", "js", "as", "far", "ase"]
+        .iter()
+        .any(|extension| has_extension(path, extension))
+}
+
+fn has_extension(path: &str, extension: &str) -> bool {
+    let found = path.rsplit_once('.');
+    found.is_some_and(|(_, found)| found.eq_ignore_ascii_case(extension))
+}
+
+/// The path among `paths` that is the main script of the application `app`, or the archive that contains it.
+///
+/// Letter case is ignored, because many applications were written for Windows. Bytecode cannot be run, but it is found, so
+/// that its application refuses clients instead of running without a script.
+pub fn main_script<'a>(app: &str, paths: impl Iterator<Item = &'a str> + Clone) -> Option<&'a str> {
+    let names = [
+        ("main", "asc"),
+        ("main", "js"),
+        ("main", "as"),
+        (app, "asc"),
+        (app, "js"),
+        ("main", "far"),
+        (app, "far"),
+        ("main", "ase"),
+        (app, "ase"),
+    ];
+    ["", "scripts/"].into_iter().find_map(|folder| {
+        let mut wanted = names.iter();
+        wanted.find_map(|(stem, extension)| find(&format!("{folder}{stem}.{extension}"), &paths))
+    })
+}
+
+/// The path that equals `wanted`, or else one that differs only in letter case.
+fn find<'a>(wanted: &str, paths: &(impl Iterator<Item = &'a str> + Clone)) -> Option<&'a str> {
+    let exact = paths.clone().find(|path| *path == wanted);
+    exact.or_else(|| paths.clone().find(|path| path.eq_ignore_ascii_case(wanted)))
+}
+
 impl Scripts {
-    /// The files of a folder.
-    #[must_use]
-    pub fn folder(path: impl Into<PathBuf>) -> Self {
-        Self(Arc::new(Place::Folder(path.into())))
+    /// The scripts of the application `app`. If its main script is in an archive, the files of the archive replace those
+    /// with the same paths.
+    ///
+    /// # Errors
+    /// The archive is damaged or too large, or has no main script.
+    pub fn of(app: &str, mut files: BTreeMap<String, Vec<u8>>) -> Result<Self, Failure> {
+        let main = main_script(app, files.keys().map(String::as_str));
+        let far = main.filter(|main| has_extension(main, "far"));
+        let mut unpacked = BTreeMap::new();
+        if let Some((far, bytes)) = far.and_then(|far| files.get_key_value(far)) {
+            let failure = |why| Failure::new(format!("{far}: {why}"));
+            let is_wanted = |path: &str| is_script(path) && !has_extension(path, "far");
+            unpacked = archive::unpack(bytes, is_wanted).map_err(failure)?;
+            if main_script(app, unpacked.keys().map(String::as_str)).is_none() {
+                return Err(failure("the archive contains no main.asc".to_owned()));
+            }
+        }
+        files.retain(|path, _| !has_extension(path, "far"));
+        let packed = main_script(app, unpacked.keys().map(String::as_str)).map(str::to_owned);
+        files.append(&mut unpacked);
+        if let Some(packed) = packed {
+            // An unpacked main script, which ranked after the archive, must not outrank the content of the archive.
+            while let Some(main) = main_script(app, files.keys().map(String::as_str))
+                && main != packed
+            {
+                let main = main.to_owned();
+                files.remove(&main);
+            }
+        }
+        Ok(Self::files(files))
     }
 
-    /// Files with their names, which may contain slashes.
+    /// Files with their paths. Archives are not unpacked.
     pub fn files(files: impl IntoIterator<Item = (String, Vec<u8>)>) -> Self {
-        Self(Arc::new(Place::Files(files.into_iter().collect())))
+        Self(Arc::new(files.into_iter().collect()))
     }
 
     /// A `main.asc` and nothing else.
@@ -48,82 +104,89 @@ impl Scripts {
         Self::files([("main.asc".to_owned(), source.as_bytes().to_vec())])
     }
 
-    /// The name of the main script of the application `app`, if there is one.
-    #[must_use]
-    pub fn main(&self, app: &str) -> Option<String> {
-        let own = [format!("{app}.asc"), format!("{app}.js")];
-        let names = MAIN.iter().map(|name| (*name).to_owned()).chain(own);
-        names.into_iter().find(|name| match &*self.0 {
-            Place::Folder(folder) => folder.join(name).is_file(),
-            Place::Files(files) => files.contains_key(name),
-        })
+    fn paths(&self) -> impl Iterator<Item = &str> + Clone {
+        self.0.keys().map(String::as_str)
     }
 
-    /// The folder, if the files are in one.
-    pub(crate) fn path(&self) -> Option<&Path> {
-        match &*self.0 {
-            Place::Folder(folder) => Some(folder),
-            Place::Files(_) => None,
-        }
+    /// The path of the main script of the application `app`, if there is one.
+    pub(crate) fn main(&self, app: &str) -> Option<String> {
+        main_script(app, self.paths()).map(str::to_owned)
     }
 
     /// Reads a file, in the language of the engine.
     pub(crate) fn read(&self, name: &str) -> Result<String, Failure> {
+        let failure = |why: &str| Failure::new(format!("{name}: {why}"));
         let path = name.replace('\\', "/");
         let parts: Vec<&str> = path
             .split('/')
             .filter(|part| !matches!(*part, "" | "."))
             .collect();
         if parts.contains(&"..") {
-            let why = format!("{name}: only files in the folder of the application can be loaded");
-            return Err(Failure::new(why));
+            return Err(failure(
+                "only files in the folder of the application can be loaded",
+            ));
         }
         let path = parts.join("/");
-        let bytes = match &*self.0 {
-            Place::Folder(folder) => read(&folder.join(&path)).or_else(|error| {
-                // The folder for libraries that a script may have.
-                read(&folder.join("scripts").join(&path)).map_err(|_| error)
-            }),
-            Place::Files(files) => {
-                let within = format!("scripts/{path}");
-                let found = files.get(&path).or_else(|| files.get(&within));
-                found.cloned().ok_or_else(|| "there is no such file".into())
-            }
-        };
-        bytes.map_or_else(
-            |why| {
-                let library = path.to_lowercase();
-                let found = BUILT_IN.iter().find(|(name, _)| *name == library);
-                let found = found.map(|(_, text)| (*text).to_owned());
-                found.ok_or_else(|| Failure::new(format!("{name}: {why}")))
-            },
-            |bytes| Ok(source::modernize(&source::decode(&bytes))),
-        )
+        if has_extension(&path, "ase") {
+            return Err(failure(
+                "compiled scripts cannot be run; use their source files (.asc)",
+            ));
+        }
+        let places = [path.clone(), format!("scripts/{path}")];
+        let exact = places.iter().find_map(|place| self.0.get(place));
+        let built_in = BUILT_IN
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(&path));
+        if let (None, Some((_, text))) = (exact, built_in) {
+            return Ok((*text).to_owned());
+        }
+        let similar = |place: &String| self.0.get(find(place, &self.paths())?);
+        let bytes = exact.or_else(|| places.iter().find_map(similar));
+        let bytes = bytes.ok_or_else(|| failure("there is no such file"))?;
+        if bytes.len() > SOURCE_MAX {
+            return Err(failure(&format!("it is larger than {SOURCE_MAX} bytes")));
+        }
+        Ok(source::modernize(&source::decode(bytes)))
     }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let about = std::fs::metadata(path).map_err(|error| error.to_string())?;
-    if about.len() > SOURCE_MAX {
-        return Err(format!("it is larger than {SOURCE_MAX} bytes"));
-    }
-    std::fs::read(path).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::archive::tests::pack;
+
+    fn files(files: &[(&str, &[u8])]) -> BTreeMap<String, Vec<u8>> {
+        let files = files.iter();
+        files
+            .map(|(path, bytes)| ((*path).to_owned(), bytes.to_vec()))
+            .collect()
+    }
 
     #[test]
-    fn files_are_found_in_the_folder_and_nowhere_else() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir_all(folder.path().join("app/scripts")).unwrap();
-        std::fs::write(folder.path().join("secret.asc"), "1").unwrap();
-        std::fs::write(folder.path().join("app/room.asc"), "2").unwrap();
-        std::fs::write(folder.path().join("app/scripts/lib.asc"), "3").unwrap();
-        let scripts = Scripts::folder(folder.path().join("app"));
-        assert_eq!(scripts.main("room").as_deref(), Some("room.asc"));
-        assert_eq!(scripts.main("other"), None);
+    fn the_main_script_is_searched_in_order_and_in_any_letter_case() {
+        let order = [
+            "main.asc",
+            "MAIN.ASC",
+            "Main.js",
+            "room.asc",
+            "Room.JS",
+            "main.far",
+            "room.FAR",
+            "main.ase",
+            "Scripts/main.asc",
+            "scripts/room.js",
+            "scripts/main.far",
+        ];
+        let others = ["other.asc", "lib/main.asc", "main.txt"];
+        for first in 0..=order.len() {
+            let paths = others.iter().chain(order[first..].iter().rev()).copied();
+            assert_eq!(main_script("room", paths), order.get(first).copied());
+        }
+    }
+
+    #[test]
+    fn files_are_loaded_from_the_application_and_nowhere_else() {
+        let scripts = Scripts::files(files(&[("room.asc", b"2"), ("scripts/Lib.asc", b"3")]));
         assert_eq!(scripts.read("lib.asc").as_deref(), Ok("3"));
         assert_eq!(scripts.read("./room.asc").as_deref(), Ok("2"));
         assert_eq!(scripts.read("NetServices.asc").as_deref(), Ok(""));
@@ -136,5 +199,32 @@ mod tests {
             let why = scripts.read(outside).unwrap_err().to_string();
             assert!(why.contains(outside), "{why}");
         }
+    }
+
+    #[test]
+    fn the_files_of_an_archive_come_before_the_others() {
+        let far = pack(&[("scripts/room.asc", b"1"), ("lib\\a.asc", b"2")]);
+        let all = files(&[
+            ("main.far", &far),
+            ("lib/a.asc", b"old"),
+            ("b.asc", b"3"),
+            ("scripts/main.asc", b"old"),
+        ]);
+        let scripts = Scripts::of("room", all).unwrap();
+        let main = scripts.main("room").unwrap();
+        let texts = [&main, "lib/a.asc", "b.asc"].map(|path| scripts.read(path).unwrap());
+        assert_eq!(texts, ["1", "2", "3"]);
+    }
+
+    #[test]
+    fn an_archive_that_cannot_be_run_is_named() {
+        let why = |far: &[u8]| {
+            let scripts = Scripts::of("room", files(&[("main.far", far)]));
+            let text = scripts.and_then(|it| it.read(&it.main("room").unwrap()));
+            text.unwrap_err().to_string()
+        };
+        assert!(why(b"no zip").starts_with("main.far: "));
+        assert!(why(&pack(&[("a.asc", b"")])).contains("no main.asc"));
+        assert!(why(&pack(&[("main.ase", b"")])).contains("compiled"));
     }
 }

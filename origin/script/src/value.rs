@@ -10,6 +10,9 @@ use amf::value::{EcmaArray, TypedObject, Vector};
 use rquickjs::object::Property;
 use rquickjs::{Array, Ctx, Exception, Function, IntoJs as _, Object, Persistent, Result, Value};
 
+use crate::limits::VALUE_COST;
+use crate::meter::Charge;
+
 /// Functions of `js/` that make and recognize special objects.
 #[derive(Clone)]
 pub(crate) struct Helpers {
@@ -194,9 +197,11 @@ pub(crate) fn from_js<'js>(
     ctx: &Ctx<'js>,
     helpers: &Helpers,
     value: &Value<'js>,
+    charge: &Charge<'_>,
 ) -> Result<amf::Value> {
     let mut read = Reading {
         ctx,
+        charge,
         plain: helpers.plain.clone().restore(ctx)?,
         helpers,
         known: HashMap::new(),
@@ -207,7 +212,18 @@ pub(crate) fn from_js<'js>(
 }
 
 /// A value that is no object.
-pub(crate) fn plain(value: &Value<'_>) -> Option<amf::Value> {
+pub(crate) fn plain(
+    ctx: &Ctx<'_>,
+    value: &Value<'_>,
+    charge: &Charge<'_>,
+) -> Result<Option<amf::Value>> {
+    let plain = primitive(value);
+    let text = plain.as_ref().and_then(amf::Value::as_str);
+    charge.add(ctx, VALUE_COST + text.map_or(0, str::len))?;
+    Ok(plain)
+}
+
+fn primitive(value: &Value<'_>) -> Option<amf::Value> {
     if let Some(value) = value.as_bool() {
         return Some(value.into());
     }
@@ -223,6 +239,7 @@ pub(crate) fn plain(value: &Value<'_>) -> Option<amf::Value> {
 struct Reading<'a, 'js> {
     ctx: &'a Ctx<'js>,
     helpers: &'a Helpers,
+    charge: &'a Charge<'a>,
     plain: Object<'js>,
     known: HashMap<Value<'js>, Known>,
     containers: u32,
@@ -232,7 +249,8 @@ struct Reading<'a, 'js> {
 enum Known {
     /// It contains what is being read.
     Open(u32),
-    Read(amf::Value),
+    /// With its bytes, which count each time: writers expand references.
+    Read(amf::Value, usize),
 }
 
 type Pairs = Vec<(Arc<str>, amf::Value)>;
@@ -244,7 +262,7 @@ impl<'js> Reading<'_, 'js> {
             let why = "this value is too large to be sent: it is nested too deeply, or has too many parts";
             return Err(Exception::throw_range(self.ctx, why));
         }
-        if let Some(plain) = plain(value) {
+        if let Some(plain) = plain(self.ctx, value, self.charge)? {
             return Ok(plain);
         }
         let Some(object) = value.as_object().filter(|_| !value.is_function()) else {
@@ -252,12 +270,16 @@ impl<'js> Reading<'_, 'js> {
         };
         match self.known.get(value) {
             Some(Known::Open(number)) => return Ok(amf::Value::Reference(*number)),
-            Some(Known::Read(known)) => return Ok(known.clone()),
+            Some(Known::Read(known, bytes)) => {
+                self.charge.add(self.ctx, *bytes)?;
+                return Ok(known.clone());
+            }
             None => {}
         }
         let number = self.containers;
         self.containers += 1;
         self.known.insert(value.clone(), Known::Open(number));
+        let before = self.charge.bytes();
         let read = self.object(object, depth)?;
         if !matches!(
             read,
@@ -269,7 +291,8 @@ impl<'js> Reading<'_, 'js> {
             // Dates and XML are not containers.
             self.containers = number;
         }
-        self.known.insert(value.clone(), Known::Read(read.clone()));
+        let known = Known::Read(read.clone(), self.charge.bytes() - before);
+        self.known.insert(value.clone(), known);
         Ok(read)
     }
 
@@ -283,6 +306,7 @@ impl<'js> Reading<'_, 'js> {
                 let said: Array<'js> = describe.call((object.clone(),))?;
                 (said.get(0)?, said.get(1)?)
             };
+            self.charge.add(self.ctx, what.len())?;
             match what.as_str() {
                 "" => {}
                 "Date" => {
@@ -291,10 +315,12 @@ impl<'js> Reading<'_, 'js> {
                 }
                 "ByteArray" => {
                     let text = about.as_string().map(text_of).unwrap_or_default();
+                    self.charge.add(self.ctx, text.len())?;
                     return Ok(amf::Value::ByteArray(unpacked(&text).into()));
                 }
                 "XML" => {
                     let text = about.as_string().map(text_of).unwrap_or_default();
+                    self.charge.add(self.ctx, text.len())?;
                     return Ok(amf::Value::XmlDocument(text.into()));
                 }
                 class => {
@@ -330,8 +356,9 @@ impl<'js> Reading<'_, 'js> {
         for pair in object.props::<rquickjs::String<'js>, Value<'js>>() {
             let (name, value) = pair?;
             if !value.is_function() {
-                let value = self.value(&value, depth + 1)?;
-                pairs.push((text_of(&name).into(), value));
+                let name = text_of(&name);
+                self.charge.count(name.len());
+                pairs.push((name.into(), self.value(&value, depth + 1)?));
             }
         }
         Ok(pairs)

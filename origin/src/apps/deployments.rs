@@ -52,6 +52,7 @@ pub(super) type Files = BTreeMap<String, Vec<u8>>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Deployed {
     pub(super) version: String,
+    /// Empty if they cannot be read: the application then refuses clients.
     pub(super) files: Files,
 }
 
@@ -142,14 +143,15 @@ pub(super) fn read(
             continue;
         };
         let version = now.number.to_string();
-        let same = known.get(app.as_str()).filter(|it| it.version == version);
-        let deployed = match same {
-            Some(same) => Some(same.clone()),
-            None => files(state, &app, now).map(|files| Deployed { version, files }),
+        let is_same = |known: &&Deployed| known.version == version && !known.files.is_empty();
+        let deployed = match known.get(app.as_str()).filter(is_same) {
+            Some(same) => same.clone(),
+            None => Deployed {
+                version,
+                files: files(state, &app, now).unwrap_or_default(),
+            },
         };
-        if let Some(deployed) = deployed {
-            all.insert(app.to_string(), deployed);
-        }
+        all.insert(app.to_string(), deployed);
     }
     all
 }

@@ -6,17 +6,23 @@ use amf::Value;
 use bytes::Bytes;
 use fabric::v1::from_app::{Action, Closed, Moved, Rejected};
 use fabric::v1::{Answer, Call, FromApp};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::limits::{APPS_MESSAGE, APPS_QUEUE};
+use crate::limits::{APPS_MESSAGE, APPS_QUEUE, APPS_SENDING, APPS_SENDING_TIMEOUT};
 
 /// The link to an edge. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct EdgeLink {
     pub(crate) number: u64,
     out: mpsc::UnboundedSender<Queued>,
+    /// For actions of scripts, which wait for it.
+    sending: Arc<Semaphore>,
+    /// For short actions of the origin itself, which cannot wait.
     room: Arc<Semaphore>,
+    overrun: CancellationToken,
 }
 
 /// An action, and the room that it takes.
@@ -26,31 +32,60 @@ impl EdgeLink {
     /// A link, and what is to be sent on it.
     pub(crate) fn new(number: u64) -> (Self, mpsc::UnboundedReceiver<Queued>) {
         let (out, queue) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(APPS_QUEUE));
-        (Self { number, out, room }, queue)
+        let link = Self {
+            number,
+            out,
+            sending: Arc::new(Semaphore::new(APPS_SENDING)),
+            room: Arc::new(Semaphore::new(APPS_QUEUE - APPS_SENDING)),
+            overrun: CancellationToken::new(),
+        };
+        (link, queue)
     }
 
     /// Queues an action. An edge that does not read is left: it presents its clients again.
     pub(crate) fn send(&self, clients: Vec<u64>, action: Action) {
-        let size = APPS_MESSAGE + clients.len() * 8 + size(&action);
-        let size = u32::try_from(size).unwrap_or(u32::MAX);
-        match self.room.clone().try_acquire_many_owned(size) {
-            Ok(room) => {
-                let action = Some(action);
-                let _ = self.out.send((FromApp { clients, action }, room));
-            }
-            Err(_) if self.room.is_closed() => {}
-            Err(_) => {
-                warn!("an edge does not take what applications tell its clients: leaving it");
-                self.room.close();
-            }
+        let room = self
+            .room
+            .clone()
+            .try_acquire_many_owned(cost(&clients, &action));
+        self.queue(clients, action, room.ok());
+    }
+
+    /// Queues an action of a script, and blocks its thread while the queue is full. Returns whether it had to wait.
+    pub(super) fn send_paced(&self, clients: Vec<u64>, action: Action, runtime: &Handle) -> bool {
+        let cost = cost(&clients, &action);
+        let room = self.sending.clone().try_acquire_many_owned(cost).ok();
+        let must_wait = room.is_none();
+        let room = room.or_else(|| {
+            let room = self.sending.clone().acquire_many_owned(cost);
+            let waiting = async { tokio::time::timeout(APPS_SENDING_TIMEOUT, room).await };
+            runtime.block_on(waiting).ok()?.ok()
+        });
+        self.queue(clients, action, room);
+        must_wait
+    }
+
+    fn queue(&self, clients: Vec<u64>, action: Action, room: Option<OwnedSemaphorePermit>) {
+        if let Some(room) = room {
+            let action = Some(action);
+            let _ = self.out.send((FromApp { clients, action }, room));
+        } else if !self.overrun.is_cancelled() {
+            warn!("an edge does not take what applications tell its clients: leaving it");
+            self.room.close();
+            self.sending.close();
+            self.overrun.cancel();
         }
     }
 
-    /// Whether too much was queued.
-    pub(crate) fn is_overrun(&self) -> bool {
-        self.room.is_closed()
+    /// Resolves when too much was queued.
+    pub(crate) async fn overrun(&self) {
+        self.overrun.cancelled().await;
     }
+}
+
+fn cost(clients: &[u64], action: &Action) -> u32 {
+    let size = APPS_MESSAGE + size_of_val(clients) + size(action);
+    u32::try_from(size).unwrap_or(u32::MAX)
 }
 
 /// Bytes of what peers and scripts have chosen.

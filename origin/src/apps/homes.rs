@@ -224,7 +224,7 @@ async fn watch(
                 && let Some(other) = Holder::read(value).filter(|other| *other != own)
             {
                 info!(instance = %at, to = other.name, "another origin has taken an application over");
-                let _ = inbox.send(ToInstance::Lost(other.name));
+                inbox.send(ToInstance::Lost(other.name));
                 return;
             }
         }

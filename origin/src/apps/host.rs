@@ -14,16 +14,18 @@ use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
 use model::{
     AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version,
 };
-use script::{Host, Slots};
+use script::{Destination, Host, Slots};
 use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::clearing::Clearing;
+use super::inbox::{Inbox, ToInstance};
 use super::objects::{Member, News};
-use super::outside::{Members, Times, is_allowed};
+use super::outside::{Allowed, Members, Times};
 use super::recordings::Recordings;
+use super::room::Pending;
 use super::traffic::Traffic;
-use crate::limits::APP_UNANSWERED;
+use crate::limits::{APP_UNANSWERED, APP_UNANSWERED_BYTES};
 
 /// How long a script waits for the log.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -54,10 +56,12 @@ struct Mirror {
     number: u32,
     kind: ObjectKind,
     is_open: bool,
+    /// The script has missed an update, and gets no more until it has read all slots.
+    is_missed: bool,
     version: Version,
     slots: BTreeMap<SlotName, SlotValue>,
-    /// Changes that are not answered, oldest first.
-    written: VecDeque<Vec<SlotOp>>,
+    /// Changes that are not answered, oldest first, with their bytes.
+    written: VecDeque<(Vec<SlotOp>, usize)>,
 }
 
 impl Used {
@@ -65,24 +69,30 @@ impl Used {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what has happened. Returns the number of the object if the script must learn it.
-    pub(super) fn note(&self, news: &News) -> Option<u32> {
+    /// Notes what has happened, and tells the script.
+    pub(super) fn note(&self, news: &News, inbox: &Inbox) {
         let mut state = self.lock();
-        let found = match news {
+        match news {
             News::Update {
                 key,
                 update,
                 is_answer,
-            } => state.update(key, update, *is_answer),
+            } => {
+                if let Some(mirror) = state.update(key, update, *is_answer)
+                    && (*is_answer || !mirror.is_missed)
+                    && !inbox.send_update(mirror.number, update, *is_answer)
+                {
+                    mirror.is_missed = true;
+                    inbox.send(ToInstance::Missed(mirror.number));
+                }
+            }
             News::Called(call, result) => {
                 state.called.insert(call.0, *result);
-                None
             }
-            News::Dismissed => None,
-        };
+            News::Dismissed => {}
+        }
         drop(state);
         self.changed.notify_all();
-        found
     }
 
     /// Waits until something is found.
@@ -101,7 +111,13 @@ impl Used {
 }
 
 impl State {
-    fn update(&mut self, key: &ObjectKey, update: &ObjectUpdate, is_answer: bool) -> Option<u32> {
+    /// Returns the object if the script must learn of the update.
+    fn update(
+        &mut self,
+        key: &ObjectKey,
+        update: &ObjectUpdate,
+        is_answer: bool,
+    ) -> Option<&mut Mirror> {
         for event in &update.events {
             if let ObjectEvent::Send(payload) = event
                 && let Some(own) = self.sent.iter().position(|sent| sent == payload)
@@ -125,7 +141,7 @@ impl State {
         } else {
             None
         };
-        for op in own.into_iter().flatten() {
+        for op in own.into_iter().flat_map(|(ops, _)| ops) {
             match op {
                 SlotOp::Set { slot, value } => mirror.slots.insert(slot, value),
                 SlotOp::Remove { slot } => mirror.slots.remove(&slot),
@@ -149,12 +165,16 @@ impl State {
             }
         }
         mirror.version = mirror.version.max(update.version);
-        was_open.then_some(mirror.number)
+        was_open.then_some(mirror)
     }
 
-    fn unanswered(&self) -> usize {
-        let written = self.by_key.values().map(|mirror| mirror.written.len());
-        self.sent.len() + written.sum::<usize>()
+    /// Whether the log has answered enough for the script to go on.
+    fn has_room(&self) -> bool {
+        let written = self.by_key.values().flat_map(|mirror| &mirror.written);
+        let sizes = written.map(|(_, bytes)| *bytes);
+        let sizes = sizes.chain(self.sent.iter().map(Bytes::len));
+        let (count, bytes) = sizes.fold((0, 0), |(count, sum), size| (count + 1, sum + size));
+        count < APP_UNANSWERED && bytes < APP_UNANSWERED_BYTES
     }
 }
 
@@ -180,7 +200,8 @@ pub(super) struct AppHost {
     pub(super) used: Arc<Used>,
     pub(super) member: Arc<Member>,
     /// Where the script may connect to.
-    pub(super) connect: Vec<String>,
+    pub(super) allowed: Allowed,
+    pub(super) pending: Pending,
     pub(super) recordings: Recordings,
     pub(super) clearing: Clearing,
     pub(super) times: Times,
@@ -199,12 +220,18 @@ impl AppHost {
 
     /// Waits until the log has answered enough.
     fn pace(&self) {
-        let paced = self
-            .used
-            .wait(|state| (state.unanswered() < APP_UNANSWERED).then_some(()));
+        let paced = self.used.wait(|state| state.has_room().then_some(()));
         if paced.is_none() {
             warn!(instance = %self.at, "the log does not answer the changes of an application");
         }
+    }
+
+    /// The version and slots of an object whose updates the script has missed. It gets the following updates again.
+    pub(super) fn catch_up(&self, object: u32) -> Option<(u32, Slots)> {
+        self.with(object, |_, mirror| {
+            mirror.is_missed = false;
+            (mirror.version.0, mirror.slots())
+        })
     }
 
     /// Changes slots, all at once.
@@ -222,8 +249,13 @@ impl AppHost {
         let ops: Vec<SlotOp> = changes.into_iter().filter_map(op).collect();
         for ops in ops.chunks(ledger::limits::BATCH_OPS_MAX) {
             self.pace();
+            let size = |op: &SlotOp| match op {
+                SlotOp::Set { value, .. } => value.0.len(),
+                SlotOp::Remove { .. } | SlotOp::Clear => 0,
+            };
+            let bytes = ops.iter().map(size).sum();
             let about = self.with(object, |key, mirror| {
-                mirror.written.push_back(ops.to_vec());
+                mirror.written.push_back((ops.to_vec(), bytes));
                 (key.clone(), mirror.kind)
             });
             if let Some((key, kind)) = about {
@@ -292,6 +324,7 @@ impl Host for AppHost {
             number: object,
             kind,
             is_open: false,
+            is_missed: false,
             version: Version(0),
             slots: BTreeMap::new(),
             written: VecDeque::new(),
@@ -345,8 +378,12 @@ impl Host for AppHost {
         self.times.of(stream)
     }
 
-    fn may_connect(&mut self, address: &str) -> bool {
-        is_allowed(address, &self.connect)
+    fn check_destination(&mut self, to: Destination<'_>) -> Result<(), String> {
+        self.allowed.check(to)
+    }
+
+    fn pending(&mut self) -> usize {
+        self.pending.bytes()
     }
 
     fn ask_group(&mut self, group: u32, method: &str, args: Vec<Value>) -> Value {

@@ -17,12 +17,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric::v1::to_app;
 use model::AppInstance;
-use model::object::ObjectUpdate;
 use node::telemetry::{Kind, Phase, SpanPlace};
 use script::limits::{STACK, STACK_REST};
-use script::{Event, Isolate, Setup};
+use script::{Event, Isolate, ObjectChange, Setup};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, info};
 
 use self::changes::changes;
@@ -31,41 +29,12 @@ use self::watch::Seen;
 pub(super) use self::watch::{Watched, watch};
 use super::homes::Lease;
 use super::host::{AppHost, Used, read};
-use super::objects::News;
+use super::idle::IdleEntry;
 use super::outside::Outside;
 use super::recordings::Recordings;
 use super::traffic::Traffic;
-use super::{Apps, ClientRef, Inbox};
+use super::{Apps, ClientRef, Inbox, ToInstance};
 use crate::config::Takeover;
-
-/// What happens to an instance.
-pub(crate) enum ToInstance {
-    /// A client connects.
-    Enter {
-        client: ClientRef,
-        entered: to_app::Entered,
-    },
-    /// A client does something. A call takes room.
-    Client(ClientRef, to_app::Event, Option<OwnedSemaphorePermit>),
-    /// A shared object has changed.
-    Object {
-        object: u32,
-        update: Arc<ObjectUpdate>,
-        is_answer: bool,
-    },
-    /// Something has happened outside. It may take room.
-    Event(Event, Option<OwnedSemaphorePermit>),
-    /// An edge is gone, with its clients.
-    EdgeLost(u64),
-    /// Another origin has taken the instance over.
-    Lost(String),
-    /// The application is to begin again.
-    Again,
-    /// An operator ends the instance, with its clients.
-    Unload,
-    /// This origin ends.
-    End,
-}
 
 /// An instance that runs here.
 pub(super) struct Running {
@@ -84,8 +53,16 @@ pub(super) struct Running {
     outside: Outside,
     traffic: Traffic,
     voice: Voice,
+    /// Warnings have their own rate, so that a script that traces too much does not hide the limit it has reached.
+    warnings: Voice,
     /// The span of the call that the script works on.
     phase: Phase,
+    /// The script has accepted a client.
+    has_accepted: bool,
+    /// Set while it has no clients.
+    idle: Option<IdleEntry<Inbox>>,
+    /// It ends without waiting for `apps.idle`.
+    is_evicted: bool,
     /// Why it ends.
     end: Option<End>,
 }
@@ -111,7 +88,7 @@ impl Running {
             at.clone(),
             inbox.clone(),
             apps.0.pipes.clone(),
-            &apps.0.settings.connect,
+            &apps.0.settings,
         );
         Self {
             apps,
@@ -127,7 +104,11 @@ impl Running {
             outside,
             traffic: Traffic::default(),
             voice: Voice::new(Instant::now()),
+            warnings: Voice::new(Instant::now()),
             phase: Phase::default(),
+            has_accepted: false,
+            idle: None,
+            is_evicted: false,
             end: None,
         }
     }
@@ -180,10 +161,10 @@ impl Running {
                 let due = self.since + Duration::from_millis(at);
                 due.saturating_duration_since(Instant::now())
             });
-            let idle = self
-                .clients
-                .is_empty()
-                .then(|| (idle_since + idle_after).saturating_duration_since(Instant::now()));
+            let idle = self.clients.is_empty().then(|| match self.is_evicted {
+                true => Duration::ZERO,
+                false => (idle_since + idle_after).saturating_duration_since(Instant::now()),
+            });
             let wait = timer.into_iter().chain(idle).min();
             let event = match wait {
                 Some(wait) => events.recv_timeout(wait),
@@ -192,17 +173,20 @@ impl Running {
             self.busy(true);
             let began = event.is_ok().then(Instant::now);
             match event {
-                Ok(event) => self.handle(&mut isolate, event),
+                Ok(event) => self.handle(&mut isolate, &host, event),
                 Err(RecvTimeoutError::Timeout)
-                    if timer == Some(Duration::ZERO) || timer == wait =>
+                    if !self.is_evicted && (timer == Some(Duration::ZERO) || timer == wait) =>
                 {
                     isolate.handle(Event::Timer, self.now());
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    if !isolate.handle(Event::Stop("Application.GC"), self.now()) {
-                        idle_since = Instant::now();
+                    let agrees = isolate.handle(Event::Stop("Application.GC"), self.now());
+                    // Otherwise strangers could fill the origin with instances of a script that never agrees.
+                    let must_end = self.is_evicted && !self.has_accepted;
+                    if !agrees && !must_end {
+                        (idle_since, self.is_evicted) = (Instant::now(), false);
                     } else if let Some(event) = self.apps.end_if_idle(&self.at, events) {
-                        self.handle(&mut isolate, event);
+                        self.handle(&mut isolate, &host, event);
                     } else {
                         info!(instance = %self.at, "application ended without clients");
                         self.carry_out(&mut isolate, &host);
@@ -215,6 +199,7 @@ impl Running {
                 idle_since = Instant::now();
             }
             self.carry_out(&mut isolate, &host);
+            self.note_idle();
             // It ends the span, too.
             self.phase = Phase::default();
             if let Some(began) = began {
@@ -225,6 +210,19 @@ impl Running {
             }
         }
         self.finish(events);
+    }
+
+    /// Keeps the instance on the origin's list of idle ones while it has no clients.
+    fn note_idle(&mut self) {
+        if !self.clients.is_empty() {
+            (self.idle, self.is_evicted) = (None, false);
+        } else if self.idle.is_none() {
+            let (entry, evicted) = self.apps.0.idle.add(self.inbox.clone(), self.has_accepted);
+            self.idle = Some(entry);
+            if let Some(evicted) = evicted {
+                evicted.send(ToInstance::Evict);
+            }
+        }
     }
 
     fn recordings(&self) -> Recordings {
@@ -241,27 +239,14 @@ impl Running {
         let scripts = self.apps.library().scripts(&self.at.app)?;
         let used = Arc::<Used>::default();
         let (noted, inbox) = (used.clone(), self.inbox.clone());
-        let member = self.apps.0.objects.join(move |news| {
-            let object = noted.note(&news);
-            if let (
-                Some(object),
-                News::Update {
-                    update, is_answer, ..
-                },
-            ) = (object, news)
-            {
-                let _ = inbox.send(ToInstance::Object {
-                    object,
-                    update,
-                    is_answer,
-                });
-            }
-        });
+        let objects = &self.apps.0.objects;
+        let member = objects.join(move |news| noted.note(&news, &inbox));
         let host = AppHost {
             at: self.at.clone(),
             used,
             member: Arc::new(member),
-            connect: settings.connect.clone(),
+            allowed: self.outside.allowed(),
+            pending: self.inbox.rooms.pending.clone(),
             recordings: self.recordings(),
             clearing: self.apps.clearing(&self.at),
             times: self.outside.times(),
@@ -269,8 +254,12 @@ impl Running {
             traffic: self.traffic.clone(),
             runtime: self.outside.runtime(),
         };
+        let library = self.apps.library();
+        let folder = library.folder(&self.at.app);
+        let quota = folder.as_deref().map(|folder| library.quota(folder));
         let setup = Setup {
-            folder: self.apps.library().folder(&self.at.app),
+            folder,
+            quota: quota.unwrap_or_default(),
             memory: usize::try_from(settings.memory).unwrap_or(usize::MAX),
             event_time: settings.event_time,
             ..Setup::new(&self.at.to_string(), scripts)
@@ -315,10 +304,12 @@ impl Running {
 
     // ----- events
 
-    fn handle(&mut self, isolate: &mut Isolate, event: ToInstance) {
+    fn handle(&mut self, isolate: &mut Isolate, host: &AppHost, event: ToInstance) {
         let now = self.now();
         match event {
-            ToInstance::Enter { client, entered } => self.enter(isolate, client, &entered),
+            ToInstance::Enter {
+                client, entered, ..
+            } => self.enter(isolate, client, &entered),
             ToInstance::Client(client, event, _room) => {
                 let id = (client.link.number, client.number);
                 if let Some(number) = self.numbers.get(&id).copied() {
@@ -331,6 +322,7 @@ impl Running {
                 object,
                 update,
                 is_answer,
+                ..
             } => {
                 let changes = changes(&update, is_answer);
                 let version = update.version.0;
@@ -341,7 +333,22 @@ impl Running {
                 };
                 isolate.handle(event, now);
             }
-            ToInstance::Event(event, _room) => drop(isolate.handle(event, now)),
+            ToInstance::Missed(object) => {
+                if let Some((version, slots)) = host.catch_up(object) {
+                    let changes = vec![ObjectChange::All(slots)];
+                    isolate.handle(
+                        Event::Object {
+                            object,
+                            version,
+                            changes,
+                        },
+                        now,
+                    );
+                }
+            }
+            ToInstance::Warn(text, _held) => self.warn(text),
+            ToInstance::Evict => self.is_evicted = true,
+            ToInstance::Event(event, _account) => drop(isolate.handle(event, now)),
             ToInstance::EdgeLost(link) => {
                 let gone: Vec<u64> = self
                     .clients

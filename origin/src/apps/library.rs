@@ -6,18 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use model::AppName;
-use script::{Failure, Idle, Isolate, Scripts, Setup};
+use script::limits::{SCRIPT_BYTES_MAX, SCRIPT_FILES_MAX};
+use script::{Failure, Idle, Isolate, Quota, Scripts, Setup};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::deployments::Deployed;
-use crate::limits::{APP_DEPTH, APP_FILES, APP_SIZE};
+use crate::config;
+use crate::limits::APP_DEPTH;
 
 /// How often the folder is looked at.
 const EVERY: Duration = Duration::from_secs(2);
@@ -31,7 +33,12 @@ struct Inner {
     /// For files that deployed applications write, if they have no folder.
     data: PathBuf,
     deployed: Mutex<BTreeMap<String, Deployed>>,
+    /// The applications in the folder when it was last read; `None` as long as it cannot be read.
+    listed: watch::Sender<Option<BTreeSet<String>>>,
     names: watch::Sender<BTreeSet<String>>,
+    /// Bytes and files of each application's folder.
+    quota: (u64, u64),
+    quotas: Mutex<BTreeMap<PathBuf, Quota>>,
     versions: Mutex<BTreeMap<String, Version>>,
 }
 
@@ -46,18 +53,24 @@ struct Version {
 }
 
 impl Library {
-    /// Follows a folder. Must be called in a tokio runtime.
-    pub(crate) fn start(folder: Option<PathBuf>, data: PathBuf) -> Self {
-        let library = Self(Arc::new(Inner {
-            folder,
+    fn new(settings: &config::Apps, data: PathBuf) -> Self {
+        Self(Arc::new(Inner {
+            folder: settings.folder.clone(),
             data,
             deployed: Mutex::default(),
+            listed: watch::Sender::default(),
             names: watch::Sender::default(),
+            quota: (settings.disk, settings.files),
+            quotas: Mutex::default(),
             versions: Mutex::default(),
-        }));
+        }))
+    }
+
+    /// Follows a folder. Must be called in a tokio runtime.
+    pub(crate) fn start(settings: &config::Apps, data: PathBuf) -> Self {
+        let library = Self::new(settings, data);
+        library.look();
         if library.0.folder.is_some() {
-            // Edges must know from the beginning.
-            library.look();
             let follower = Arc::downgrade(&library.0);
             node::task::spawn(async move {
                 loop {
@@ -76,6 +89,19 @@ impl Library {
     /// The names of the applications.
     pub(crate) fn names(&self) -> watch::Receiver<BTreeSet<String>> {
         self.0.names.subscribe()
+    }
+
+    /// Resolves when the folder has been read. Until then, any application may have a script.
+    pub(super) async fn until_listed(&self) {
+        let _ = self.0.listed.subscribe().wait_for(Option::is_some).await;
+    }
+
+    /// The disk quota of an application's [folder](Self::folder).
+    pub(super) fn quota(&self, folder: &Path) -> Quota {
+        let (bytes, files) = self.0.quota;
+        let mut quotas = self.0.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        let quota = quotas.entry(folder.to_owned());
+        quota.or_insert_with(|| Quota::new(bytes, files)).clone()
     }
 
     fn deployed(&self) -> MutexGuard<'_, BTreeMap<String, Deployed>> {
@@ -106,15 +132,20 @@ impl Library {
     }
 
     fn look(&self) {
-        let mut found = match self.0.folder.as_ref().map(|folder| (folder, find(folder))) {
-            None => BTreeSet::new(),
-            Some((_, Ok(found))) => found,
+        let listed = match self.0.folder.as_ref().map(|folder| (folder, find(folder))) {
+            None => Some(BTreeSet::new()),
+            Some((_, Ok(found))) => Some(found),
             Some((folder, Err(error))) => {
                 warn!(folder = %folder.display(), %error, "cannot read the folder of applications");
-                return;
+                // Applications that were there keep their scripts, and refuse clients.
+                let before = self.0.listed.borrow().clone();
+                before.or_else(|| (error.kind() == ErrorKind::NotFound).then(BTreeSet::new))
             }
         };
-        found.extend(self.deployed().keys().cloned());
+        // The lock keeps another thread from publishing an older list afterwards.
+        let deployed = self.deployed();
+        let mut found = listed.clone().unwrap_or_default();
+        found.extend(deployed.keys().cloned());
         self.0.names.send_if_modified(|names| {
             let is_new = *names != found;
             if is_new {
@@ -123,6 +154,7 @@ impl Library {
             }
             is_new
         });
+        self.0.listed.send_replace(listed);
     }
 
     /// Why the newest version of an application does not work, as far as it was read.
@@ -156,6 +188,12 @@ impl Library {
             message: "there is no such application".into(),
             ..Failure::default()
         };
+        // Instances that start together read one after the other, so only one copy of the files is in memory.
+        let mut versions = self
+            .0
+            .versions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let mut files = Files::default();
         let deployed = self.deployed().get(app.as_str()).cloned();
         let read = match deployed {
@@ -165,31 +203,28 @@ impl Library {
             }
             None => files.read(&self.folder(app).ok_or_else(missing)?, "", 0),
         };
-        let mut versions = self
-            .0
-            .versions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
         let known = versions.entry(app.to_string()).or_insert(Version {
             stamp: 0,
             scripts: None,
             failure: None,
         });
         if let Err(error) = read {
+            known.stamp = 0;
             known.failure = Some(Failure {
-                message: error.to_string(),
+                message: format!("its scripts cannot be read: {error}"),
                 ..Failure::default()
             });
         } else if known.stamp != files.stamp() {
             known.stamp = files.stamp();
-            let scripts = Scripts::files(files.all);
-            known.failure = check(app, &scripts).err();
-            match &known.failure {
-                None => known.scripts = Some(scripts),
-                Some(failure) if known.scripts.is_some() => {
-                    warn!(%app, error = %failure, "the new version does not work: the one before goes on");
+            known.failure = None;
+            match load(app, files.all) {
+                Ok(scripts) => known.scripts = Some(scripts),
+                Err(failure) => {
+                    if known.scripts.is_some() {
+                        warn!(%app, error = %failure, "the new version does not work: the one before goes on");
+                    }
+                    known.failure = Some(failure);
                 }
-                Some(_) => {}
             }
         }
         let failure = || known.failure.clone().unwrap_or_else(missing);
@@ -197,16 +232,15 @@ impl Library {
     }
 }
 
-/// Evaluates a version once, without effect.
-pub(super) fn check(app: &AppName, scripts: &Scripts) -> Result<(), Failure> {
-    let setup = Setup {
-        folder: None,
-        ..Setup::new(&format!("{app}/_check_"), scripts.clone())
-    };
-    Isolate::start(setup, Box::new(Idle)).map(|_| ())
+/// Unpacks a version, and evaluates it once without effect.
+pub(super) fn load(app: &AppName, files: BTreeMap<String, Vec<u8>>) -> Result<Scripts, Failure> {
+    let scripts = Scripts::of(app.as_str(), files)?;
+    let setup = Setup::new(&format!("{app}/_check_"), scripts.clone());
+    Isolate::start(setup, Box::new(Idle))?;
+    Ok(scripts)
 }
 
-/// The folders with a script.
+/// The folders with a script. One that cannot be read counts, so that its application refuses clients.
 fn find(folder: &Path) -> io::Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
@@ -218,11 +252,36 @@ fn find(folder: &Path) -> io::Result<BTreeSet<String>> {
         if name.starts_with('.') || AppName::new(&name).is_err() {
             continue;
         }
-        if Scripts::folder(entry.path()).main(&name).is_some() {
+        if has_script(&entry.path(), &name).unwrap_or(true) {
             found.insert(name);
         }
     }
     Ok(found)
+}
+
+fn has_script(folder: &Path, app: &str) -> io::Result<bool> {
+    // Most have this one, and their other files need not be listed.
+    if folder.join("main.asc").exists() {
+        return Ok(true);
+    }
+    let mut paths = list(folder)?;
+    for inner in paths.clone() {
+        if inner.eq_ignore_ascii_case("scripts") {
+            let names = list(&folder.join(&inner))?.into_iter();
+            paths.extend(names.map(|name| format!("{inner}/{name}")));
+        }
+    }
+    Ok(script::main_script(app, paths.iter().map(String::as_str)).is_some())
+}
+
+/// The names in a folder; none if it is a file.
+fn list(folder: &Path) -> io::Result<Vec<String>> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotADirectory => Ok(Vec::new()),
+        entries => entries?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect(),
+    }
 }
 
 /// The script files of an application.
@@ -244,23 +303,25 @@ impl Files {
             if name.starts_with('.') {
                 continue;
             }
-            let about = fs::metadata(&path)?;
+            let named = |error| io::Error::other(format!("{prefix}{name}: {error}"));
+            let about = fs::metadata(&path).map_err(named)?;
             if about.is_dir() {
                 if depth < APP_DEPTH {
                     self.read(&path, &format!("{prefix}{name}/"), depth + 1)?;
                 }
                 continue;
             }
-            let kind = path.extension().unwrap_or_default().to_ascii_lowercase();
-            if kind != "asc" && kind != "js" && kind != "as" {
+            if !about.is_file() || !script::is_script(&name) {
                 continue;
             }
             self.size += about.len();
-            if self.size > APP_SIZE || self.all.len() >= APP_FILES {
-                let why = format!("it has more than {APP_FILES} scripts or {APP_SIZE} bytes");
+            if self.size > SCRIPT_BYTES_MAX as u64 || self.all.len() >= SCRIPT_FILES_MAX {
+                let why =
+                    format!("there are more than {SCRIPT_FILES_MAX} or {SCRIPT_BYTES_MAX} bytes");
                 return Err(io::Error::other(why));
             }
-            self.all.insert(format!("{prefix}{name}"), fs::read(&path)?);
+            let bytes = fs::read(&path).map_err(named)?;
+            self.all.insert(format!("{prefix}{name}"), bytes);
         }
         Ok(())
     }
@@ -275,6 +336,35 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn library(folder: &Path) -> Library {
+        let settings = config::Apps {
+            folder: Some(folder.to_owned()),
+            ..config::Apps::default()
+        };
+        Library::new(&settings, folder.join("data"))
+    }
+
+    #[test]
+    fn there_is_no_list_as_long_as_the_folder_cannot_be_read() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("apps");
+        let library = library(&folder);
+        let listed = || {
+            library.look();
+            library.0.listed.borrow().as_ref().map(BTreeSet::len)
+        };
+        fs::write(&folder, "").unwrap();
+        assert_eq!(listed(), None);
+        fs::remove_file(&folder).unwrap();
+        assert_eq!(listed(), Some(0));
+        fs::create_dir_all(folder.join("chat/Scripts")).unwrap();
+        fs::write(folder.join("chat/Scripts/Chat.js"), "").unwrap();
+        fs::write(folder.join("README"), "").unwrap();
+        assert_eq!(listed(), Some(1));
+        fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(listed(), Some(1));
+    }
 
     #[test]
     fn a_version_that_does_not_work_does_not_replace_one_that_does() {
@@ -292,13 +382,7 @@ mod tests {
             find(folder.path()).unwrap(),
             BTreeSet::from(["chat".into()])
         );
-        let library = Library(Arc::new(Inner {
-            folder: Some(folder.path().to_owned()),
-            data: folder.path().join("data"),
-            deployed: Mutex::default(),
-            names: watch::Sender::default(),
-            versions: Mutex::default(),
-        }));
+        let library = library(folder.path());
         let chat = AppName::new("chat").unwrap();
         let first = library.scripts(&chat).unwrap();
         write("chat/lib/a.asc", "a = ;");

@@ -10,6 +10,7 @@ use fabric::v1::ScriptFigures;
 pub(super) struct Load {
     queued: AtomicU64,
     handled: AtomicU64,
+    refused: AtomicU64,
     waiting_most: AtomicU64,
     busy_us: AtomicU64,
     longest_us: AtomicU64,
@@ -21,6 +22,16 @@ impl Load {
         let queued = self.queued.fetch_add(1, Ordering::Relaxed) + 1;
         let waiting = queued.saturating_sub(self.handled.load(Ordering::Relaxed));
         self.waiting_most.fetch_max(waiting, Ordering::Relaxed);
+    }
+
+    /// An event had no room.
+    pub(super) fn refuse(&self) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How many events had no room since the last call.
+    pub(super) fn take_refused(&self) -> u64 {
+        self.refused.swap(0, Ordering::Relaxed)
     }
 
     /// The script has handled an event.

@@ -8,6 +8,7 @@ mod ends;
 mod groups;
 mod objects;
 mod relay;
+mod reporter;
 mod socket;
 mod web;
 
@@ -19,18 +20,22 @@ use amf::Value;
 use model::AppInstance;
 use script::{Action, Event};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
 
-pub(super) use self::address::is_allowed;
+pub(super) use self::address::Allowed;
+use self::address::Server;
 use self::calls::Order;
 use self::ends::End;
 pub(super) use self::groups::Members;
 use self::relay::{Piece, Place};
+use self::reporter::{Reporter, status};
 use self::web::{Gateway, Web};
+use super::inbox::Inbox;
 use super::pipes::Pipes;
-use super::{Inbox, ToInstance};
-use crate::limits::APPS_MESSAGE;
+use super::room::Held;
+use crate::config;
+use crate::limits::{APP_SOCKETS, APP_SOCKETS_CLOSING};
 
 /// What a script does outside.
 pub(super) struct Outside {
@@ -39,8 +44,11 @@ pub(super) struct Outside {
     inbox: Inbox,
     pipes: Pipes,
     web: Web,
-    allowed: Vec<String>,
-    connections: HashMap<u32, Connection>,
+    allowed: Allowed,
+    /// Where connections lead. An RTMP connection stays here when it ends, for the streams that use it.
+    connections: HashMap<u32, (Connection, Held)>,
+    calls: HashMap<u32, Running<Order>>,
+    slots: Slots,
     streams: HashMap<u32, Running<relay::Order>>,
     sockets: HashMap<u32, Running<String>>,
     groups: HashMap<u32, Running<()>>,
@@ -48,8 +56,20 @@ pub(super) struct Outside {
     times: Times,
 }
 
-/// `XMLSocket`s of an instance. Further ones do not open.
-const SOCKETS_MAX: usize = 64;
+/// Limits the tasks of each kind. A task keeps its slot until it has ended, which may be after the script has closed it.
+struct Slots {
+    connections: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+    sockets: Arc<Semaphore>,
+}
+
+fn take(slots: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    slots.clone().try_acquire_owned().ok()
+}
+
+/// Bytes of a connection or header that do not count as pending. Scripts rarely close their connections, and each has an
+/// object of about this size in the script's heap, which limits their number.
+const UNCOUNTED: usize = 1024;
 
 /// How far streams have got, in milliseconds. Clones are the same.
 #[derive(Clone, Default)]
@@ -73,17 +93,15 @@ impl Times {
 
 /// A connection to a server.
 enum Connection {
-    Rtmp {
-        place: Place,
-        running: Running<Order>,
-    },
+    Rtmp(Place),
     /// Flash Remoting.
     Http(Gateway),
 }
 
 /// A task that takes orders. It ends with this.
 struct Running<T> {
-    orders: mpsc::UnboundedSender<T>,
+    /// The script cannot queue more than its limit of pending bytes.
+    orders: mpsc::UnboundedSender<(T, Held)>,
     /// None if it ends by itself.
     task: Option<AbortHandle>,
 }
@@ -96,38 +114,14 @@ impl<T> Drop for Running<T> {
     }
 }
 
-/// Tells the script what happens.
-#[derive(Clone)]
-struct Reporter(Inbox);
-
-impl Reporter {
-    fn say(&self, event: Event) {
-        let _ = self.0.send(ToInstance::Event(event, None));
+impl<T> Running<T> {
+    fn is_running(&self) -> bool {
+        !self.orders.is_closed()
     }
 
-    /// Leaves an event of this length out if the script does not keep up.
-    fn say_or_drop(&self, bytes: usize, event: Event) {
-        let size = u32::try_from(APPS_MESSAGE + bytes).unwrap_or(u32::MAX);
-        if let Ok(room) = self.0.room.clone().try_acquire_many_owned(size) {
-            let _ = self.0.send(ToInstance::Event(event, Some(room)));
-        }
+    fn send(&self, order: T, held: Held) {
+        let _ = self.orders.send((order, held));
     }
-
-    /// Waits until the script has room for an event of this length.
-    async fn say_in_turn(&self, bytes: usize, event: Event) {
-        let size = u32::try_from(APPS_MESSAGE + bytes).unwrap_or(u32::MAX);
-        let room = self.0.room.clone().acquire_many_owned(size).await.ok();
-        let _ = self.0.send(ToInstance::Event(event, room));
-    }
-}
-
-/// A status for `onStatus`.
-fn status(code: &str, level: &str, description: &str) -> Value {
-    Value::object([
-        ("code", Value::from(code)),
-        ("level", level.into()),
-        ("description", description.into()),
-    ])
 }
 
 impl Outside {
@@ -136,15 +130,23 @@ impl Outside {
         at: AppInstance,
         inbox: Inbox,
         pipes: Pipes,
-        allowed: &[String],
+        settings: &config::Apps,
     ) -> Self {
+        let allowed = Allowed::new(&settings.connect);
+        let slots = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
         Self {
             runtime,
             at,
             inbox,
             pipes,
-            web: Web::new(allowed.to_vec()),
-            allowed: allowed.to_vec(),
+            web: Web::new(allowed.clone()),
+            allowed,
+            calls: HashMap::new(),
+            slots: Slots {
+                connections: slots(settings.connections),
+                streams: slots(settings.connections),
+                sockets: slots(APP_SOCKETS_CLOSING),
+            },
             connections: HashMap::new(),
             streams: HashMap::new(),
             sockets: HashMap::new(),
@@ -152,6 +154,10 @@ impl Outside {
             members: Members::default(),
             times: Times::default(),
         }
+    }
+
+    pub(super) fn allowed(&self) -> Allowed {
+        self.allowed.clone()
     }
 
     pub(super) fn times(&self) -> Times {
@@ -170,56 +176,65 @@ impl Outside {
         Reporter(self.inbox.clone())
     }
 
-    fn run<T, F>(&self, task: impl FnOnce(mpsc::UnboundedReceiver<T>) -> F) -> Running<T>
+    fn run<T, F>(
+        &self,
+        slot: Option<OwnedSemaphorePermit>,
+        task: impl FnOnce(mpsc::UnboundedReceiver<(T, Held)>) -> F,
+    ) -> Running<T>
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let (orders, receiver) = mpsc::unbounded_channel();
-        let task = self
-            .runtime
-            .spawn(node::task::boxed(task(receiver)))
-            .abort_handle();
+        let task = node::task::boxed(task(receiver));
+        let task = self.runtime.spawn(node::task::boxed(async move {
+            task.await;
+            drop(slot);
+        }));
         Running {
             orders,
-            task: Some(task),
+            task: Some(task.abort_handle()),
         }
     }
 
-    /// Carries out what concerns others. Actions for clients and objects come back.
-    pub(super) fn act(&mut self, action: Action) -> Option<Action> {
+    /// Carries out what concerns others; its bytes count as pending meanwhile. Actions for clients and objects come back, and
+    /// so does a warning about a limit.
+    pub(super) fn act(&mut self, action: Action, bytes: usize) -> Option<Action> {
+        let pending = self.inbox.rooms.pending.clone();
+        let hold = || pending.hold(bytes);
         match action {
             Action::Connect {
                 connection,
                 address,
                 args,
-            } => self.connect(connection, address, args),
+            } => return self.connect(connection, &address, args, hold()),
             Action::CallServer {
                 connection,
                 call,
                 method,
                 args,
-            } => match self.connections.get(&connection) {
-                Some(Connection::Rtmp { running, .. }) => {
-                    let _ = running.orders.send(Order::Call { call, method, args });
-                }
-                Some(Connection::Http(gateway)) => {
-                    let call = gateway.call(self.web.clone(), self.reporter(), call, method, args);
+            } => {
+                if let Some(running) = self.calls.get(&connection) {
+                    running.send(Order::Call { call, method, args }, hold());
+                } else if let Some((Connection::Http(gateway), _)) =
+                    self.connections.get(&connection)
+                {
+                    let (web, reporter) = (self.web.clone(), self.reporter());
+                    let call = gateway.call(web, reporter, (call, method, args), hold());
                     self.runtime.spawn(node::task::boxed(call));
                 }
-                None => {}
-            },
+            }
             Action::AnswerServer {
                 connection,
                 request,
                 is_result,
                 value,
             } => {
-                if let Some(Connection::Rtmp { running, .. }) = self.connections.get(&connection) {
+                if let Some(running) = self.calls.get(&connection) {
                     let answer = match is_result {
                         true => Ok(value),
                         false => Err(value.as_str().unwrap_or_default().to_owned()),
                     };
-                    let _ = running.orders.send(Order::Answer { request, answer });
+                    running.send(Order::Answer { request, answer }, hold());
                 }
             }
             Action::Header {
@@ -228,12 +243,18 @@ impl Outside {
                 is_required,
                 value,
             } => {
-                if let Some(Connection::Http(gateway)) = self.connections.get_mut(&connection) {
-                    gateway.set_header(name, is_required, value);
+                if let Some((Connection::Http(gateway), _)) = self.connections.get_mut(&connection)
+                {
+                    let held = match gateway.has_headers() {
+                        true => hold(),
+                        false => hold().less(UNCOUNTED),
+                    };
+                    gateway.set_header((name, is_required, value), held);
                 }
             }
             Action::CloseConnection { connection } => {
                 self.connections.remove(&connection);
+                self.calls.remove(&connection);
             }
             Action::Http {
                 request,
@@ -242,16 +263,9 @@ impl Outside {
                 headers,
                 body,
             } => {
-                let reporter = self.reporter();
-                let sent = self.web.clone().send(method, address, headers, body);
-                self.runtime.spawn(node::task::boxed(async move {
-                    let (status, body) = sent.await;
-                    reporter.say(Event::Http {
-                        request,
-                        status,
-                        body,
-                    });
-                }));
+                let (web, reporter) = (self.web.clone(), self.reporter());
+                let sent = web.send(reporter, request, (method, address, headers, body), hold());
+                self.runtime.spawn(node::task::boxed(sent));
             }
             Action::OpenSocket {
                 socket,
@@ -259,20 +273,21 @@ impl Outside {
                 port,
                 is_stream,
             } => {
-                self.sockets.retain(|_, open| !open.orders.is_closed());
+                self.sockets.retain(|_, open| open.is_running());
                 let reporter = self.reporter();
-                if self.sockets.len() >= SOCKETS_MAX {
+                let slot = take(&self.slots.sockets).filter(|_| self.sockets.len() < APP_SOCKETS);
+                if slot.is_none() {
                     let is_open = false;
                     reporter.say(Event::SocketOpened { socket, is_open });
-                    return None;
+                    return Some(limit(&format!("it has {APP_SOCKETS} XMLSockets at most")));
                 }
                 let place = (host, port, is_stream);
-                let running = self.run(|texts| socket::run(socket, place, texts, reporter));
+                let running = self.run(slot, |texts| socket::run(socket, place, texts, reporter));
                 self.sockets.insert(socket, running);
             }
             Action::SendSocket { socket, text } => {
                 if let Some(running) = self.sockets.get(&socket) {
-                    let _ = running.orders.send(text);
+                    running.send(text, hold());
                 }
             }
             Action::CloseSocket { socket } => {
@@ -298,13 +313,15 @@ impl Outside {
                     start,
                     length,
                     is_first: reset,
+                    _held: hold(),
                 };
-                self.order(stream, &name, to, &mode, relay::Order::Play(piece));
+                let order = (relay::Order::Play(piece), pending.hold(0));
+                return self.order(stream, &name, to, &mode, order);
             }
             Action::Stop { stream } => {
                 if let Some(mut running) = self.streams.remove(&stream) {
                     // It unpublishes in order, and then ends.
-                    let _ = running.orders.send(relay::Order::Stop);
+                    running.send(relay::Order::Stop, hold());
                     running.task = None;
                 }
             }
@@ -316,7 +333,7 @@ impl Outside {
                 to,
             } => {
                 let order = relay::Order::Data { method, args };
-                self.order(stream, &name, to, "live", order);
+                return self.order(stream, &name, to, "live", (order, hold()));
             }
             Action::Join {
                 group,
@@ -350,32 +367,53 @@ impl Outside {
         None
     }
 
-    fn connect(&mut self, connection: u32, address: String, args: Vec<Value>) {
-        if address::is_web(&address) {
-            let gateway = Gateway::new(address);
-            self.connections
-                .insert(connection, Connection::Http(gateway));
-            return;
-        }
+    fn connect(
+        &mut self,
+        connection: u32,
+        address: &str,
+        args: Vec<Value>,
+        held: Held,
+    ) -> Option<Action> {
+        self.calls
+            .retain(|number, running| *number != connection && running.is_running());
         let reporter = self.reporter();
-        let place = match Place::parse(&address, args) {
-            Ok(place) => place,
+        let fail = |why: &str| {
+            let info = status("NetConnection.Connect.Failed", "error", why);
+            reporter.say(Event::Connection { connection, info });
+        };
+        let held = held.less(UNCOUNTED);
+        let checked = |server| self.allowed.check_server(&server).map(|()| server);
+        let place = match Server::parse(address).and_then(checked) {
+            Ok(Server::Web(url)) => {
+                let gateway = Connection::Http(Gateway::new(url));
+                self.connections.insert(connection, (gateway, held));
+                return None;
+            }
+            Ok(Server::Own(target)) => Place::at_own(target, args),
+            Ok(Server::Other(target)) => Place::other(target, args, &self.allowed),
             Err(why) => {
-                let info = status("NetConnection.Connect.Failed", "error", &why);
-                return reporter.say(Event::Connection { connection, info });
+                fail(&why);
+                return None;
             }
         };
-        let (to, pipes) = (place.clone(), self.pipes.clone());
-        let running = self.run(|orders| calls::run(connection, to, pipes, orders, reporter));
-        let opened = Connection::Rtmp { place, running };
-        self.connections.insert(connection, opened);
+        let opened = Connection::Rtmp(place.clone());
+        self.connections.insert(connection, (opened, held));
+        let Some(slot) = take(&self.slots.connections) else {
+            let why = "it has too many connections (apps.connections)";
+            fail(why);
+            return Some(limit(why));
+        };
+        let pipes = self.pipes.clone();
+        let task = |orders| calls::run(connection, place, pipes, orders, reporter);
+        self.calls.insert(connection, self.run(Some(slot), task));
+        None
     }
 
     /// Where a connection leads; this instance without one.
     fn place(&self, connection: u32) -> Place {
         match self.connections.get(&connection) {
-            Some(Connection::Rtmp { place, .. }) => place.clone(),
-            Some(Connection::Http(_)) | None => Place::own(&self.at),
+            Some((Connection::Rtmp(place), _)) => place.clone(),
+            Some((Connection::Http(_), _)) | None => Place::own(&self.at),
         }
     }
 
@@ -399,26 +437,42 @@ impl Outside {
         let (place, pipes, reporter) = (self.place(through), self.pipes.clone(), self.reporter());
         let joined = self.members.add(group);
         let member = (group, place, spec);
-        let running = self.run(|_| groups::run(member, pipes, joined, reporter));
+        let running = self.run(None, |_| groups::run(member, pipes, joined, reporter));
         self.groups.insert(group, running);
     }
 
     /// Gives an order to the task that publishes a stream.
-    fn order(&mut self, stream: u32, name: &str, to: u32, mode: &str, order: relay::Order) {
-        let is_running = |running: &Running<relay::Order>| !running.orders.is_closed();
-        if !self.streams.get(&stream).is_some_and(is_running) {
+    fn order(
+        &mut self,
+        stream: u32,
+        name: &str,
+        to: u32,
+        mode: &str,
+        (order, held): (relay::Order, Held),
+    ) -> Option<Action> {
+        if !self.streams.get(&stream).is_some_and(Running::is_running) {
+            self.streams.retain(|_, running| running.is_running());
+            let (pipes, reporter) = (self.pipes.clone(), self.reporter());
+            let Some(slot) = take(&self.slots.streams) else {
+                let why = "it publishes too many streams (apps.connections)";
+                let info = status("NetStream.Failed", "error", why);
+                reporter.say(Event::Stream { stream, info });
+                return Some(limit(why));
+            };
             let target = relay::Target {
                 to: self.end(to),
                 name: name.to_owned(),
                 mode: mode.to_owned(),
             };
-            let (pipes, reporter) = (self.pipes.clone(), self.reporter());
             let played = (stream, self.times.begin(stream));
-            let running = self.run(|orders| relay::run(played, target, pipes, orders, reporter));
-            self.streams.insert(stream, running);
+            let task = |orders| relay::run(played, target, pipes, orders, reporter);
+            self.streams.insert(stream, self.run(Some(slot), task));
         }
-        if let Some(running) = self.streams.get(&stream) {
-            let _ = running.orders.send(order);
-        }
+        self.streams.get(&stream)?.send(order, held);
+        None
     }
+}
+
+fn limit(why: &str) -> Action {
+    Action::Warn(format!("the script has reached a limit: {why}"))
 }

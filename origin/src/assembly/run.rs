@@ -87,6 +87,7 @@ impl Origin {
             config.apps.clone(),
             config.folder().join("apps"),
             raft.clone(),
+            lead.clone(),
         );
         metrics::of_apps(&metrics, apps.clone());
         let witnesses = Witnesses::default();

@@ -19,6 +19,13 @@ pub struct Apps {
     /// Memory of one instance. One that needs more is started again.
     #[serde(with = "node::config::bytes")]
     pub memory: u64,
+    /// Bytes in the folder of one application. Beyond, its scripts cannot make files grow.
+    #[serde(with = "node::config::bytes")]
+    pub disk: u64,
+    /// Files and folders in the folder of one application. Beyond, its scripts cannot create more.
+    pub files: u64,
+    /// `NetConnection`s that one instance has open, and as many streams that it publishes.
+    pub connections: usize,
     /// The longest time that a script may take for one event.
     #[serde(with = "node::config::duration")]
     pub event_time: Duration,
@@ -27,6 +34,8 @@ pub struct Apps {
     pub idle: Duration,
     /// Instances of all applications at this origin.
     pub instances: usize,
+    /// Instances without clients at this origin. Beyond, the oldest ends before `idle`.
+    pub idle_instances: usize,
     /// What clients notice when another origin continues their instance.
     pub takeover: Takeover,
 }
@@ -47,9 +56,13 @@ impl Default for Apps {
             folder: None,
             connect: Vec::new(),
             memory: 64 << 20,
+            disk: script::limits::DISK_BYTES,
+            files: script::limits::DISK_FILES,
+            connections: 256,
             event_time: Duration::from_secs(1),
             idle: Duration::from_secs(20 * 60),
             instances: 10_000,
+            idle_instances: 256,
             takeover: Takeover::Present,
         }
     }

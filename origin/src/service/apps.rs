@@ -25,8 +25,13 @@ use crate::apps::{Apps, ClientRef, EdgeLink, Inbox, ToInstance};
 use crate::fms::{Witnesses, machine};
 use crate::limits::Limits;
 
-/// Actions of one message.
-const ACTIONS_MAX: usize = 1024;
+/// Bytes of the actions of one message, which its last action may exceed.
+const MESSAGE_BYTES: usize = 256 << 10;
+
+const _: () = assert!(
+    MESSAGE_BYTES + script::limits::ACTION_BYTES_MAX + (512 << 10) <= GRPC_MESSAGE_MAX,
+    "a message must fit into the link, with the numbers of its clients"
+);
 
 /// Messages in front of HTTP/2.
 const OUT_QUEUE: usize = 4;
@@ -82,20 +87,25 @@ impl Service {
     async fn read(&self, link: EdgeLink, mut incoming: Streaming<ToApps>) {
         let mut inboxes: HashMap<u64, Inbox> = HashMap::new();
         self.apps.pipes().add(link.clone());
-        while let Ok(Some(ToApps { events, .. })) = incoming.message().await {
+        loop {
+            let message = tokio::select! {
+                biased;
+                () = link.overrun() => break,
+                message = incoming.message() => message,
+            };
+            let Ok(Some(ToApps { events, .. })) = message else {
+                break;
+            };
             for ToApp { client, event } in events {
                 if let Some(event) = event {
                     self.handle(&link, &mut inboxes, client, event);
                 }
             }
-            if link.is_overrun() {
-                break;
-            }
         }
         self.apps.pipes().remove(&link);
         // Each instance learns it once.
         for inbox in inboxes.into_values() {
-            let _ = inbox.send(ToInstance::EdgeLost(link.number));
+            inbox.send(ToInstance::EdgeLost(link.number));
         }
     }
 
@@ -163,24 +173,26 @@ impl AppsService for Service {
         let (out, outgoing) = mpsc::channel(OUT_QUEUE);
         let (service, incoming) = (self.clone(), request.into_inner());
         let mut names = self.apps.library().names();
-        names.mark_unchanged();
         let mut ending = self.apps.ending();
-        self.apps.until_known().await;
-        let hello = self.introduce();
         let writing = self.clone();
         let write = async move {
-            let mut sent = out.send(Ok(hello)).await;
-            let mut actions = Vec::new();
+            writing.apps.until_known().await;
+            names.mark_unchanged();
+            let mut sent = out.send(Ok(writing.introduce())).await;
             while sent.is_ok() {
                 let message = tokio::select! {
-                    count = queue.recv_many(&mut actions, ACTIONS_MAX) => {
-                        if count == 0 {
+                    first = queue.recv() => {
+                        let Some((first, room)) = first else {
                             return;
+                        };
+                        let (mut actions, mut bytes) = (vec![first], room.num_permits());
+                        while bytes < MESSAGE_BYTES
+                            && let Ok((action, room)) = queue.try_recv()
+                        {
+                            actions.push(action);
+                            bytes += room.num_permits();
                         }
-                        FromApps {
-                            apps: None,
-                            actions: actions.drain(..).map(|(action, _room)| action).collect(),
-                        }
+                        FromApps { apps: None, actions }
                     }
                     Ok(()) = names.changed() => writing.introduce(),
                     Ok(()) = ending.changed() => writing.introduce(),

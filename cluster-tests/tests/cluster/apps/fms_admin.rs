@@ -31,7 +31,7 @@ Client.prototype.version = function() { trace('version 1'); return 1; }
 
 /// `ann` may do everything, `bob` what is about `chat`. The passwords are `s3cret` and `pa&ss word`, as `openssl passwd -6`
 /// hashes them.
-const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
+pub(super) const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
 
 /// Runs a script for each line of its input, a JSON list of arguments: starting Python takes longer than a call.
 const AGAIN_AND_AGAIN: &str = "import json, runpy, sys

@@ -3,10 +3,9 @@
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Raw, until_closed};
-use selvage_cluster_tests::lab::{Cluster, SOON, until};
-use tempfile::TempDir;
+use selvage_cluster_tests::lab::{SOON, until};
 
-use super::APPS;
+use super::served::Served;
 
 const SCRIPT: &str = "
 application.onAppStart = function() {
@@ -24,33 +23,8 @@ Client.prototype.clear = function(path) { return application.clearSharedObjects(
 Client.prototype.sizes = function() { return application.first.size() + ' ' + application.second.size(); }
 ";
 
-struct Served {
-    cluster: Cluster,
-    _folder: TempDir,
-}
-
-impl Served {
-    fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let app = folder.path().join("apps/chat");
-        std::fs::create_dir_all(&app).unwrap();
-        std::fs::write(app.join("main.asc"), SCRIPT).unwrap();
-        let config = folder.path().join("origin.toml");
-        let apps = folder.path().join("apps");
-        std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-        let config = ["--config", config.to_str().unwrap()];
-        Self {
-            cluster: Cluster::start_configured(1, &config, 1, &[]),
-            _folder: folder,
-        }
-    }
-
-    fn connect(&self) -> Caller {
-        let url = format!("rtmp://{}/chat", self.cluster.edges[0].addr);
-        let caller = Caller::connect(&url, "amy");
-        until("the client is connected", SOON, || caller.has("connected"));
-        caller
-    }
+fn start() -> Served {
+    Served::start(&[("chat/main.asc", SCRIPT.as_bytes())], "")
 }
 
 #[track_caller]
@@ -78,8 +52,8 @@ fn answer(client: &mut Raw) -> String {
 
 #[test]
 fn cycles_and_huge_arguments_do_not_disturb_an_application() {
-    let served = Served::start();
-    let amy = served.connect();
+    let served = start();
+    let amy = served.connect("chat");
     let edge = served.cluster.edges[0].addr;
     let mut client = Raw::connect(edge, "chat").unwrap();
     // { self: the object itself }
@@ -105,8 +79,8 @@ fn cycles_and_huge_arguments_do_not_disturb_an_application() {
 
 #[test]
 fn a_script_removes_shared_objects_by_a_pattern() {
-    let served = Served::start();
-    let amy = served.connect();
+    let served = start();
+    let amy = served.connect("chat");
     let sizes = |expected: &str| {
         until(expected, SOON, || {
             amy.call("sizes", []);

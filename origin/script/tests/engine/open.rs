@@ -1,7 +1,7 @@
 //! A host whose scripts may reach other servers.
 
 use amf::Value;
-use selvage_script::{Host, Slots};
+use selvage_script::{Destination, Host, Slots};
 
 /// Allows all connections.
 pub(crate) struct Open;
@@ -25,8 +25,8 @@ impl Host for Open {
     fn stream_time(&mut self, _: u32) -> f64 {
         0.0
     }
-    fn may_connect(&mut self, _: &str) -> bool {
-        true
+    fn check_destination(&mut self, _: Destination<'_>) -> Result<(), String> {
+        Ok(())
     }
     fn ask_group(&mut self, _: u32, method: &str, _: Vec<Value>) -> Value {
         method.into()

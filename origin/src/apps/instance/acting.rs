@@ -5,14 +5,13 @@ use std::time::Instant;
 
 use amf::Value;
 use bytes::Bytes;
-use fabric::v1::Call;
 use fabric::v1::from_app::{Accepted, Action as ToClients, Inserted, Rejected};
+use fabric::v1::{Answer, Call};
 use script::{Action, Isolate};
 use tracing::{error, info, warn};
 
 use super::{End, Running, priority};
-use crate::apps::ClientRef;
-use crate::apps::edges::write;
+use crate::apps::edges::{EdgeLink, write};
 use crate::apps::host::AppHost;
 
 /// Slots of a shared object, and their new values.
@@ -22,7 +21,10 @@ impl Running {
     pub(super) fn carry_out(&mut self, isolate: &mut Isolate, host: &AppHost) {
         // Changes of an object that follow each other are one.
         let mut written: Option<(u32, Changes)> = None;
-        while let Some(action) = isolate.poll_action() {
+        while let Some((action, bytes)) = isolate.poll_action_with_size() {
+            if self.seen.is_given_up() {
+                return;
+            }
             if let Action::Write { object, changes } = action {
                 match &mut written {
                     Some((before, all)) if *before == object => all.extend(changes),
@@ -37,7 +39,7 @@ impl Running {
             if let Some((object, changes)) = written.take() {
                 host.write(object, changes);
             }
-            self.act(action, host);
+            self.act(action, bytes, host);
         }
         if let Some((object, changes)) = written {
             host.write(object, changes);
@@ -46,8 +48,24 @@ impl Running {
 
     fn tell(&self, client: u64, action: ToClients) {
         if let Some(client) = self.clients.get(&client) {
-            client.send(action);
+            self.send(&client.link, vec![client.number], action);
         }
+    }
+
+    fn send(&self, link: &EdgeLink, clients: Vec<u64>, action: ToClients) {
+        if link.send_paced(clients, action, &self.outside.runtime()) {
+            // Waiting for an edge is no hang of the script.
+            self.busy(true);
+        }
+    }
+
+    fn answer(&self, client: u64, request: u64, result: bool, value: Bytes) {
+        let answer = Answer {
+            request,
+            result,
+            value,
+        };
+        self.tell(client, ToClients::Answer(answer));
     }
 
     /// Whether the script may write a line to the log.
@@ -63,7 +81,14 @@ impl Running {
         true
     }
 
-    fn act(&mut self, action: Action, host: &AppHost) {
+    pub(super) fn warn(&mut self, text: String) {
+        if self.warnings.admit(Instant::now()).is_some() {
+            warn!(target: "app", instance = %self.at, text);
+            self.apps.0.journal.note(&self.at, text, false);
+        }
+    }
+
+    fn act(&mut self, action: Action, bytes: usize, host: &AppHost) {
         if let Action::SendData {
             name,
             method,
@@ -82,7 +107,7 @@ impl Running {
             };
             return self.tell(*publisher, ToClients::Inserted(inserted));
         }
-        let Some(action) = self.outside.act(action) else {
+        let Some(action) = self.outside.act(action, bytes) else {
             return;
         };
         match action {
@@ -95,12 +120,7 @@ impl Running {
                     self.apps.0.journal.note(&self.at, text, false);
                 }
             }
-            Action::Warn(text) => {
-                if self.may_write() {
-                    warn!(target: "app", instance = %self.at, text);
-                    self.apps.0.journal.note(&self.at, text, false);
-                }
-            }
+            Action::Warn(text) => self.warn(text),
             Action::Failed(failure) => {
                 self.phase.fail(failure.to_string());
                 self.apps.0.journal.fail();
@@ -122,7 +142,10 @@ impl Running {
                 client,
                 read,
                 write,
-            } => self.tell(client, ToClients::Accepted(Accepted { read, write })),
+            } => {
+                self.has_accepted = true;
+                self.tell(client, ToClients::Accepted(Accepted { read, write }));
+            }
             Action::Access {
                 client,
                 read,
@@ -174,17 +197,17 @@ impl Running {
                 self.tell(client, ToClients::Call(call));
             }
             Action::Broadcast { method, args } => {
-                let mut by_link: BTreeMap<u64, (ClientRef, Vec<u64>)> = BTreeMap::new();
+                let mut by_link: BTreeMap<u64, (&EdgeLink, Vec<u64>)> = BTreeMap::new();
                 for client in self.clients.values() {
                     let entry = by_link.entry(client.link.number);
-                    let (_, numbers) = entry.or_insert_with(|| (client.clone(), Vec::new()));
+                    let (_, numbers) = entry.or_insert_with(|| (&client.link, Vec::new()));
                     numbers.push(client.number);
                 }
                 let call = call_of(0, method, &args);
                 self.traffic.broadcast(call.args.len());
                 let call = ToClients::Call(call);
-                for (client, numbers) in by_link.into_values() {
-                    client.link.send(numbers, call.clone());
+                for (link, numbers) in by_link.into_values() {
+                    self.send(link, numbers, call.clone());
                 }
             }
             Action::Result {
@@ -194,19 +217,13 @@ impl Running {
             } => {
                 let value = write(&[value]);
                 self.traffic.sent(client, value.len());
-                if let Some(client) = self.clients.get(&client) {
-                    client.answer(request, true, value);
-                }
+                self.answer(client, request, true, value);
             }
             Action::Fail {
                 client,
                 request,
                 why,
-            } => {
-                if let Some(client) = self.clients.get(&client) {
-                    client.answer(request, false, write(&[why.into()]));
-                }
-            }
+            } => self.answer(client, request, false, write(&[why.into()])),
             Action::Write { object, changes } => host.write(object, changes),
             Action::Send {
                 object,
@@ -217,7 +234,11 @@ impl Running {
             Action::CloseObject { object } => host.close(object),
             Action::Record { name, mode, .. } => {
                 let recordings = self.recordings();
-                let order = async move { recordings.order(&name, !mode.is_empty()).await };
+                let held = self.inbox.rooms.pending.hold(bytes);
+                let order = async move {
+                    recordings.order(&name, !mode.is_empty()).await;
+                    drop(held);
+                };
                 self.outside.runtime().spawn(node::task::boxed(order));
             }
             Action::Play { .. }

@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use model::AppInstance;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
-use tracing::error;
+use tracing::{error, warn};
 
-use super::ToInstance;
-use crate::apps::{Apps, ClientRef, Inbox, WeakApps};
+use crate::apps::{Apps, ClientRef, Inbox, ToInstance, WeakApps};
 
 /// What others see of a thread.
 #[derive(Default)]
@@ -50,7 +49,7 @@ pub(crate) struct Watched {
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        let _ = self.inbox.send(ToInstance::End);
+        self.inbox.send(ToInstance::End);
     }
 }
 
@@ -60,6 +59,12 @@ impl Watched {
         let Some(seen) = self.seen.upgrade() else {
             return false;
         };
+        let refused = self.inbox.load.take_refused();
+        if refused > 0 {
+            let text = format!("{refused} events are refused: the script does not keep up");
+            warn!(target: "app", instance = %self.at, text);
+            apps.0.journal.note(&self.at, text, false);
+        }
         let busy = match seen.busy.load(Ordering::Relaxed) {
             0 => return true,
             busy => self.since + Duration::from_millis(busy - 1),

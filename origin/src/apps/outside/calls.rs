@@ -6,10 +6,12 @@ use amf::Value;
 use client::{CallId, Closed, Connection, Error, Event as FromServer, RequestId};
 use script::Event;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
-use super::relay::Place;
-use super::{Reporter, status};
+use super::relay::{PATIENCE, Place};
+use super::reporter::{Reporter, status};
 use crate::apps::pipes::Pipes;
+use crate::apps::room::Held;
 
 /// What a script wants of a connection.
 pub(super) enum Order {
@@ -27,12 +29,15 @@ pub(super) enum Order {
 /// Calls of the other server that the script has not answered. More are refused.
 const REQUESTS_MAX: usize = 1024;
 
+/// Unsent bytes at which further calls wait, and stay pending.
+const UNSENT_MAX: usize = 64 << 10;
+
 /// Connects, and stays connected until the other server closes, or this is dropped.
 pub(super) async fn run(
     connection: u32,
     place: Place,
     pipes: Pipes,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut orders: mpsc::UnboundedReceiver<(Order, Held)>,
     reporter: Reporter,
 ) {
     let say = |info| reporter.say(Event::Connection { connection, info });
@@ -49,9 +54,14 @@ pub(super) async fn run(
         let event = tokio::select! {
             event = open.next_event() => event,
             order = orders.recv() => {
-                match order {
-                    None => return,
-                    Some(order) => follow(&mut open, order, &mut calls, &mut requests, &reporter),
+                let Some((order, _held)) = order else {
+                    return;
+                };
+                follow(&mut open, order, &mut calls, &mut requests, &reporter);
+                // If the connection fails, the next event says why.
+                if open.unsent() > UNSENT_MAX && timeout(PATIENCE, open.flush()).await.is_err() {
+                    let why = "The server does not read what is sent to it.";
+                    return say(status("NetConnection.Connect.Closed", "status", why));
                 }
                 continue;
             }
@@ -59,20 +69,24 @@ pub(super) async fn run(
         match event {
             Ok((FromServer::Result { call, value }, _)) => {
                 if let Some(call) = calls.remove(&call) {
-                    reporter.say(Event::Answer {
-                        call,
-                        is_result: true,
-                        value,
-                    });
+                    reporter
+                        .say_in_turn(Event::Answer {
+                            call,
+                            is_result: true,
+                            value,
+                        })
+                        .await;
                 }
             }
             Ok((FromServer::Failed { call, status }, _)) => {
                 if let Some(call) = calls.remove(&call) {
-                    reporter.say(Event::Answer {
-                        call,
-                        is_result: false,
-                        value: status.info,
-                    });
+                    reporter
+                        .say_in_turn(Event::Answer {
+                            call,
+                            is_result: false,
+                            value: status.info,
+                        })
+                        .await;
                 }
             }
             Ok((
@@ -90,14 +104,21 @@ pub(super) async fn run(
                         requests.insert(last, it);
                         last
                     });
-                reporter.say(Event::CalledByServer {
-                    connection,
-                    request,
-                    method,
-                    args,
-                });
+                reporter
+                    .say_in_turn(Event::CalledByServer {
+                        connection,
+                        request,
+                        method,
+                        args,
+                    })
+                    .await;
             }
-            Ok((FromServer::Status { stream, status }, _)) if stream.0 == 0 => say(status.info),
+            Ok((FromServer::Status { stream, status }, _)) if stream.0 == 0 => {
+                let info = status.info;
+                reporter
+                    .say_in_turn(Event::Connection { connection, info })
+                    .await;
+            }
             Ok(_) => {}
             Err(error) => {
                 let closed = "NetConnection.Connect.Closed";

@@ -20,9 +20,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use super::address::Allowed;
 use super::objects::{Change, Objects};
 use super::relay::{ATTEMPTS, PATIENCE, PAUSE, Place};
-use super::{Reporter, address, status};
+use super::reporter::{Reporter, status};
 use crate::apps::pipes::Pipes;
 
 /// Groups that an instance is in. Each takes a UDP socket.
@@ -97,14 +98,14 @@ impl Members {
 }
 
 /// Checks whether a script that is in `groups` groups may join another one.
-pub(super) fn check(spec: &str, allowed: &[String], groups: usize) -> Result<GroupSpec, String> {
+pub(super) fn check(spec: &str, allowed: &Allowed, groups: usize) -> Result<GroupSpec, String> {
     let spec: GroupSpec = spec.parse().map_err(|_| "This is no groupspec.")?;
     if groups >= GROUPS_MAX {
         return Err(format!("An application is in {GROUPS_MAX} groups at most."));
     }
     for multicast in spec.ip_multicast() {
         let to = multicast.group;
-        if !address::is_allowed(&format!("rtmfp://{to}"), allowed) {
+        if allowed.check_host(&to.ip().to_string(), to.port()).is_err() {
             return Err(format!("apps.connect does not list {to} (IP multicast)."));
         }
     }
@@ -145,9 +146,8 @@ pub(super) async fn run(
                             if let GroupEvent::ObjectFetched { index, .. } = &event {
                                 objects.note_fetched(*index);
                             }
-                            let bytes = size(&event);
                             if let Some(info) = describe(event, own) {
-                                reporter.say_or_drop(bytes, Event::Group { group, info });
+                                reporter.say_or_drop(Event::Group { group, info });
                             }
                         }
                         Err(error) => break error,
@@ -212,18 +212,6 @@ fn note(neighbors: &mut BTreeSet<PeerId>, event: &GroupEvent) {
         neighbors.insert(*peer);
     } else if let GroupEvent::NeighborDisconnected(peer) = event {
         neighbors.remove(peer);
-    }
-}
-
-/// Bytes that another member has chosen.
-fn size(event: &GroupEvent) -> usize {
-    if let GroupEvent::Posted { message, .. } | GroupEvent::SentTo { message, .. } = event {
-        let written = amf::amf0::write_all(std::slice::from_ref(message));
-        written.map_or(0, |bytes| bytes.len())
-    } else if let GroupEvent::ObjectFetched { object, .. } = event {
-        object.len()
-    } else {
-        0
     }
 }
 
@@ -474,7 +462,7 @@ mod tests {
             (&plain, &[], GROUPS_MAX, false),
             ("G:nonsense", &[], 0, false),
         ] {
-            let checked = check(spec, allowed, groups);
+            let checked = check(spec, &Allowed::new(allowed), groups);
             assert_eq!(checked.is_ok(), expected, "{spec} {checked:?}");
         }
     }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use amf::Value;
 use bytes::Bytes;
 use client::{
-    Connection, Ended, Error, Item, MessageKind, Options, PlayRequest, PlayStart, PublishMode,
+    Connection, Ended, Error, Fallback, Item, MessageKind, Options, PlayRequest, PlayStart,
+    PublishMode,
 };
 use model::{AppInstance, InstanceName};
 use script::Event;
@@ -18,9 +19,11 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::debug;
 
+use super::address::Allowed;
 use super::ends::{End, Sink, Source};
-use super::{Reporter, address, status};
+use super::reporter::{Reporter, status};
 use crate::apps::pipes::Pipes;
+use crate::apps::room::Held;
 
 /// A server, and how to connect to it.
 #[derive(Clone)]
@@ -29,6 +32,8 @@ pub(super) struct Place {
     args: Vec<Value>,
     /// It is this cluster.
     pub(super) is_own: bool,
+    /// `apps.connect` also lists the port that is used if UDP is blocked.
+    may_fall_back: bool,
 }
 
 /// What is published, and where.
@@ -48,6 +53,7 @@ pub(super) struct Piece {
     pub(super) length: f64,
     /// It replaces what was played before.
     pub(super) is_first: bool,
+    pub(super) _held: Held,
 }
 
 pub(super) enum Order {
@@ -81,20 +87,25 @@ const STARTED: [&str; 2] = ["NetStream.Play.Reset", "NetStream.Play.Start"];
 const QUEUE_MAX: usize = 1024;
 
 impl Place {
-    /// The server at an address. `rtmp:/app` and `rtmp://localhost/app` mean this cluster.
-    pub(super) fn parse(address: &str, args: Vec<Value>) -> Result<Self, String> {
-        let whole = match address.split_once(":/") {
-            Some((scheme, rest)) if !rest.starts_with('/') => {
-                format!("{scheme}://localhost/{rest}")
-            }
-            _ => address.to_owned(),
-        };
-        let target = client::Target::connection(&whole).map_err(|error| error.to_string())?;
-        Ok(Self {
+    /// Another server, which `allowed` lists.
+    pub(super) fn other(target: client::Target, args: Vec<Value>, allowed: &Allowed) -> Self {
+        let fallback = target.without_datagrams();
+        Self {
             target,
             args,
-            is_own: address::is_own(address),
-        })
+            is_own: false,
+            may_fall_back: fallback.is_some_and(|to| allowed.check_host(&to.host, to.port).is_ok()),
+        }
+    }
+
+    /// This cluster, at the application of `target`.
+    pub(super) const fn at_own(target: client::Target, args: Vec<Value>) -> Self {
+        Self {
+            target,
+            args,
+            is_own: true,
+            may_fall_back: false,
+        }
     }
 
     /// This cluster, at an instance.
@@ -111,11 +122,7 @@ impl Place {
             app,
             stream: String::new(),
         };
-        Self {
-            target,
-            args: Vec::new(),
-            is_own: true,
-        }
+        Self::at_own(target, Vec::new())
     }
 
     /// How a script connects for calls.
@@ -124,7 +131,10 @@ impl Place {
             .with_patience(PATIENCE)
             .with_args(self.args.iter().cloned());
         AGENT.clone_into(&mut options.setup.flash_ver);
-        options
+        match self.may_fall_back {
+            true => options,
+            false => options.with_fallback(Fallback::Never),
+        }
     }
 
     /// How it connects for streams. Its own applications are not asked about them.
@@ -154,7 +164,7 @@ pub(super) async fn run(
     (stream, time): (u32, Arc<AtomicU32>),
     target: Target,
     pipes: Pipes,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut orders: mpsc::UnboundedReceiver<(Order, Held)>,
     reporter: Reporter,
 ) {
     let mut relay = Relay {
@@ -225,14 +235,17 @@ impl Relay {
     }
 
     /// Does the next thing. Returns false at the end.
-    async fn step(&mut self, orders: &mut mpsc::UnboundedReceiver<Order>) -> bool {
+    async fn step(&mut self, orders: &mut mpsc::UnboundedReceiver<(Order, Held)>) -> bool {
         if self.playing.is_none()
             && let Some(piece) = self.queue.pop_front()
         {
             return self.begin(piece).await;
         }
         tokio::select! {
-            order = orders.recv() => self.follow(order).await,
+            order = orders.recv() => {
+                let (order, _held) = order.unzip();
+                self.follow(order).await
+            }
             item = next(&mut self.playing) => self.handle(item).await,
             error = idle(&mut self.publisher) => {
                 debug!(%error, "a published stream of an application is interrupted");
@@ -358,7 +371,7 @@ impl Relay {
                     && let Some(value) = metadata(&arrival.message.payload)
                 {
                     let stream = self.stream;
-                    self.reporter.say(Event::Metadata { stream, value });
+                    self.reporter.say_or_drop(Event::Metadata { stream, value });
                 }
                 let payload = arrival.message.payload;
                 let Some(publisher) = &mut self.publisher else {
@@ -375,7 +388,7 @@ impl Relay {
             Ok(Item::Status(status)) if STARTED.contains(&status.code.as_str()) => true,
             Ok(Item::Status(status)) => {
                 let (stream, info) = (self.stream, status.info);
-                self.reporter.say(Event::Stream { stream, info });
+                self.reporter.say_or_drop(Event::Stream { stream, info });
                 true
             }
             Ok(Item::Ended(ended)) => {
@@ -429,16 +442,5 @@ mod tests {
         clock.change();
         times.extend([0, 40].map(|time| clock.next(time)));
         assert_eq!(times, [0, 40, 20, 80, 120]);
-    }
-
-    #[test]
-    fn addresses_without_a_host_mean_this_cluster() {
-        let place = |address: &str| Place::parse(address, Vec::new()).unwrap();
-        for own in ["rtmp:/live/room1", "rtmp://localhost/live/room1"] {
-            let place = place(own);
-            assert!(place.is_own && place.target.app == "live/room1", "{own}");
-        }
-        assert!(!place("rtmp://other/live").is_own);
-        assert!(Place::parse("live", Vec::new()).is_err());
     }
 }

@@ -10,17 +10,21 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::Reporter;
 use super::relay::PATIENCE;
+use super::reporter::Reporter;
+use crate::apps::room::Held;
 
 /// Bytes of one text. A server that sends more without a zero byte is left.
 const TEXT_MAX: usize = 1 << 20;
+
+/// Bytes that the server must take within the timeout.
+const WRITE: usize = 64 << 10;
 
 /// Connects, and stays connected until the other side closes, or this is dropped.
 pub(super) async fn run(
     socket: u32,
     (host, port, is_stream): (String, u16, bool),
-    mut texts: mpsc::UnboundedReceiver<String>,
+    mut texts: mpsc::UnboundedReceiver<(String, Held)>,
     reporter: Reporter,
 ) {
     let opened = timeout(PATIENCE, TcpStream::connect((host.as_str(), port))).await;
@@ -44,21 +48,24 @@ pub(super) async fn run(
 async fn exchange(
     (socket, is_stream): (u32, bool),
     stream: &mut TcpStream,
-    texts: &mut mpsc::UnboundedReceiver<String>,
+    texts: &mut mpsc::UnboundedReceiver<(String, Held)>,
     reporter: &Reporter,
 ) -> io::Result<()> {
     let mut received = BytesMut::new();
     loop {
         tokio::select! {
             text = texts.recv() => {
-                let Some(text) = text else {
+                let Some((text, _held)) = text else {
                     return Ok(());
                 };
                 let mut bytes = text.into_bytes();
                 if !is_stream {
                     bytes.push(0);
                 }
-                stream.write_all(&bytes).await?;
+                // A server that stops reading is left.
+                for part in bytes.chunks(WRITE) {
+                    timeout(PATIENCE, stream.write_all(part)).await??;
+                }
             }
             read = stream.read_buf(&mut received) => {
                 if read? == 0 {
@@ -72,7 +79,7 @@ async fn exchange(
                     };
                     let text = received.split_to(whole);
                     let text = String::from_utf8_lossy(&text).into_owned();
-                    reporter.say_in_turn(text.len(), Event::SocketData { socket, text }).await;
+                    reporter.say_in_turn(Event::SocketData { socket, text }).await;
                     continue;
                 }
                 while let Some(end) = received.iter().position(|byte| *byte == 0) {
@@ -80,7 +87,7 @@ async fn exchange(
                     received.advance(1);
                     let text = String::from_utf8_lossy(&text).into_owned();
                     // What the script has not taken yet is not read from the server either.
-                    reporter.say_in_turn(text.len(), Event::SocketData { socket, text }).await;
+                    reporter.say_in_turn(Event::SocketData { socket, text }).await;
                 }
                 if received.len() > TEXT_MAX {
                     return Err(io::Error::other("a text is too long"));

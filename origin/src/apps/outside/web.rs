@@ -5,14 +5,20 @@ use std::time::Duration;
 
 use amf::Value;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use node::tls::{self, Trust};
+use node::http::ClientSettings;
 use reqwest::redirect::{Attempt, Policy};
-use reqwest::{Client, Method};
+use reqwest::{Client, Method, Url};
 use script::Event;
+use script::limits::PENDING_BYTES_MAX;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
-use super::{Reporter, is_allowed, status};
+use super::address::{Allowed, parse_url};
+use super::reporter::{Reporter, status};
+use crate::apps::room::{Held, Permit, weight};
+use crate::limits::APP_REQUESTS;
 
-/// How long a request may take.
+/// How long a request may take, and how long it may wait for its turn before that.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Bytes of a response.
@@ -24,110 +30,170 @@ const REDIRECTS_MAX: usize = 5;
 /// Sends requests. Clones are the same.
 #[derive(Clone)]
 pub(super) struct Web {
-    allowed: Arc<Vec<String>>,
+    allowed: Allowed,
+    running: Arc<Semaphore>,
     client: Arc<OnceLock<Result<Client, String>>>,
 }
 
+/// A response, and the room that its body takes.
+struct Response {
+    status: u16,
+    body: Vec<u8>,
+    room: Permit,
+}
+
+/// Method, URL, header fields and body.
+type Request = (String, String, Vec<(String, String)>, Option<String>);
+
+const NO_ROOM: &str = "too many bytes of responses wait for the script";
+
 impl Web {
-    pub(super) fn new(allowed: Vec<String>) -> Self {
+    pub(super) fn new(allowed: Allowed) -> Self {
         Self {
-            allowed: Arc::new(allowed),
+            allowed,
+            running: Arc::new(Semaphore::new(APP_REQUESTS)),
             client: Arc::default(),
         }
     }
 
     fn client(&self) -> Result<&Client, String> {
         let client = self.client.get_or_init(|| {
-            let trust = Trust::public();
-            let tls = trust.and_then(|trust| tls::client_config(&trust, None, &[]));
             let allowed = self.allowed.clone();
             let redirects = move |attempt: Attempt<'_>| {
                 if attempt.previous().len() > REDIRECTS_MAX {
                     return attempt.error("too many redirects");
                 }
-                match is_allowed(attempt.url().as_str(), &allowed) {
-                    true => attempt.follow(),
-                    false => attempt.error("it leads to a host that apps.connect does not list"),
+                match allowed.check_url(attempt.url()) {
+                    Ok(()) => attempt.follow(),
+                    Err(why) => attempt.error(why),
                 }
             };
-            Client::builder()
-                .tls_backend_preconfigured((*tls.map_err(|error| error.to_string())?).clone())
-                .redirect(Policy::custom(redirects))
-                .timeout(PATIENCE)
-                .build()
-                .map_err(|error| error.to_string())
+            let settings = ClientSettings {
+                timeout: Some(PATIENCE),
+                redirects: Some(Policy::custom(redirects)),
+                uses_proxy: true,
+                keeps_connections: true,
+                ..ClientSettings::default()
+            };
+            node::http::client(settings).map_err(|error| error.to_string())
         });
         client.as_ref().map_err(Clone::clone)
     }
 
     async fn exchange(
         &self,
-        method: Method,
-        address: &str,
+        reporter: &Reporter,
+        (method, url): (Method, Url),
         headers: &[(String, String)],
         body: Option<Bytes>,
-    ) -> Result<(u16, Vec<u8>), String> {
-        let mut request = self.client()?.request(method, address);
+    ) -> Result<Response, String> {
+        self.allowed.check_url(&url)?;
+        let turn = timeout(PATIENCE, self.running.acquire()).await;
+        let _turn = turn.map_err(|_| format!("{APP_REQUESTS} other requests are running"))?;
+        let mut request = self.client()?.request(method, url);
         for (name, value) in headers {
             request = request.header(name, value);
         }
         if let Some(body) = body {
             request = request.body(body);
         }
-        let failed = |error: reqwest::Error| error.without_url().to_string();
-        let mut response = request.send().await.map_err(failed)?;
+        let mut response = request.send().await.map_err(describe)?;
+        let mut room = reporter.room().try_take(0).ok_or(NO_ROOM)?;
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        while let Some(chunk) = response.chunk().await.map_err(describe)? {
             if body.len() + chunk.len() > RESPONSE_MAX {
                 return Err(format!("the response is larger than {RESPONSE_MAX} bytes"));
             }
+            // Downloads that waited for room while holding some could block each other.
+            room.merge(reporter.room().try_take(chunk.len()).ok_or(NO_ROOM)?);
             body.extend_from_slice(&chunk);
         }
-        Ok((response.status().as_u16(), body))
+        let status = response.status().as_u16();
+        Ok(Response { status, body, room })
     }
 
-    /// The status and the text of a response. Without one, the status is 0.
+    /// Sends a request, and tells the script the response. Without one, the status is 0.
     pub(super) async fn send(
         self,
-        method: String,
-        address: String,
-        headers: Vec<(String, String)>,
-        body: Option<String>,
-    ) -> (u16, Option<String>) {
+        reporter: Reporter,
+        request: u32,
+        (method, address, headers, body): Request,
+        _held: Held,
+    ) {
         let method = match method.as_str() {
             "POST" => Method::POST,
             _ => Method::GET,
         };
-        let sent = self.exchange(method, &address, &headers, body.map(Bytes::from));
-        match sent.await {
-            Ok((status, body)) => (status, Some(String::from_utf8_lossy(&body).into_owned())),
-            Err(error) => {
-                tracing::info!(error, "a request of an application has failed");
-                (0, None)
+        let exchange = async {
+            let (to, body) = ((method, parse_url(&address)?), body.map(Bytes::from));
+            let Response {
+                status,
+                body,
+                mut room,
+            } = self.exchange(&reporter, to, &headers, body).await?;
+            let text = String::from_utf8_lossy(&body).into_owned();
+            // Invalid bytes become three times as long.
+            room.merge(
+                reporter
+                    .room()
+                    .try_take(text.len() - body.len())
+                    .ok_or(NO_ROOM)?,
+            );
+            Ok::<_, String>((status, text, room))
+        };
+        let event = |status, body| Event::Http {
+            request,
+            status,
+            body,
+        };
+        match exchange.await {
+            Ok((status, text, room)) => reporter.say_with(event(status, Some(text)), room),
+            Err(why) => {
+                // The script has logged a request that it refused itself.
+                if !address.is_empty() {
+                    reporter.warn(format!("a request has failed: {why}"));
+                }
+                reporter.say(event(0, None));
             }
         }
     }
 }
 
+/// An error with its cause, and without the URL, which may contain secrets.
+fn describe(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    match std::error::Error::source(&error) {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
+    }
+}
+
+/// Name, whether the server must understand it, and value.
+type Header = (String, bool, Value);
+
 /// A server of Flash Remoting: calls are AMF0 packets in HTTP requests.
 pub(super) struct Gateway {
-    address: String,
-    headers: Vec<(String, bool, Value)>,
+    url: Url,
+    headers: Vec<(Header, Held)>,
 }
 
 /// The longest name or target (AMF0 packets have 16-bit lengths).
 const NAME_MAX: usize = 0xffff;
 
 impl Gateway {
-    pub(super) const fn new(address: String) -> Self {
+    pub(super) const fn new(url: Url) -> Self {
         let headers = Vec::new();
-        Self { address, headers }
+        Self { url, headers }
+    }
+
+    pub(super) const fn has_headers(&self) -> bool {
+        !self.headers.is_empty()
     }
 
     /// A header of all following calls.
-    pub(super) fn set_header(&mut self, name: String, is_required: bool, value: Value) {
-        self.headers.retain(|(known, ..)| *known != name);
-        self.headers.push((name, is_required, value));
+    pub(super) fn set_header(&mut self, header: Header, held: Held) {
+        self.headers.retain(|((known, ..), _)| *known != header.0);
+        self.headers.push((header, held));
     }
 
     /// Calls a method, and tells the script the result.
@@ -135,41 +201,60 @@ impl Gateway {
         &self,
         web: Web,
         reporter: Reporter,
-        call: u32,
-        method: String,
-        args: Vec<Value>,
+        (call, method, args): (u32, String, Vec<Value>),
+        held: Held,
     ) -> impl Future<Output = ()> + use<> {
-        let packet = packet(&self.headers, &method, &args);
-        let address = self.address.clone();
+        // Each call has a copy of the URL and the headers, which the script was not charged for.
+        let prepared = if reporter.pending() > 2 * PENDING_BYTES_MAX {
+            Err("too many bytes of calls are pending")
+        } else {
+            let headers = self.headers.iter().map(|(header, _)| header);
+            let packet = packet(headers, &method, &args).ok_or("the arguments cannot be written");
+            packet.map(|packet| {
+                let copies = reporter.hold(self.url.as_str().len() + packet.len());
+                (self.url.clone(), packet, copies)
+            })
+        };
         async move {
-            let headers = [("Content-Type".to_owned(), "application/x-amf".to_owned())];
-            let answer = match packet {
-                Some(packet) => {
-                    let sent = web.exchange(Method::POST, &address, &headers, Some(packet));
-                    sent.await.and_then(|(status, body)| match status {
-                        200 => read(&body).ok_or_else(|| "the response is no AMF packet".into()),
-                        _ => Err(format!("the gateway answers with status {status}")),
-                    })
+            let exchange = async {
+                let (url, packet, _copies) = prepared?;
+                let headers = [("Content-Type".to_owned(), "application/x-amf".to_owned())];
+                let sent = web.exchange(&reporter, (Method::POST, url), &headers, Some(packet));
+                let Response { status, body, room } = sent.await?;
+                if status != 200 {
+                    return Err(format!("the gateway answers with status {status}"));
                 }
-                None => Err("the arguments cannot be written".to_owned()),
+                let (is_result, value) = read(&body).ok_or("the response is no AMF packet")?;
+                drop(room);
+                let room = reporter.room().try_take(weight(&value)).ok_or(NO_ROOM)?;
+                Ok((is_result, value, room))
             };
-            let (is_result, value) = answer.unwrap_or_else(|why| {
-                let failed = status("NetConnection.Call.Failed", "error", &why);
-                (false, failed)
-            });
-            if call > 0 {
-                reporter.say(Event::Answer {
-                    call,
-                    is_result,
-                    value,
-                });
+            let answer = |is_result, value| Event::Answer {
+                call,
+                is_result,
+                value,
+            };
+            match exchange.await {
+                _ if call == 0 => {}
+                Ok((is_result, value, room)) => reporter.say_with(answer(is_result, value), room),
+                Err(why) => {
+                    reporter.say(answer(
+                        false,
+                        status("NetConnection.Call.Failed", "error", &why),
+                    ));
+                }
             }
+            drop(held);
         }
     }
 }
 
 /// A packet with one call.
-fn packet(headers: &[(String, bool, Value)], method: &str, args: &[Value]) -> Option<Bytes> {
+fn packet<'a>(
+    headers: impl ExactSizeIterator<Item = &'a Header>,
+    method: &str,
+    args: &[Value],
+) -> Option<Bytes> {
     let mut packet = BytesMut::new();
     let name = |packet: &mut BytesMut, name: &str| {
         let len = u16::try_from(name.len()).ok()?;
@@ -233,7 +318,7 @@ mod tests {
     #[test]
     fn packets_are_those_of_flash_remoting() {
         let headers = [("Credentials".to_owned(), false, Value::Null)];
-        let packet = packet(&headers, "echo.it", &["x".into()]).unwrap();
+        let packet = packet(headers.iter(), "echo.it", &["x".into()]).unwrap();
         let expected = b"\0\0\0\x01\0\x0bCredentials\0\xff\xff\xff\xff\x05\0\x01\0\x07echo.it\0\x02/1\xff\xff\xff\xff\x0a\0\0\0\x01\x02\0\x01x";
         assert_eq!(&packet[..], expected);
         let result = b"\0\0\0\x01\0\x01h\0\0\0\0\x01\x05\0\x01\0\x0b/1/onResult\0\x04null\xff\xff\xff\xff\x02\0\x02ok";
