@@ -1,173 +1,238 @@
-//! The access rules in force, and what a client presents to them.
+//! Drives the [gate](access::gate): keeps its rules up to date, asks the webhook, the script and the Raft log for it, and
+//! hands out its grants.
 
 mod address;
+mod admission;
 mod back_end;
-mod guesses;
-mod issued;
+mod grant;
 mod key_set;
 mod loading;
 mod places;
 mod token_keys;
 mod tokens;
 
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
-use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use access::ask::Question;
+use access::gate::{self, Knowledge, Now, Settings};
+pub(crate) use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
 use access::issued::IssuedKeys;
-use access::login::{self, Login, login};
-use access::{AtOnce, Client, Grant, Key, Network, Policy, Refused, Verb};
-use amf::Value;
-use model::{AppInstance, InstanceName, StreamKey};
-use session::Connect;
+use access::{Network, Policy, Verb};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-pub(crate) use self::back_end::{Allowance, BackEnd, Check};
-use self::guesses::Guesses;
-use self::issued::Issued;
+pub(crate) use self::admission::{Details, Progress};
+use self::back_end::BackEnd;
+pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;
 pub(crate) use self::loading::{READ_EVERY, read_whole};
-pub(crate) use self::places::{News, Place, Places, Turn};
+pub(crate) use self::places::{Places, Turn};
 use self::tokens::Tokens;
+use crate::cluster::apps::Apps;
 use crate::config::Access;
 
-/// The rules in force. Clones share them.
+/// The gate of this edge. Clones are the same.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
-    now: watch::Receiver<Arc<InForce>>,
-    /// What the rules are made of.
-    config: Arc<watch::Sender<Arc<Access>>>,
-    /// Networks that operators keep out, and until when.
-    kept_out: Arc<Mutex<Vec<(Network, Instant)>>>,
-    issued: Issued,
-    guesses: Guesses,
-    places: Places,
-    /// Changes when an issued key is revoked.
-    less: watch::Receiver<()>,
-}
+pub(crate) struct Gate(Arc<Inner>);
 
-/// Networks that are kept out at a time. The oldest makes room.
-const KEPT_OUT_MAX: usize = 1024;
+#[derive(Debug)]
+struct Inner {
+    machine: Mutex<gate::Gate>,
+    in_force: watch::Receiver<Arc<InForce>>,
+    /// What the rules are made of.
+    config: watch::Sender<Arc<Access>>,
+    /// Changes when a grant may have ended, or a request that waits may be decided.
+    changed: watch::Sender<()>,
+    /// Whether an origin with a majority has reported the issued keys.
+    has_keys: watch::Sender<bool>,
+    /// Uptime 0.
+    began: Instant,
+    places: Places,
+    apps: Apps,
+    /// The grants of HTTP clients by address, to count whom a kick disconnects.
+    http_clients: Mutex<HashMap<IpAddr, usize>>,
+}
 
 /// The rules at some time.
 #[derive(Debug, Default)]
 pub(crate) struct InForce {
-    policy: Policy,
+    policy: Arc<Policy>,
     tokens: Option<Tokens>,
     back_end: Option<BackEnd>,
-    issued: Issued,
 }
 
-impl Deref for InForce {
-    type Target = Policy;
-
-    fn deref(&self) -> &Policy {
-        &self.policy
-    }
-}
-
-impl Rules {
-    /// Loads the rules, and loads them again when files with keys change. Must be called within a tokio
-    /// runtime.
+impl Gate {
+    /// Loads the rules, and loads them again when files with keys change. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// A file cannot be read.
-    pub(crate) fn load(config: Access) -> Result<Self, AccessError> {
-        let (configure, configured) = watch::channel(Arc::new(config));
-        let issued = Issued::default();
-        let now = loading::follow(configured, issued.clone())?;
-        Ok(Self {
-            now,
-            less: issued.less(),
-            guesses: Guesses::default(),
+    pub(crate) fn load(
+        config: Access,
+        settings: Settings,
+        apps: Apps,
+    ) -> Result<Self, AccessError> {
+        let (config, configured) = watch::channel(Arc::new(config));
+        let mut in_force = loading::follow(configured)?;
+        let policy = in_force.borrow_and_update().policy.clone();
+        let inner = Arc::new(Inner {
+            machine: Mutex::new(gate::Gate::new(policy, settings)),
+            in_force: in_force.clone(),
+            config,
+            changed: watch::Sender::default(),
+            has_keys: watch::Sender::default(),
+            began: Instant::now(),
             places: Places::default(),
-            issued,
-            config: Arc::new(configure),
-            kept_out: Arc::default(),
-        })
+            apps,
+            http_clients: Mutex::default(),
+        });
+        let gate = Arc::downgrade(&inner);
+        node::task::spawn(async move {
+            while in_force.changed().await.is_ok()
+                && let Some(gate) = gate.upgrade()
+            {
+                gate.changed.send_replace(());
+            }
+        });
+        Ok(Self(inner))
+    }
+
+    /// A gate with these rules, in a cluster without scripts and issued keys.
+    #[cfg(test)]
+    pub(crate) fn with_rules(toml: &str) -> Self {
+        let config = crate::Config::default();
+        let (apps, _) = crate::cluster::apps::channel();
+        let gate = Self::load(toml::from_str(toml).unwrap(), config.gate(), apps).unwrap();
+        gate.learn_scripts(BTreeSet::new());
+        gate.learn_keys(Knowledge::Confirmed);
+        gate
     }
 
     /// Loads other rules. If they cannot be used, the log says why, and those before stay in force.
     pub(crate) fn replace(&self, config: Access) {
-        self.config.send_replace(Arc::new(config));
+        self.0.config.send_replace(Arc::new(config));
     }
 
-    /// Resolves when other rules are in force, or an issued key is not valid any more.
-    pub(crate) async fn changed(&mut self) {
-        tokio::select! {
-            Ok(()) = self.now.changed() => {}
-            Ok(()) = self.less.changed() => {}
-            // They are final.
-            else => std::future::pending().await,
-        }
+    /// Changes when grants must be reviewed.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
     }
 
-    /// The rules now.
-    pub(crate) fn now(&self) -> Arc<InForce> {
-        self.now.borrow().clone()
+    /// The rules in force, to explain them. They decide only through [`Self::admit`].
+    pub(crate) fn policy(&self) -> Arc<Policy> {
+        self.0.in_force.borrow().policy.clone()
     }
 
-    /// Resolves when the back end knows what has ended, or after its time for an answer.
+    /// What an operator can do about a refusal that is due to the defaults.
+    pub(crate) fn hint(&self, verb: Verb) -> Option<&'static str> {
+        let policy = self.policy();
+        let hint = match policy.distrusts_loopback {
+            true => "clients need a key: selvage key new; or set access.open",
+            false => "clients from other machines need a key: selvage key new; or set access.open",
+        };
+        policy.local_only.contains(&verb).then_some(hint)
+    }
+
+    /// Resolves when the webhook knows what has ended, or after its time for an answer.
     pub(crate) async fn told(&self) {
-        let back_end = self.now().back_end.clone();
-        if let Some(back_end) = back_end {
+        if let Some(back_end) = &self.in_force().back_end {
             back_end.told().await;
         }
     }
 
-    /// Keeps clients from these networks out until then.
-    pub(crate) fn keep_out(&self, networks: impl IntoIterator<Item = Network>, until: Instant) {
-        let mut kept_out = self.kept_out.lock().unwrap_or_else(PoisonError::into_inner);
-        for network in networks {
-            kept_out.retain(|(other, _)| *other != network);
-            kept_out.push((network, until));
-        }
-        let surplus = kept_out.len().saturating_sub(KEPT_OUT_MAX);
-        kept_out.drain(..surplus);
+    /// Slots of quotas, and leases of jobs.
+    pub(crate) fn places(&self) -> &Places {
+        &self.0.places
     }
 
-    /// Whether operators keep clients from this address out.
-    pub(crate) fn keeps_out(&self, address: IpAddr, now: Instant) -> bool {
-        let kept_out = self.kept_out.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut kept_out = kept_out.iter();
-        kept_out.any(|(network, until)| now < *until && network.has(address))
+    // ----- what operators and the cluster decide
+
+    /// Refuses new requests from a network for a time.
+    pub(crate) fn ban(&self, network: Network, time: Duration) {
+        let now = self.now();
+        self.machine()
+            .ban(network, now.uptime.saturating_add(time), now);
     }
 
-    /// Places of keys, users, tokens and addresses that may have only some streams at a time.
-    pub(crate) const fn places(&self) -> &Places {
-        &self.places
+    /// Ends the grants of the clients in a network. Returns the addresses of the HTTP clients among them.
+    pub(crate) fn kick(&self, network: Network) -> Vec<IpAddr> {
+        let clients = lock(&self.0.http_clients);
+        let meant = clients.iter().filter(|(address, _)| network.has(**address));
+        let meant = meant.flat_map(|(address, count)| std::iter::repeat_n(*address, *count));
+        let meant = meant.collect();
+        drop(clients);
+        self.machine().kick(network);
+        self.0.changed.send_replace(());
+        meant
     }
 
-    /// A request from this address is refused. Returns how long the answer must wait.
-    pub(crate) fn delay(&self, address: IpAddr, now: Instant) -> Duration {
-        self.guesses.refused(address, now)
+    /// Makes an issued key invalid for a time.
+    pub(crate) fn suspend(&self, name: &str, time: Duration) {
+        let now = self.now();
+        self.machine()
+            .suspend(name, now.uptime.saturating_add(time), now);
+        self.0.changed.send_replace(());
     }
 
-    /// Makes an issued key invalid until then.
-    pub(crate) fn suspend(&self, name: &str, until: Instant) {
-        self.issued.suspend(name, until);
-    }
-
-    /// Changes the issued keys. `change` returns whether somebody may have lost access.
+    /// Reads or changes the issued keys. `change` returns whether somebody may have lost access.
     pub(crate) fn change_issued(&self, change: impl FnOnce(&mut IssuedKeys) -> bool) {
-        self.issued.change(change);
+        let is_less = change(self.machine().issued());
+        self.0.changed.send_if_modified(|()| is_less);
     }
 
-    /// The names of issued keys for which `which` holds.
-    pub(crate) fn issued_names(&self, which: impl Fn(&str) -> bool) -> Vec<String> {
-        self.issued.names(which)
+    /// An origin has reported its keys and bans.
+    pub(crate) fn learn_keys(&self, knowledge: Knowledge) {
+        let is_better = self.machine().learn_keys(knowledge);
+        self.0.changed.send_if_modified(|()| is_better);
+        if knowledge == Knowledge::Confirmed {
+            self.0.has_keys.send_replace(true);
+        }
     }
 
-    /// Resolves when the issued keys are known.
+    /// Origins have reported the applications with a script.
+    pub(crate) fn learn_scripts(&self, applications: BTreeSet<String>) {
+        let is_first = self.machine().learn_scripts(applications);
+        self.0.changed.send_if_modified(|()| is_first);
+    }
+
+    /// Resolves when the issued keys are confirmed.
     pub(crate) async fn until_known(&self) {
-        self.issued.until_known().await;
+        // The sender lives as long as this.
+        let _ = self.0.has_keys.subscribe().wait_for(|has| *has).await;
     }
 
-    /// An origin has reported its keys.
-    pub(crate) fn set_known(&self) {
-        self.issued.set_known();
+    // ----- the machine
+
+    fn in_force(&self) -> Arc<InForce> {
+        self.0.in_force.borrow().clone()
+    }
+
+    /// The machine, with the newest rules.
+    fn machine(&self) -> MutexGuard<'_, gate::Gate> {
+        let mut machine = lock(&self.0.machine);
+        machine.set_policy(self.policy());
+        machine
+    }
+
+    fn now(&self) -> Now {
+        Now {
+            uptime: self.0.began.elapsed(),
+            unix: unix_time(),
+        }
+    }
+
+    /// The instant of an uptime; `None` if it is too far away to name.
+    fn instant(&self, uptime: Duration) -> Option<Instant> {
+        self.0.began.checked_add(uptime)
+    }
+
+    /// Signatures are slow, so they are verified outside the machine's lock.
+    fn verify_tokens(&self, caller: &mut Caller) {
+        if caller.tokens().next().is_some() {
+            let (rules, address, now) = (self.in_force(), caller.peer().ip(), unix_time());
+            caller.verify_tokens(|token| rules.tokens.as_ref()?.verify(token, address, now));
+        }
     }
 }
 
@@ -177,279 +242,6 @@ fn unix_time() -> Duration {
     now.unwrap_or_default()
 }
 
-impl InForce {
-    /// A client with these keys and tokens in queries.
-    pub(crate) fn client<'a>(
-        &self,
-        address: IpAddr,
-        page: &'a str,
-        queries: impl Iterator<Item = &'a str> + Clone,
-    ) -> Client<'a> {
-        let now = unix_time();
-        let values = |name| {
-            let queries = queries.clone();
-            queries
-                .flat_map(move |query| values_of(query, name))
-                .take(KEYS_MAX)
-        };
-        let tokens = self.tokens.as_ref();
-        let verify = |token| tokens.and_then(|tokens| tokens.verify(token, address, now));
-        let grants: Vec<Grant> = values("token=").filter_map(verify).collect();
-        let keys: Vec<&str> = values("key=").collect();
-        Client {
-            page,
-            issued: keys
-                .iter()
-                .filter_map(|key| self.issued.find(key))
-                .collect(),
-            keys,
-            grants,
-            now,
-            ..Client::at(address)
-        }
-    }
-
-    /// What an operator can do about a refusal that is due to the defaults.
-    pub(crate) fn hint(&self, verb: Verb) -> Option<&'static str> {
-        let is_default = self.local_only.contains(&verb);
-        is_default.then_some(
-            "clients from other machines need a key: selvage key new; or set access.open",
-        )
-    }
-
-    /// The back end that decides about what no rule and no token allows.
-    pub(crate) fn back_end(&self, verb: Verb) -> Option<&BackEnd> {
-        self.back_end.as_ref().filter(|it| it.decides(verb))
-    }
-
-    /// Whether everybody may do this.
-    pub(crate) fn is_open(&self, verb: Verb) -> bool {
-        !self.governs(verb) && self.back_end(verb).is_none()
-    }
-
-    /// Decides about a stream. Returns its public name, if that is another.
-    ///
-    /// # Errors
-    /// Nothing allows it. A [back end](Self::back_end) may.
-    pub(crate) fn admit(
-        &self,
-        verb: Verb,
-        path: &str,
-        client: &Client<'_>,
-    ) -> Result<(Option<String>, Terms), Refused> {
-        let mut issued = client.issued.iter();
-        let has_key = issued.any(|it| it.allows(verb, path, client.now));
-        if !has_key && !self.governs(verb) && self.back_end(verb).is_some() {
-            return Err(Refused::Name(verb));
-        }
-        let public = self.decide(verb, path, client)?.map(str::to_owned);
-        if self.is_open(verb) {
-            return Ok((public, Terms::default()));
-        }
-        let until = self.until(verb, path, client);
-        let terms = Terms {
-            left: until.map(|until| until.saturating_sub(client.now)),
-            at_once: self.at_once(verb, path, client),
-            bitrate: match verb {
-                Verb::Publish => self.bitrate(path, client),
-                Verb::Play | Verb::Read | Verb::Write | Verb::Peer => None,
-            },
-        };
-        Ok((public, terms))
-    }
-}
-
-/// What a client presented when it connected. There are secrets in it, so it cannot be printed.
-#[derive(Default)]
-pub(crate) struct Presented {
-    page: String,
-    tc_url: String,
-    swf_url: String,
-    flash_ver: String,
-    /// Queries of the application and of `tcUrl`.
-    queries: [String; 2],
-    /// Arguments of `connect`.
-    arguments: Vec<String>,
-    /// The user, and the password that was right.
-    user: Option<(String, Key)>,
-}
-
-/// A request that the rules have allowed.
-pub(crate) struct Admitted {
-    pub(crate) verb: Verb,
-    /// What was requested, which may be a key.
-    pub(crate) key: StreamKey,
-    pub(crate) query: String,
-    /// Whether an issued key was presented.
-    pub(crate) has_key: bool,
-    /// The public name.
-    pub(crate) public: StreamKey,
-    /// When a token ends it.
-    pub(crate) until: Option<Instant>,
-}
-
-/// What the rules allow.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Terms {
-    /// For how long, if there is an end.
-    pub(crate) left: Option<Duration>,
-    /// A place must be taken first.
-    pub(crate) at_once: Option<AtOnce>,
-    /// Bits per second of a publisher, at most.
-    pub(crate) bitrate: Option<u64>,
-}
-
-/// Keys of one client that are compared, and its tokens.
-const KEYS_MAX: usize = 16;
-
-impl Presented {
-    /// Keys come in the query of the application or of `tcUrl`, and as arguments of `connect`.
-    pub(crate) fn of(connect: &Connect, user: Option<(String, Key)>) -> Self {
-        let (_, query) = connect.tc_url.split_once('?').unwrap_or_default();
-        let arguments = connect.args.iter().filter_map(Value::as_str);
-        Self {
-            page: connect.page_url.clone(),
-            tc_url: connect.tc_url.clone(),
-            swf_url: connect.swf_url.clone(),
-            flash_ver: connect.flash_ver.clone(),
-            queries: [connect.query.clone(), query.to_owned()],
-            arguments: arguments.take(KEYS_MAX).map(str::to_owned).collect(),
-            user,
-        }
-    }
-
-    /// The client, with what is in the query of a stream's name.
-    fn client<'a>(&'a self, rules: &InForce, address: IpAddr, query: &'a str) -> Client<'a> {
-        let own = self.queries.iter().map(String::as_str);
-        let mut client = rules.client(address, &self.page, std::iter::once(query).chain(own));
-        let arguments = self.arguments.iter().map(String::as_str);
-        client
-            .issued
-            .extend(arguments.clone().filter_map(|key| rules.issued.find(key)));
-        client.keys.extend(arguments);
-        // The password may have been changed since.
-        let user = self.user.as_ref().filter(|(user, password)| {
-            let mut passwords = rules.passwords(user);
-            passwords.any(|valid| valid == password)
-        });
-        client.user = user.map(|(user, _)| user.as_str());
-        client
-    }
-
-    /// The part of a question that is known since the client connected.
-    pub(crate) fn question(&self, verb: Verb, address: IpAddr) -> Question {
-        Question {
-            tc_url: self.tc_url.clone(),
-            page_url: self.page.clone(),
-            swf_url: self.swf_url.clone(),
-            flash_ver: self.flash_ver.clone(),
-            ..Question::new(verb, address)
-        }
-    }
-
-    /// Decides about a stream. Returns its public name.
-    ///
-    /// # Errors
-    /// No rule allows it.
-    pub(crate) fn admit(
-        &self,
-        rules: &InForce,
-        (verb, address): (Verb, IpAddr),
-        key: StreamKey,
-        query: &str,
-    ) -> Result<(StreamKey, Terms), Refused> {
-        // A publisher may have an issued key in place of a name.
-        if rules.is_open(verb) && verb != Verb::Publish {
-            return Ok((key, Terms::default()));
-        }
-        let (mut client, path) = (self.client(rules, address, query), key.path());
-        let last = path.rsplit('/').next().unwrap_or_default();
-        let stream_key = rules.issued.find(last);
-        client
-            .issued
-            .extend(stream_key.filter(|it| it.key.public.is_some()));
-        let (public, terms) = rules.admit(verb, &path, &client)?;
-        let public = match public {
-            // It was checked when it was configured or issued, so it is a path.
-            Some(name) => {
-                StreamKey::at_path(key.at.vhost, &name).map_err(|_| Refused::Name(verb))?
-            }
-            None => key,
-        };
-        Ok((public, terms))
-    }
-
-    /// Whether the client may be introduced to other RTMFP clients of the instance.
-    ///
-    /// # Errors
-    /// No rule allows it.
-    pub(crate) fn may_peer(
-        &self,
-        rules: &InForce,
-        address: IpAddr,
-        at: &AppInstance,
-    ) -> Result<(), Refused> {
-        if !rules.governs(Verb::Peer) {
-            return Ok(());
-        }
-        let path = match at.instance == InstanceName::default_instance() {
-            true => at.app.to_string(),
-            false => format!("{}/{}", at.app, at.instance),
-        };
-        let client = self.client(rules, address, "");
-        rules.decide(Verb::Peer, &path, &client).map(drop)
-    }
-
-    /// Whether the client presents an issued key for a stream.
-    pub(crate) fn has_issued_key(&self, rules: &InForce, path: &str, query: &str) -> bool {
-        let queries = self.queries.iter().map(String::as_str).chain([query]);
-        let keys = queries.flat_map(|query| values_of(query, "key=").take(KEYS_MAX));
-        let arguments = self.arguments.iter().map(String::as_str);
-        let last = path.rsplit('/').next();
-        let mut keys = keys.chain(arguments).chain(last);
-        keys.any(|key| rules.issued.find(key).is_some())
-    }
-
-    /// The folders of objects that the client may read or write; `None` if no rule is about that.
-    pub(crate) fn folders(
-        &self,
-        rules: &InForce,
-        (verb, address): (Verb, IpAddr),
-        at: &AppInstance,
-    ) -> Option<Vec<String>> {
-        let at = (at.app.as_str(), at.instance.as_str());
-        rules.folders(verb, at, &self.client(rules, address, ""))
-    }
-}
-
-/// Finds out which user connects. Encoders are asked for one if they can publish only so.
-///
-/// # Errors
-/// The description with which the connection must be rejected, and whether a password was wrong.
-pub(crate) fn log_in(
-    policy: &Policy,
-    connect: &Connect,
-    address: IpAddr,
-) -> Result<Option<(String, Key)>, (String, bool)> {
-    let passwords = |user: &str| policy.passwords(user).collect::<Vec<_>>();
-    match login(&connect.query, passwords, unix_time()) {
-        Login::User(user, password) => Ok(Some((user, password))),
-        Login::Again(description) => Err((description, false)),
-        Login::Wrong(description) => Err((description, true)),
-        Login::Absent => {
-            // Players do not publish, and do not know these logins.
-            let is_encoder = connect.flash_ver.starts_with("FMLE/");
-            match is_encoder && policy.needs_user(connect.at.app.as_str(), address) {
-                true => Err((login::ASK.to_owned(), false)),
-                false => Ok(None),
-            }
-        }
-    }
-}
-
-/// The values in a query behind `name`, which ends in `=`.
-fn values_of<'a>(query: &'a str, name: &'static str) -> impl Iterator<Item = &'a str> {
-    query
-        .split('&')
-        .filter_map(move |pair| pair.strip_prefix(name))
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

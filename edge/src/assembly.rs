@@ -24,14 +24,17 @@ use tracing::{info, warn};
 pub use self::flags::{Flags, main};
 use self::parts::Parts;
 use self::sockets::Sockets;
-use crate::access::{AccessError, Rules};
+use crate::access::{AccessError, Gate};
 use crate::admin::status::Operators;
 use crate::cluster::apps::{self, Apps};
 use crate::cluster::library::{Dialling, Library};
 use crate::cluster::streams;
 use crate::config::{Config, Exchange, Unusable, load_exchanges};
-use crate::egress::Readers;
-use crate::http::{self, Console, Hls, PlayerLibraries, Trials, UnreadableLibrary, Web};
+use crate::egress::segments::Lives;
+use crate::egress::{Readers, Recordings};
+use crate::http::{
+    self, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
+};
 use crate::jobs::groups;
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use crate::session::shard::ToShard;
@@ -73,7 +76,7 @@ pub struct Edge {
     metrics: Metrics,
     calls: Calls,
     addresses: watch::Receiver<Addresses>,
-    access: Rules,
+    gate: Gate,
     web: Web,
     streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
     apps: (Apps, apps::Inbox),
@@ -153,17 +156,17 @@ impl Edge {
         let sockets = Sockets::bind(&config)?;
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
-        let access = Rules::load(config.access_rules())?;
         let exchanges = load_exchanges(&config.groups)?;
         let streams = streams::channel();
         let apps = apps::channel();
+        let gate = Gate::load(config.access_rules(), config.gate(), apps.0.clone())?;
         let mut routes = health.router().merge(metrics.router());
         let addresses = node::resolve::follow(entries, &node::resolve::Settings::default());
         let readers = Readers::new(&streams.0, config.play.join_age);
         let console = config.http.console.then(|| {
             let tls = link_tls.as_ref().map(|tls| tls.client.clone());
             let link = (config.link.clone(), tls);
-            Console::new(&config.id, addresses.clone(), link, &access, &readers)
+            Console::new(&config.id, addresses.clone(), link, &gate, &readers)
         });
         let calls = Calls::made(&metrics);
         let dialling = Dialling {
@@ -171,13 +174,21 @@ impl Edge {
             tls: link_tls.as_ref().map(|tls| tls.client.clone()),
             calls: calls.clone(),
         };
+        let library = Library::new(dialling, addresses.clone());
+        // Both were validated.
+        let (proxies, pages) = (config.trusted_proxies(), config.pages());
         let web = Web {
+            gate: gate.clone(),
+            senders: Senders::new(
+                proxies.unwrap_or_default(),
+                pages.unwrap_or(Some(Vec::new())),
+                &config.limits,
+            ),
+            visits: Visits::new(gate.clone(), config.limits.connections_per_address),
             readers,
-            library: Library::new(dialling, addresses.clone()),
-            hls: Hls::new(&streams.0, &access),
-            access: access.clone(),
-            // It was validated.
-            tunnels: Tunnels::new(config.pages().unwrap_or_default()),
+            segments: Lives::new(streams.0.clone()),
+            recordings: Recordings::new(library.clone()),
+            tunnels: Tunnels::new(),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };
@@ -192,7 +203,7 @@ impl Edge {
                 source,
             })?;
         let operators = Operators::new(id.clone(), drain.clone());
-        let (library, scripts) = (web.library.clone(), apps.0.clone());
+        let scripts = apps.0.clone();
         let interface = Admin {
             apps: Some(Arc::new(move |command| {
                 let apps = scripts.clone();
@@ -222,7 +233,7 @@ impl Edge {
             calls,
             link_tls,
             config,
-            access,
+            gate,
             web,
             streams,
             apps,
@@ -230,9 +241,9 @@ impl Edge {
         })
     }
 
-    /// The access rules.
-    pub(crate) const fn access(&self) -> &Rules {
-        &self.access
+    /// The gate.
+    pub(crate) const fn gate(&self) -> &Gate {
+        &self.gate
     }
 
     /// Lets visitors of the console try what happens when an origin fails. To be called before the edge runs.
@@ -272,7 +283,7 @@ impl Edge {
         let grace = self.config.drain_grace;
         let networks = self.config.listen.proxy_protocol.networks();
         let Sockets { rtmp, rtmps, rtmfp } = self.sockets;
-        let access = self.access;
+        let gate = self.gate;
         let is_local = rtmp.1.ip().is_loopback();
         // Connections there are limited already.
         let is_served = self.config.http.streams != Some(false);
@@ -281,19 +292,12 @@ impl Edge {
         let pass = groups::make_pass();
         let exchanges_shown = groups::Exchanges::default();
         exchanges_shown.watch(&self.metrics);
-        let members = self.rtmfp_addr.map(|server| groups::Setup {
-            server,
-            pass: pass.clone(),
-            places: access.places().clone(),
-            // Members of groups are no viewers of this edge.
-            readers: Readers::new(&self.streams.0, self.config.play.join_age),
-            tunnels: tunnels.clone(),
-            shown: exchanges_shown.clone(),
-        });
+        // Members of groups are no viewers of this edge.
+        let readers = Readers::new(&self.streams.0, self.config.play.join_age);
         let parts = Parts::start(parts::Setup {
             id: self.id,
             config: self.config,
-            access: access.clone(),
+            gate: gate.clone(),
             http,
             web: self.web,
             link_tls: self.link_tls,
@@ -304,9 +308,17 @@ impl Edge {
             streams: self.streams,
             apps: self.apps,
             rtmfp: rtmfp.map_or_else(Vec::new, |(sockets, _)| sockets),
-            pass,
+            pass: pass.clone(),
             door: self.rtmfp_addr.map(groups::reachable),
         })?;
+        let members = self.rtmfp_addr.map(|server| groups::Setup {
+            server,
+            pass,
+            places: gate.places().clone(),
+            readers,
+            ingests: parts.ingests.clone(),
+            shown: exchanges_shown.clone(),
+        });
         let status = parts.status.clone().with_exchanges(exchanges_shown);
         self.operators.start(status);
         let stop = Drain::new();
@@ -316,9 +328,8 @@ impl Edge {
             serve("operators", server, &stop, &mut servers);
         }
 
-        // Encoders come back as soon as an edge listens. They must not be refused because it does not know their keys
-        // yet, and scripts must not miss them.
-        let known = async { tokio::join!(access.until_known(), parts.apps.until_known()) };
+        // The gate lets requests wait for the first reports of an origin, but a moment here saves most of them that.
+        let known = async { tokio::join!(gate.until_known(), parts.apps.until_known()) };
         let _ = tokio::time::timeout(KEYS_PATIENCE, known).await;
         let mut listeners = JoinSet::new();
         let acceptor = |tls, seed| Acceptor {
@@ -346,7 +357,7 @@ impl Edge {
             ));
         }
         if !is_local {
-            let rules = access.now();
+            let rules = gate.policy();
             if rules.is_open(Verb::Publish) {
                 info!("every client that reaches this edge can publish: access.open is set");
             } else if rules.local_only.contains(&Verb::Publish) {
@@ -371,7 +382,7 @@ impl Edge {
         parts.end().await;
         stop.start();
         servers.shutdown().await;
-        access.told().await;
+        gate.told().await;
         Ok(())
     }
 }

@@ -79,6 +79,8 @@ pub struct Listen {
     /// Whether RTMP and RTMPS clients connect through load balancers that send a PROXY header (version 1 or
     /// 2): `true`, or the networks of the load balancers. Connections without a header are then refused.
     pub proxy_protocol: Trust,
+    /// The networks of HTTP proxies whose `X-Forwarded-For`, `Forwarded` or `X-Real-IP` names the client.
+    pub trusted_proxies: Vec<String>,
     /// Whether clients may use RTMPE at the ports for RTMP. It protects nothing.
     pub rtmpe: bool,
     /// RTMFP, over UDP; the address of RTMP if absent.
@@ -232,6 +234,8 @@ pub struct Limits {
     pub connections_per_second: u32,
     /// How often one address may ask to publish per second; 0 is any number of times.
     pub publishes_per_second: u32,
+    /// Wrong keys and passwords that one address may try per second; 0 is any number.
+    pub guesses_per_second: u32,
     /// Streams that clients may publish at once, and streams that they may play. Each live stream takes up to
     /// 16 MiB.
     pub streams: usize,
@@ -272,6 +276,7 @@ impl Default for Listen {
             rtmp: ([0, 0, 0, 0], 1935).into(),
             rtmps: None,
             proxy_protocol: Trust::default(),
+            trusted_proxies: Vec::new(),
             rtmpe: false,
             rtmfp: None,
             http: ([127, 0, 0, 1], 8080).into(),
@@ -336,6 +341,7 @@ impl Default for Limits {
             connections_per_address: 8_000,
             connections_per_second: 0,
             publishes_per_second: 0,
+            guesses_per_second: 2,
             streams: 8_192,
             connect_time: Duration::from_secs(10),
         }
@@ -348,6 +354,20 @@ impl Config {
         if self.id.is_empty() {
             self.id = name::default_name(self.listen.rtmp);
         }
+    }
+
+    /// The limits of the gate.
+    pub(crate) const fn gate(&self) -> ::access::gate::Settings {
+        ::access::gate::Settings {
+            wait: self.publish.wait,
+            publishes_per_second: self.limits.publishes_per_second,
+            guesses_per_second: self.limits.guesses_per_second,
+        }
+    }
+
+    /// The networks of `listen.trusted_proxies`.
+    pub(crate) fn trusted_proxies(&self) -> Result<Vec<::access::Network>, node::config::Invalid> {
+        access::networks("listen.trusted_proxies", &self.listen.trusted_proxies)
     }
 
     /// The access rules, beside what other keys say about access.

@@ -1,6 +1,5 @@
 //! What HTTP clients get from an edge: live streams as HTTP-FLV and HLS, recordings, and pages.
 
-mod admission;
 mod client;
 pub(crate) mod connection;
 mod console;
@@ -8,31 +7,40 @@ mod flv;
 mod hls;
 mod page;
 mod player_libraries;
+mod playlist;
 mod recordings;
 mod refusal;
 mod routes;
+mod rtmpt;
+mod sender;
+mod sharing;
+mod visits;
 
 use model::StreamKey;
 
 pub(crate) use self::console::Console;
 pub use self::console::Trials;
-pub(crate) use self::hls::Hls;
 pub(crate) use self::player_libraries::PlayerLibraries;
 pub use self::player_libraries::UnreadableLibrary;
 use self::routes::Format;
 pub(crate) use self::routes::routes;
-use crate::access::Rules;
-use crate::cluster::library::Library;
+pub(crate) use self::sender::Senders;
+pub(crate) use self::visits::Visits;
+use crate::access::Gate;
 use crate::egress::Readers;
+use crate::egress::Recordings;
+use crate::egress::segments::Lives;
 use crate::transport::tunnel::Tunnels;
 
 /// What HTTP clients find, whichever port they use. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Web {
-    pub(crate) access: Rules,
+    pub(crate) gate: Gate,
+    pub(crate) senders: Senders,
+    pub(crate) visits: Visits,
     pub(crate) readers: Readers,
-    pub(crate) hls: Hls,
-    pub(crate) library: Library,
+    pub(crate) segments: Lives,
+    pub(crate) recordings: Recordings,
     pub(crate) tunnels: Tunnels,
     /// If the page at `/` is the console.
     pub(crate) console: Option<Console>,
@@ -40,10 +48,27 @@ pub(crate) struct Web {
 }
 
 impl Web {
+    /// What clients find at an edge with these access rules, which knows no recording.
+    #[cfg(test)]
+    fn with_rules(streams: &crate::cluster::streams::Handle, toml: &str) -> Self {
+        let (gate, limits) = (Gate::with_rules(toml), crate::config::Limits::default());
+        Self {
+            senders: Senders::new(Vec::new(), Some(Vec::new()), &limits),
+            visits: Visits::new(gate.clone(), limits.connections_per_address),
+            gate,
+            readers: Readers::new(streams, std::time::Duration::from_secs(10)),
+            segments: Lives::new(streams.clone()),
+            recordings: Recordings::new(crate::cluster::library::Library::unreachable()),
+            tunnels: Tunnels::new(),
+            console: None,
+            player_libraries: PlayerLibraries::default(),
+        }
+    }
+
     /// How many HTTP clients each stream has.
     pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
         let mut audience = self.readers.audience();
-        audience.extend(self.hls.audience());
+        audience.extend(self.visits.audience());
         audience
     }
 }

@@ -17,8 +17,9 @@
 //! | `session` | RTMP sessions, and the shards (threads) that serve them |
 //! | `http` | HTTP-FLV, HLS, recordings and pages |
 //! | `egress` | outputs of a stream: viewers, readers, HLS segments |
+//! | `ingest` | the way of a stream into the cluster, whatever its source is |
 //! | `transport` | listeners, TLS, PROXY headers, tunnels and RTMFP |
-//! | `access` | the access rules in force |
+//! | `access` | the gate, whose grants open streams, recordings and objects |
 //! | `cluster` | links to origins: streams, the replica of the log, applications, recordings, peers |
 //! | `observe`, `runtime`, `config`, `limits` | used by all |
 //!
@@ -35,6 +36,7 @@ mod cluster;
 pub mod config;
 mod egress;
 mod http;
+mod ingest;
 mod jobs;
 pub mod limits;
 mod observe;

@@ -17,7 +17,14 @@ const _: () = assert!(2 * OUTBOX_HIGH_WATER + rtmp::limits::MESSAGE_MAX < OUTBOX
 pub const OBJECTS_HIGH_WATER: usize = 64 * 1024;
 const _: () = assert!(OBJECTS_HIGH_WATER < OUTBOX_HIGH_WATER);
 
-/// Questions of one client to the back end for access without an answer, above which the client is not read.
+/// Bytes that the clients of a shard who may not publish share for unfinished messages, and for media that they send
+/// before the gate has decided. Beyond it, a client that holds more than its share is closed.
+pub const STRANGERS_BYTES: usize = 16 << 20;
+
+/// Bytes that the RTMFP session of a client who may not publish buffers: twice the longest command.
+pub const STRANGER_FLOWS_BYTES: usize = 2 * session::limits::COMMAND_BYTES_MAX;
+
+/// Requests of one client that wait at the gate, above which the client is not read.
 pub const CLIENT_QUESTIONS_MAX: usize = 16;
 
 // A publisher's largest message must fit into one frame of the fabric.
@@ -167,6 +174,27 @@ const _: () = assert!(DIRECTORY_BATCH <= fabric::limits::PEER_NEWS_MAX);
 /// with probes and scrapers, which must always get one.
 pub const HTTP_STREAMS_MAX: usize = 48;
 const _: () = assert!(HTTP_STREAMS_MAX + 16 <= node::limits::HTTP_CONNECTIONS);
+
+/// Bytes of the query of an HTTP request. A playlist repeats it in each URL. Tokens of identity providers have up to 2 kB.
+pub const HTTP_QUERY_MAX: usize = 4096;
+
+/// HTTP requests for streams and recordings that are answered at a time, for each connection that the edge or an address
+/// may have. A player of low-latency HLS has up to three.
+pub const HTTP_REQUESTS_PER_CONNECTION: usize = 4;
+
+/// Bytes of all sessions of HLS and file players: 64,000 usual ones. Further players are decided request by request, or
+/// refused if that would need the webhook, a script or a quota.
+pub const VISITS_BYTES: usize = 128 << 20;
+
+/// Bytes of one such session, without the texts that its client sends.
+pub const VISIT_BYTES: usize = 2048;
+
+/// Streams that HLS players wait for and that nobody publishes. Each is a subscription at an origin. The oldest is given
+/// up first: a published stream arrives within milliseconds.
+pub const ABSENT_STREAMS_MAX: usize = 1024;
+
+/// Bytes of playlists of recordings that are kept for other players. One of 48 hours has 2 MB.
+pub const PLAYLISTS_BYTES: u64 = 16 << 20;
 
 /// Bytes of recordings that are kept in memory for other viewers: 100 pieces of 2.5 Mbit/s.
 pub const PIECES_BYTES: u64 = 192 << 20;

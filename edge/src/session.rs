@@ -3,3 +3,4 @@
 pub(crate) mod client;
 pub(crate) mod context;
 pub(crate) mod shard;
+mod strangers;

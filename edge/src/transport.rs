@@ -16,7 +16,6 @@ mod socket;
 pub(crate) mod tunnel;
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -41,7 +40,7 @@ pub(crate) struct Accepted {
     /// Its bytes.
     pub(crate) socket: Incoming,
     /// The client's address.
-    pub(crate) peer: SocketAddr,
+    pub(crate) peer: access::Peer,
     /// Set for RTMPS.
     pub(crate) tls: Option<TlsAcceptor>,
     /// Returned when the connection ends.
@@ -241,6 +240,21 @@ impl Transport {
         let parsed = stream.carrier.handle_bytes(buffer);
         stream.unparsed = BytesMut::from(&buffer[..]);
         parsed
+    }
+
+    /// Bytes of messages that have not arrived in full. An RTMFP session limits its own.
+    pub(crate) fn unfinished(&self) -> usize {
+        match self {
+            Self::Bytes(stream) => stream.carrier.bytes_held(),
+            Self::Flows(_) => 0,
+        }
+    }
+
+    /// The client is not read any more: frees its unfinished messages.
+    pub(crate) fn drop_input(&mut self) {
+        if let Self::Bytes(stream) = self {
+            stream.carrier.drop_input();
+        }
     }
 
     /// The client's next message.

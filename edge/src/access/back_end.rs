@@ -27,8 +27,8 @@ use tracing::warn;
 use self::lines::{Line, Lines};
 use self::memory::Memory;
 use super::address::{Address, Failure};
-use super::{AccessError, unix_time};
-use crate::config::{Ask, May, Method};
+use super::{AccessError, Cause, Refusal, unix_time};
+use crate::config::{Ask, Method};
 
 /// A back end. Clones are the same.
 #[derive(Clone, Debug)]
@@ -40,7 +40,6 @@ struct Inner {
     style: Style,
     method: Method,
     secret: Option<Secret>,
-    about: Vec<Verb>,
     timeout: Duration,
     /// How often it is asked again about what it has allowed.
     again: Option<Duration>,
@@ -155,7 +154,6 @@ impl BackEnd {
             style: config.style.into(),
             method: config.method,
             secret: config.secret.clone(),
-            about: May::verbs(&config.about),
             timeout: config.timeout,
             again: config.again,
             epoch: AtomicU64::new(0),
@@ -168,11 +166,6 @@ impl BackEnd {
         })))
     }
 
-    /// Whether it decides about this.
-    pub(crate) fn decides(&self, verb: Verb) -> bool {
-        self.0.about.contains(&verb)
-    }
-
     /// Asks about a stream. Returns the stream that the client is allowed, and what the caller keeps for as long as
     /// the client uses it.
     ///
@@ -182,7 +175,7 @@ impl BackEnd {
         &self,
         key: StreamKey,
         question: Question,
-    ) -> Result<(StreamKey, Allowance), String> {
+    ) -> Result<(StreamKey, Allowance), Refusal> {
         let inner = &*self.0;
         let mut question = Question {
             epoch: inner.next_epoch(),
@@ -209,7 +202,7 @@ impl BackEnd {
                 let public = match &path {
                     Some(path) => StreamKey::at_path(key.at.vhost, path).map_err(|_| {
                         inner.complain("it gives a stream a name that cannot be used");
-                        UNCLEAR
+                        Refusal::new(Cause::Unavailable, UNCLEAR)
                     })?,
                     None => key,
                 };
@@ -224,8 +217,8 @@ impl BackEnd {
                 };
                 Ok((public, allowance))
             }
-            Said::No(why) => Err(why),
-            Said::Nothing(why) => Err(why.to_owned()),
+            Said::No(why) => Err(Refusal::new(Cause::Denied, why)),
+            Said::Nothing(why) => Err(Refusal::new(Cause::Unavailable, why)),
         }
     }
 

@@ -13,7 +13,6 @@ use tracing::{info, warn};
 use super::InForce;
 use super::address::Address;
 use super::back_end::BackEnd;
-use super::issued::Issued;
 use super::key_set::KeySet;
 use super::tokens::Tokens;
 use crate::config::{Access, KeyFileError, read_file};
@@ -56,12 +55,11 @@ struct Servers {
 /// They cannot be used as they are configured.
 pub(super) fn follow(
     mut configured: watch::Receiver<Arc<Access>>,
-    issued: Issued,
 ) -> Result<watch::Receiver<Arc<InForce>>, AccessError> {
     let mut config = configured.borrow_and_update().clone();
     let mut files = read(&config)?;
     let mut servers = Servers::new(&config)?;
-    let rules = in_force(&config, &files, &servers, &issued)?;
+    let rules = in_force(&config, &files, &servers)?;
     let (sender, receiver) = watch::channel(Arc::new(rules));
     node::task::spawn(async move {
         let mut is_reported = false;
@@ -80,7 +78,7 @@ pub(super) fn follow(
             let reading = next.clone();
             let loaded = match read_whole(&files, move || read(&reading)).await {
                 Ok(now) if now == files && next == config && !has_new_keys => continue,
-                Ok(now) => load(&next, now, (&config, &servers), &issued),
+                Ok(now) => load(&next, now, (&config, &servers)),
                 Err(error) => Err(error.into()),
             };
             match loaded {
@@ -109,13 +107,12 @@ fn load(
     config: &Access,
     files: Files,
     (before, servers): (&Access, &Servers),
-    issued: &Issued,
 ) -> Result<(InForce, (Files, Servers)), AccessError> {
     let servers = match config.ask == before.ask && config.tokens == before.tokens {
         true => servers.clone(),
         false => Servers::new(config)?,
     };
-    let rules = in_force(config, &files, &servers, issued)?;
+    let rules = in_force(config, &files, &servers)?;
     Ok((rules, (files, servers)))
 }
 
@@ -154,12 +151,7 @@ fn read(config: &Access) -> Result<Files, KeyFileError> {
     config.files().map(read).collect()
 }
 
-fn in_force(
-    config: &Access,
-    files: &Files,
-    servers: &Servers,
-    issued: &Issued,
-) -> Result<InForce, AccessError> {
+fn in_force(config: &Access, files: &Files, servers: &Servers) -> Result<InForce, AccessError> {
     let text_of = |path: &Path| files.get(path).map_or("", String::as_str);
     let policy = config.policy(|path| keys_in(text_of(path)));
     let policy = policy.map_err(AccessError::Invalid)?;
@@ -176,8 +168,7 @@ fn in_force(
     Ok(InForce {
         tokens,
         back_end: servers.back_end.clone(),
-        issued: issued.clone(),
-        policy,
+        policy: Arc::new(policy),
     })
 }
 
@@ -208,9 +199,15 @@ impl Servers {
 }
 
 impl InForce {
+    /// See [`Tokens::lacks_key_for`].
+    pub(super) fn lacks_key_for(&self, token: &str) -> bool {
+        self.tokens
+            .as_ref()
+            .is_some_and(|it| it.lacks_key_for(token))
+    }
+
     /// Fetches the key set of `tokens.key_url` again, at a limited rate. Resolves within a few seconds; these rules then
     /// verify tokens with the new keys, if there are any.
-    #[allow(dead_code, reason = "for the gate")]
     pub(crate) async fn refresh_keys(&self) {
         if let Some(tokens) = &self.tokens {
             tokens.refresh_keys().await;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Grant, Network, Pattern, Verb};
+use access::{Network, Pattern, Token, Verb};
 use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde::Deserialize;
 
@@ -94,7 +94,6 @@ impl Tokens {
     }
 
     /// Whether [fetching the key set again](Self::refresh_keys) might make a token valid. Never true for keys of a file.
-    #[allow(dead_code, reason = "for the gate")]
     pub(crate) fn lacks_key_for(&self, token: &str) -> bool {
         let Keys::Published(set) = &self.keys else {
             return false;
@@ -119,7 +118,7 @@ impl Tokens {
     }
 
     /// What a token allows a client at this address; `None` if it is not valid, or not yet.
-    pub(crate) fn verify(&self, token: &str, address: IpAddr, now: Duration) -> Option<Grant> {
+    pub(crate) fn verify(&self, token: &str, address: IpAddr, now: Duration) -> Option<Token> {
         let algorithm = header(token)?.alg;
         let keys = match &self.keys {
             Keys::File(keys) => keys.clone(),
@@ -128,10 +127,10 @@ impl Tokens {
         let claims = keys.iter().find_map(|key| claims(token, algorithm, key))?;
         let grant = self.grant(&claims, address, now)?;
         let id = token.to_owned();
-        Some(Grant { id, ..grant })
+        Some(Token { id, ..grant })
     }
 
-    fn grant(&self, claims: &Claims, address: IpAddr, now: Duration) -> Option<Grant> {
+    fn grant(&self, claims: &Claims, address: IpAddr, now: Duration) -> Option<Token> {
         let time = |seconds: f64| Duration::try_from_secs_f64(seconds).ok();
         if let Some(wanted) = &self.audience
             && !claims.aud.as_ref()?.all().contains(wanted)
@@ -160,7 +159,7 @@ impl Tokens {
             Some(end) => Some(time(end)? + LEEWAY),
             None => None,
         };
-        Some(Grant {
+        Some(Token {
             may: named.map_or_else(|| self.about.clone(), May::verbs),
             // Links to play, which do not say what they allow, must not allow this.
             deletes: named.is_some_and(|may| may.contains(&May::Delete)),

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use access::gate::Knowledge;
 use access::issued::{Hash, IssuedKey};
 use access::{Pattern, Verb};
 use fabric::v1::access_client::AccessClient;
@@ -20,7 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use tracing::{Level, debug, warn};
 
-use crate::access::Rules;
+use crate::access::Gate;
 use crate::admin::status::{Refused, Status, ToOrigin};
 use crate::cluster::link::LinkSetup;
 
@@ -49,7 +50,7 @@ const UNKNOWN_PAUSE: Duration = Duration::from_secs(10);
 /// Follows the decisions.
 pub(crate) struct Decisions {
     setup: LinkSetup,
-    rules: Rules,
+    gate: Gate,
     status: Status,
     /// What is known, by its newest entry of the log.
     known: Mutex<Known>,
@@ -72,13 +73,13 @@ type Client = AccessClient<Timed<Channel>>;
 impl Decisions {
     pub(crate) fn new(
         setup: LinkSetup,
-        rules: Rules,
+        gate: Gate,
         status: Status,
         requests: mpsc::Receiver<ToOrigin>,
     ) -> Self {
         Self {
             setup,
-            rules,
+            gate,
             status,
             known: Mutex::default(),
             requests: Mutex::new(requests),
@@ -119,8 +120,8 @@ impl Decisions {
             Ok(states) => Ok((client, states.into_inner())),
             Err(status) => {
                 if status.code() == Code::Unimplemented {
-                    self.rules.set_known();
                     // An origin of an earlier release has no keys.
+                    self.gate.learn_keys(Knowledge::Confirmed);
                     tokio::time::sleep(UNKNOWN_PAUSE.min(RECONNECT.timeout / 2)).await;
                 }
                 Err(status.into())
@@ -183,10 +184,11 @@ impl Decisions {
             }
         }
         let mut revoked = state.revoked;
-        if let (false, Some(names)) = (state.more, whole.as_ref()) {
-            revoked.extend(self.rules.issued_names(|name| !names.contains(name)));
-        }
-        self.rules.change_issued(|issued| {
+        self.gate.change_issued(|issued| {
+            if let (false, Some(names)) = (state.more, whole.as_ref()) {
+                let missing = issued.names().filter(|name| !names.contains(*name));
+                revoked.extend(missing.map(str::to_owned));
+            }
             let mut is_less = false;
             for name in &revoked {
                 is_less |= issued.revoke(name);
@@ -213,11 +215,13 @@ impl Decisions {
             }
             known.ban = ban.at;
             let time = Duration::from_secs(ban.seconds);
-            let status = self.status.clone();
             // Clients that were there before this edge started are not here.
-            node::task::spawn(async move { status.enforce(&ban, time, is_first).await });
+            self.status.enforce(ban, time, is_first);
         }
-        self.rules.set_known();
+        self.gate.learn_keys(match state.behind {
+            true => Knowledge::Unconfirmed,
+            false => Knowledge::Confirmed,
+        });
     }
 }
 

@@ -21,10 +21,11 @@ use tokio::time::MissedTickBehavior;
 
 pub(crate) use self::clients::Witness;
 pub(crate) use self::decisions::{Refused, ToOrigin};
-use crate::access::Rules;
+use crate::access::Gate;
 use crate::cluster::peers::{self, GroupCounts};
 use crate::cluster::streams::Reachable;
 use crate::http::Web;
+use crate::ingest::Ingests;
 use crate::jobs::groups::Exchanges;
 use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
 use crate::observe::metrics::{EdgeMetrics, Totals};
@@ -41,7 +42,8 @@ pub(crate) struct Status {
     web: Web,
     permits: Permits,
     origins: watch::Receiver<Reachable>,
-    access: Rules,
+    gate: Gate,
+    ingests: Ingests,
     /// Requests of operators that an origin answers.
     to_origins: mpsc::Sender<ToOrigin>,
     groups: Arc<GroupCounts>,
@@ -59,7 +61,7 @@ impl Status {
         (shards, web): (Shards<Query>, Web),
         permits: Permits,
         origins: watch::Receiver<Reachable>,
-        access: Rules,
+        (gate, ingests): (Gate, Ingests),
         to_origins: mpsc::Sender<ToOrigin>,
     ) -> Self {
         let shards = Arc::new(shards);
@@ -68,7 +70,8 @@ impl Status {
             web,
             permits,
             origins,
-            access,
+            gate,
+            ingests,
             to_origins,
             groups: Arc::default(),
             exchanges: Exchanges::default(),
@@ -100,7 +103,10 @@ impl Status {
 
     /// The totals, and how many clients play each stream.
     async fn totals(&self) -> (Totals, HashMap<StreamKey, usize>) {
-        let mut totals = Totals::default();
+        let mut totals = Totals {
+            published: self.ingests.count(),
+            ..Totals::default()
+        };
         // Several shards may watch the same stream.
         let mut watched = HashMap::new();
         for reply in self.ask(Query::Report) {
@@ -308,14 +314,17 @@ impl Operators {
         let (sender, mut ids) = mpsc::unbounded_channel();
         let stream: Arc<str> = stream.into();
         let replies = self.status.get().map_or_else(Vec::new, |status| {
-            status.ask(|reply| Query::Trace {
+            let request = Request {
+                frames,
+                reply: sender.clone(),
+            };
+            let mut replies = status.ask(|reply| Query::Trace {
                 stream: stream.clone(),
-                request: Request {
-                    frames,
-                    reply: sender.clone(),
-                },
+                request: request.clone(),
                 reply,
-            })
+            });
+            replies.extend(status.ingests.trace(&stream, &request));
+            replies
         });
         drop(sender);
         let mut is_accepted = false;

@@ -9,7 +9,7 @@ use node::shutdown::Drain;
 use tracing::{info, warn};
 
 use super::{Edge, Origins};
-use crate::access::{READ_EVERY, Rules, read_whole};
+use crate::access::{Gate, READ_EVERY, read_whole};
 use crate::config::Access;
 use crate::config::Config;
 
@@ -93,7 +93,7 @@ impl Flags {
 }
 
 /// Loads the access rules again when the configuration file changes. Everything else needs a restart.
-async fn follow_access(flags: Flags, path: PathBuf, mut access: Access, rules: Rules) {
+async fn follow_access(flags: Flags, path: PathBuf, mut access: Access, gate: Gate) {
     let mut before = None;
     loop {
         let reading = path.clone();
@@ -105,7 +105,7 @@ async fn follow_access(flags: Flags, path: PathBuf, mut access: Access, rules: R
                 match flags.load() {
                     Ok(loaded) if loaded.value.access_rules() != access => {
                         access = loaded.value.access_rules();
-                        rules.replace(access.clone());
+                        gate.replace(access.clone());
                     }
                     Ok(_) if is_first => {}
                     Ok(_) => info!(
@@ -146,8 +146,8 @@ pub fn main(flags: &Flags) -> ExitCode {
         let edge = Edge::build(loaded.value, Origins::Configured, &drain).await?;
         edge.listeners().announce();
         if let Some(path) = flags.config.clone() {
-            let rules = edge.access().clone();
-            node::task::spawn(follow_access(flags.clone(), path, access, rules));
+            let gate = edge.gate().clone();
+            node::task::spawn(follow_access(flags.clone(), path, access, gate));
         }
         edge.run(drain).await?;
         Ok(())

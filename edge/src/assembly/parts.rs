@@ -17,20 +17,22 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::BuildError;
-use crate::access::Rules;
+use crate::access::Gate;
 use crate::admin::decisions::Decisions;
 use crate::admin::status::{Status, Witness};
 use crate::cluster::apps::{self, Apps};
-use crate::cluster::library::Library;
 use crate::cluster::link::{LinkSetup, name_check};
 use crate::cluster::peers::{self, Peers};
 use crate::cluster::replica;
 use crate::cluster::streams::{self, Reachable};
 use crate::config::Config;
+use crate::egress::Recordings;
 use crate::egress::viewers;
 use crate::http::Web;
+use crate::ingest::{self, Ingests};
 use crate::observe::metrics::EdgeMetrics;
 use crate::observe::trace;
+use crate::runtime::mailbox::Shards;
 use crate::runtime::rates::AddressRate;
 use crate::session::context;
 use crate::session::shard::{self, Inbox, ShardHandle, ToShard};
@@ -53,7 +55,7 @@ const REQUESTS_AHEAD: usize = 64;
 pub(super) struct Setup {
     pub(super) id: EdgeId,
     pub(super) config: Config,
-    pub(super) access: Rules,
+    pub(super) gate: Gate,
     /// Streams over HTTP, if they are served.
     pub(super) http: Option<Router>,
     pub(super) web: Web,
@@ -81,6 +83,7 @@ pub(super) struct Parts {
     pub(super) status: Status,
     pub(super) shards: Vec<ShardHandle>,
     pub(super) apps: Apps,
+    pub(super) ingests: Ingests,
     threads: Threads,
     streams: streams::Handle,
     /// Keeps the task running without RTMFP too: the origins know by its connections which edges run.
@@ -102,7 +105,7 @@ impl Parts {
         let Setup {
             id,
             config,
-            access,
+            gate,
             http,
             web,
             link_tls,
@@ -129,10 +132,13 @@ impl Parts {
                 AddressRate::new(config.limits.connections_per_second),
             ),
             sockets,
-        );
+        )
+        .with_proxies(config.trusted_proxies().unwrap_or_default());
         let edge_metrics = EdgeMetrics::new(&metrics);
+        let ingest = ingest_setup(&id, &config, &streams);
+        let ingests = Ingests::new(ingest.clone(), count, edge_metrics.frames());
         let (replica, replica_inbox) = replica::channel();
-        let places = access.places().clone();
+        let places = gate.places().clone();
         places.connect(replica.downgrade());
         let (peers, peers_inbox) = peers::channel();
 
@@ -166,9 +172,8 @@ impl Parts {
             inboxes,
             &shard::Setup {
                 clients: client_settings(
-                    &id,
                     &config,
-                    (access.clone(), http, web.library.clone()),
+                    (gate.clone(), ingest, http, web.recordings.clone()),
                     (seed, pass, door),
                 ),
                 viewers: viewers::Settings {
@@ -194,7 +199,7 @@ impl Parts {
             (shards.iter().cloned().collect(), web),
             permits.clone(),
             origins.clone(),
-            access.clone(),
+            (gate.clone(), ingests.clone()),
             to_origins,
         )
         .with_groups(&peers);
@@ -208,7 +213,7 @@ impl Parts {
         let (addresses, check) = name_check::once_free(link.clone(), addresses, condition);
         tasks.spawn(node::task::boxed(check));
 
-        let decisions = Decisions::new(link.clone(), access.clone(), status.clone(), requests);
+        let decisions = Decisions::new(link.clone(), gate.clone(), status.clone(), requests);
         tasks.spawn(node::task::boxed(decisions.run(addresses.clone())));
 
         tasks.spawn(node::task::boxed(
@@ -221,6 +226,7 @@ impl Parts {
             edge_metrics: edge_metrics.clone(),
         };
         let clients = shards.iter().cloned().collect();
+        let scripts = gate.clone();
         let apps_task = apps::Task::new(
             apps_inbox,
             link.clone(),
@@ -230,11 +236,12 @@ impl Parts {
                 Arc::new(move || tunnels.enter_ours()),
                 witness.into_answers(),
             ),
+            Box::new(move |names| scripts.learn_scripts(names)),
         );
         tasks.spawn(node::task::boxed(apps_task.run()));
 
-        let rules = access.clone();
-        let is_restricted = Box::new(move || rules.now().governs(access::Verb::Peer));
+        let rules = gate.clone();
+        let is_restricted = Box::new(move || rules.policy().governs(access::Verb::Peer));
         let peers_task = Peers::new(
             (config.rtmfp.clone(), is_restricted),
             peers_inbox,
@@ -275,7 +282,7 @@ impl Parts {
                 addresses,
             },
             replica,
-            Arc::new(shards.iter().cloned().collect()),
+            Arc::new(Shards::from_iter(shards.iter().cloned()).with(ingests.clone())),
             reachable,
         );
         tasks.spawn(node::task::boxed(streams_task.run()));
@@ -286,6 +293,7 @@ impl Parts {
             status,
             shards,
             apps,
+            ingests,
             threads,
             streams,
             peers,
@@ -341,9 +349,8 @@ impl Threads {
 }
 
 fn client_settings(
-    id: &EdgeId,
     config: &Config,
-    (access, http, library): (Rules, Option<Router>, Library),
+    (gate, ingest, http, recordings): (Gate, ingest::Setup, Option<Router>, Recordings),
     (seed, pass, door): (u64, Arc<Secret>, Option<SocketAddr>),
 ) -> context::Settings {
     let mut session = session::ServerSetup::new(seed);
@@ -352,7 +359,25 @@ fn client_settings(
     context::Settings {
         join_age: config.play.join_age,
         chunk_size: config.play.chunk_size,
-        publish: relay::publisher::Settings {
+        ingest,
+        publications_max: config.limits.streams.div_ceil(shard_count(config)),
+        objects: Arc::new(config.objects.clone()),
+        gate,
+        recordings,
+        http,
+        rtmpe: config.listen.rtmpe,
+        developer_key: config.rtmfp.developer_key.clone().map(Arc::new),
+        pass,
+        door,
+        session,
+        trace_clients: config.trace.clients,
+    }
+}
+
+fn ingest_setup(id: &EdgeId, config: &Config, streams: &streams::Handle) -> ingest::Setup {
+    ingest::Setup {
+        streams: streams.clone(),
+        publisher: relay::publisher::Settings {
             keep: config.publish.keep,
             // The current publisher may have to be asked first.
             wait: config
@@ -362,18 +387,6 @@ fn client_settings(
             timeout: config.publish.timeout,
             coalesce: config.publish.coalesce.time(),
         },
-        publications_max: config.limits.streams.div_ceil(shard_count(config)),
-        objects: Arc::new(config.objects.clone()),
-        access,
-        library,
-        http,
-        rtmpe: config.listen.rtmpe,
-        publish_rate: AddressRate::new(config.limits.publishes_per_second),
-        developer_key: config.rtmfp.developer_key.clone().map(Arc::new),
-        pass,
-        door,
-        session,
-        trace_clients: config.trace.clients,
         trace: trace::Settings {
             edge: id.clone(),
             every: config.trace.frames,

@@ -8,15 +8,16 @@ mod link;
 mod operators;
 mod pipe;
 mod table;
+mod visitors;
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fabric::v1::{EdgeAnswer, EdgeQuestion, to_app};
-use model::{AppInstance, AppName};
+use model::AppInstance;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -25,6 +26,8 @@ use tokio::time::Instant;
 use self::link::{FromLink, Links};
 use self::operators::Origins;
 use self::table::{Output, Table};
+use self::visitors::Visitors;
+pub(crate) use self::visitors::{Verdict, Visitor};
 use crate::cluster::link::LinkSetup;
 use crate::limits::INBOX_BATCH;
 use crate::runtime::mailbox::Shards;
@@ -36,6 +39,9 @@ pub(crate) type Witness =
 
 /// Opens the connection of a script to this edge; `None` if there is no room for it.
 pub(crate) type Connector = Arc<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
+
+/// Is told the applications that have a script, whenever an origin reports them.
+pub(crate) type OnScripts = Box<dyn Fn(BTreeSet<String>) + Send>;
 
 /// What a client does.
 pub(crate) enum Request {
@@ -125,7 +131,7 @@ impl PartialEq for Held {
 #[derive(Clone, Debug)]
 pub(crate) struct Apps {
     inbox: mpsc::UnboundedSender<(u64, Request)>,
-    with_script: Arc<RwLock<BTreeSet<String>>>,
+    visitors: Visitors,
     /// Whether an origin has said which applications there are.
     is_known: watch::Receiver<bool>,
     origins: Origins,
@@ -134,7 +140,7 @@ pub(crate) struct Apps {
 /// The receiving end, for [`Task::new`].
 pub(crate) struct Inbox {
     requests: mpsc::UnboundedReceiver<(u64, Request)>,
-    with_script: Arc<RwLock<BTreeSet<String>>>,
+    visitors: Visitors,
     is_known: watch::Sender<bool>,
     origins: Origins,
 }
@@ -142,16 +148,15 @@ pub(crate) struct Inbox {
 pub(crate) fn channel() -> (Apps, Inbox) {
     let (inbox, requests) = mpsc::unbounded_channel();
     let (sender, is_known) = watch::channel(false);
-    let with_script = Arc::<RwLock<BTreeSet<String>>>::default();
     let apps = Apps {
         inbox,
-        with_script: with_script.clone(),
+        visitors: Visitors::default(),
         is_known,
         origins: Origins::default(),
     };
     let inbox = Inbox {
         requests,
-        with_script,
+        visitors: apps.visitors.clone(),
         is_known: sender,
         origins: apps.origins.clone(),
     };
@@ -159,13 +164,6 @@ pub(crate) fn channel() -> (Apps, Inbox) {
 }
 
 impl Apps {
-    /// Whether an application has a script.
-    pub(crate) fn has(&self, app: &AppName) -> bool {
-        let with_script = self.with_script.read();
-        let with_script = with_script.unwrap_or_else(PoisonError::into_inner);
-        !with_script.is_empty() && with_script.contains(app.as_str())
-    }
-
     /// Queues what a client does. The session limits its calls, and the socket is not read while too much waits.
     pub(crate) fn send(&self, client: u64, request: Request) {
         let _ = self.inbox.send((client, request));
@@ -187,6 +185,7 @@ pub(crate) struct Task {
     inbox: Inbox,
     links: Links,
     clients: Shards<ClientEvent>,
+    on_scripts: OnScripts,
 }
 
 impl Task {
@@ -196,6 +195,7 @@ impl Task {
         addresses: watch::Receiver<Addresses>,
         clients: Shards<ClientEvent>,
         (connector, witness): (Connector, Witness),
+        on_scripts: OnScripts,
     ) -> Self {
         Self {
             table: Table::new(PATIENCE),
@@ -206,6 +206,7 @@ impl Task {
             ),
             inbox,
             clients,
+            on_scripts,
         }
     }
 
@@ -234,9 +235,7 @@ impl Task {
         match event {
             FromLink::Apps(link, apps) => {
                 self.table.handle_apps(link, apps, now());
-                let names = self.table.names();
-                let with_script = self.inbox.with_script.write();
-                *with_script.unwrap_or_else(PoisonError::into_inner) = names;
+                (self.on_scripts)(self.table.names());
                 self.inbox.is_known.send_replace(true);
             }
             FromLink::Actions(link, actions, held) => {
@@ -255,6 +254,12 @@ impl Task {
                 Output::ToOrigin(link, event) => {
                     if let Err((client, request)) = self.links.push(link, event) {
                         self.table.handle_overload(client, request);
+                    }
+                }
+                Output::ToClient(event) if Visitors::is_visitor(event.client) => {
+                    let client = event.client;
+                    if let Some(answer) = self.inbox.visitors.handle(event) {
+                        self.table.handle_request(client, answer, now());
                     }
                 }
                 Output::ToClient(mut event) => {

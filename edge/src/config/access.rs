@@ -14,11 +14,16 @@ pub use self::ask::{Ask, Method, Style};
 pub use self::bitrate::Bitrate;
 
 /// Access control. Everybody may play and read what no rule is about.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
     /// Whether clients from other machines may publish and write without a key if no rule is about that.
     pub open: bool,
+    /// Whether clients on this machine may publish and write without a key if no rule is about that. Turn it off behind
+    /// a TCP proxy or a sidecar, whose clients all seem to be on this machine.
+    pub trust_loopback: bool,
+    /// Applications whose HTTP viewers are not presented to the script; `*` is all of them.
+    pub http_without_script: Vec<String>,
     /// Networks whose clients are refused.
     pub refuse: Vec<String>,
     /// Rules. One that allows a request is enough.
@@ -30,6 +35,21 @@ pub struct Access {
     /// Whether `objects.write` limits what clients may write.
     #[serde(skip)]
     pub(crate) has_object_limits: bool,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self {
+            open: false,
+            trust_loopback: true,
+            http_without_script: Vec::new(),
+            refuse: Vec::new(),
+            allow: Vec::new(),
+            tokens: TokenRules::default(),
+            ask: Ask::default(),
+            has_object_limits: false,
+        }
+    }
 }
 
 /// JSON Web Tokens.
@@ -177,6 +197,9 @@ impl Access {
             tokens: May::verbs(&self.tokens.about),
             deletes_by_token: self.tokens.about.contains(&May::Delete),
             local_only: Vec::new(),
+            distrusts_loopback: !self.trust_loopback,
+            webhook: asked.clone(),
+            http_without_script: self.http_without_script.clone(),
         };
         if !self.open {
             let is_free = |verb: &Verb| {
@@ -294,7 +317,7 @@ fn secrets(
     Ok(secrets)
 }
 
-fn networks(key: &str, texts: &[String]) -> Result<Vec<Network>, Invalid> {
+pub(super) fn networks(key: &str, texts: &[String]) -> Result<Vec<Network>, Invalid> {
     let parsed = texts.iter().map(|text| {
         let parsed: Result<Network, ()> = text.parse();
         parsed.map_err(|()| Invalid::new(key, text, "a network such as 10.0.0.0/8, or an address"))

@@ -29,6 +29,7 @@ impl Validate for Config {
         self.validate_access()?;
         self.validate_groups()?;
         self.pages()?;
+        self.trusted_proxies()?;
         self.link.validate().map_err(|e| e.within("link"))?;
         self.admin.validate().map_err(|e| e.within("admin"))?;
         self.metrics.validate().map_err(|e| e.within("metrics"))?;

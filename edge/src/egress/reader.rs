@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::run::Run;
+use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
 use crate::observe::trace::Spans;
 
@@ -143,7 +144,8 @@ impl Readers {
     }
 
     /// Begins to read a stream some seconds ago, with the times of its publishers.
-    pub(crate) fn join_past(&self, key: StreamKey) -> Reader {
+    pub(crate) fn join_past(&self, grant: &Grant<Play>) -> Reader {
+        let key = grant.stream().clone();
         let limits = media::Limits {
             time_ms: PAST_MS,
             ..media::Limits::DEFAULT
@@ -153,11 +155,17 @@ impl Readers {
     }
 
     /// Begins to read a stream.
-    pub(crate) fn join(&self, key: StreamKey) -> Reader {
+    pub(crate) fn join(&self, grant: &Grant<Play>) -> Reader {
+        let key = grant.stream().clone();
         let mut feeds = lock(&self.feeds);
         let known = feeds.get(&key).and_then(Weak::upgrade);
         let feed = known.unwrap_or_else(|| {
-            feeds.retain(|_, feed| feed.strong_count() > 0);
+            // Only before the map grows, so that many new streams do not take quadratic time.
+            if feeds.len() == feeds.capacity() {
+                feeds.retain(|_, feed| feed.strong_count() > 0);
+                let room = feeds.len();
+                feeds.reserve(room);
+            }
             let wanted = (key.clone(), Reach::Live);
             let feed = Arc::new(Feed::new(&self.streams, wanted, media::Limits::DEFAULT));
             feeds.insert(key, Arc::downgrade(&feed));
@@ -437,7 +445,7 @@ mod tests {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (streams, _requests) = streams::channel();
         let readers = Readers::new(&streams, Duration::from_secs(10));
-        let mut reader = readers.join(key.clone());
+        let mut reader = readers.join(&Grant::play_as_server(key.clone()));
         let stream = Stream::<Spans>::new(SubscriptionId(1), key.clone());
         let credit: Arc<dyn Send + Sync> = Arc::new(());
         let push = |seq, class| {
@@ -471,7 +479,7 @@ mod tests {
         assert_eq!(read, expected);
         reader.look();
         assert!(reader.found.is_empty());
-        let other = readers.join(key);
+        let other = readers.join(&Grant::play_as_server(key));
         assert!(
             Arc::ptr_eq(&other.feed, &reader.feed),
             "they share the stream"

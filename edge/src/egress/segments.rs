@@ -1,7 +1,8 @@
 //! Streams that are packed into segments: each once, for all players.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use media::Backlog;
@@ -12,7 +13,9 @@ use segment::Packager;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
+use crate::limits::ABSENT_STREAMS_MAX;
 use crate::observe::trace::Spans;
 
 /// All of them. Clones are the same.
@@ -20,7 +23,11 @@ use crate::observe::trace::Spans;
 pub(crate) struct Lives {
     streams: streams::Handle,
     by_key: Arc<Mutex<HashMap<StreamKey, Arc<Live>>>>,
+    /// The streams that were asked for last, the oldest first.
+    newest: Arc<Mutex<VecDeque<Named>>>,
 }
+
+type Named = (StreamKey, Weak<Live>);
 
 /// One stream. It is received while players ask for it.
 pub(crate) struct Live {
@@ -34,6 +41,10 @@ struct Packed {
     packager: Mutex<Packager>,
     /// Parts that were finished. Changes when a request may find something new.
     parts: watch::Sender<u64>,
+    /// Whether the stream has a publisher, or had one.
+    is_known: AtomicBool,
+    /// Whether requests must not wait for it any more.
+    is_given_up: AtomicBool,
 }
 
 /// An edge stops receiving a stream after this time without requests. Players send one every few seconds, and may pause.
@@ -42,34 +53,34 @@ const IDLE: Duration = Duration::from_secs(30);
 /// As [`IDLE`], for streams that have no segments: nobody publishes them.
 const IDLE_ABSENT: Duration = Duration::from_secs(1);
 
-/// Streams at a time. If there are so many, those without segments are forgotten, and then requests for others refused.
-const STREAMS_MAX: usize = 4_096;
+/// Streams at a time. If there are so many, requests for others are refused.
+const STREAMS_MAX: usize = 4_096 + ABSENT_STREAMS_MAX;
 
 impl Lives {
     pub(crate) fn new(streams: streams::Handle) -> Self {
         Self {
             streams,
             by_key: Arc::default(),
+            newest: Arc::default(),
         }
     }
 
     /// The stream, which is received from now on; `None` if there are too many.
-    pub(crate) fn get(&self, key: &StreamKey) -> Option<Arc<Live>> {
+    pub(crate) fn get(&self, grant: &Grant<Play>) -> Option<Arc<Live>> {
+        let key = grant.stream();
         let mut by_key = lock(&self.by_key);
         if let Some(live) = by_key.get(key) {
             *lock(&live.asked) = Instant::now();
             return Some(live.clone());
         }
         if by_key.len() >= STREAMS_MAX {
-            // Requests that wait for them go on.
-            by_key.retain(|_, live| live.has_segments());
-            if by_key.len() >= STREAMS_MAX {
-                return None;
-            }
+            return None;
         }
         let packed = Arc::new(Packed {
             packager: Mutex::default(),
             parts: watch::Sender::default(),
+            is_known: AtomicBool::new(false),
+            is_given_up: AtomicBool::new(false),
         });
         let wanted = (key.clone(), Reach::Past);
         let live = Arc::new(Live {
@@ -78,21 +89,37 @@ impl Lives {
             asked: Mutex::new(Instant::now()),
         });
         by_key.insert(key.clone(), live.clone());
+        self.give_up_oldest(&mut by_key, (key.clone(), Arc::downgrade(&live)));
         drop(by_key);
-        node::task::spawn(forget(self.clone(), key.clone(), live.clone()));
+        node::task::spawn(forget(self.clone(), key.clone(), Arc::downgrade(&live)));
         Some(live)
+    }
+
+    /// Notes a new stream, and gives up the oldest one if nobody publishes it.
+    fn give_up_oldest(&self, by_key: &mut HashMap<StreamKey, Arc<Live>>, new: Named) {
+        let mut newest = lock(&self.newest);
+        newest.push_back(new);
+        if newest.len() > ABSENT_STREAMS_MAX
+            && let Some((key, oldest)) = newest.pop_front()
+            && let Some(oldest) = oldest.upgrade()
+            && !oldest.packed.is_known.load(Ordering::Relaxed)
+        {
+            by_key.remove(&key);
+            oldest.packed.is_given_up.store(true, Ordering::Relaxed);
+            oldest.packed.parts.send_modify(|_| {});
+        }
     }
 }
 
 /// Unsubscribes from a stream without requests.
-async fn forget(lives: Lives, key: StreamKey, live: Arc<Live>) {
-    loop {
-        let idle = match live.has_segments() {
-            true => IDLE,
-            false => IDLE_ABSENT,
-        };
-        let asked = *lock(&live.asked);
+async fn forget(lives: Lives, key: StreamKey, live: Weak<Live>) {
+    while let Some((asked, has_segments)) = live
+        .upgrade()
+        .map(|it| (*lock(&it.asked), it.has_segments()))
+    {
+        let idle = if has_segments { IDLE } else { IDLE_ABSENT };
         tokio::time::sleep_until(asked + idle).await;
+        let Some(live) = live.upgrade() else { return };
         let mut by_key = lock(&lives.by_key);
         let is_listed = by_key.get(&key).is_some_and(|it| Arc::ptr_eq(it, &live));
         if !is_listed {
@@ -132,6 +159,9 @@ impl Live {
                 if let Some(found) = self.look(&look) {
                     return Some(found);
                 }
+                if self.packed.is_given_up.load(Ordering::Relaxed) {
+                    return None;
+                }
                 parts.changed().await.ok()?;
             }
         };
@@ -142,6 +172,14 @@ impl Live {
 impl Output<Spans> for Packed {
     /// Packs frames at once, which returns their credit.
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
+        let has_publisher = match &event {
+            Event::Attached { backlog, .. } => backlog.head().is_some(),
+            Event::Published | Event::Media { .. } => true,
+            Event::Behind { .. } | Event::Concluded | Event::Unpublished | Event::Traced { .. } => {
+                false
+            }
+        };
+        self.is_known.fetch_or(has_publisher, Ordering::Relaxed);
         let mut packager = lock(&self.packager);
         match event {
             Event::Attached { backlog, .. } => read_past(&mut packager, &backlog),

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 pub(crate) use self::play::{Next, Play};
 pub(crate) use self::recorded::{Recorded, Step};
 pub(crate) use self::stream::WatchedStream;
+use crate::access::{self, Grant};
 use crate::cluster::streams;
 use crate::config::Coalesce;
 use crate::observe::metrics::ShardMetrics;
@@ -131,9 +132,10 @@ impl Viewers {
     /// of the play. `None` if the shard watches as many streams as it may.
     pub(crate) fn open(
         &self,
-        key: &StreamKey,
+        grant: &Grant<access::Play>,
         span: Option<SpanPlace>,
     ) -> Option<Rc<WatchedStream>> {
+        let key = grant.stream();
         let mut by_key = self.by_key.borrow_mut();
         if let Some(stream) = by_key.get(key) {
             return Some(stream.clone());

@@ -1,24 +1,22 @@
 //! The console: a page at `/` that shows what is live in the whole cluster.
 //!
-//! It shows a visitor the streams that the visitor may play, and no others.
+//! It shows a visitor the streams that the visitor may play, and no others. Neither the webhook nor a script is
+//! asked, since that would be once for each stream, so the streams that they decide are left out.
 
 mod cluster;
 mod trials;
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use access::Verb;
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Path, RawQuery};
+use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use model::{Class, Kind, StreamKey, VhostName};
-use node::health::ClientAddr;
 use node::link::{ClientTls, Settings};
 use node::resolve::Addresses;
 use serde_json::{Value, json};
@@ -27,7 +25,8 @@ use tokio::sync::{Semaphore, watch};
 use self::cluster::{Live, Observer};
 pub use self::trials::Trials;
 use super::refusal::refuse;
-use crate::access::Rules;
+use super::sender::{Sender, Senders};
+use crate::access::{Gate, Grant, Play};
 use crate::egress::reader::{Next, Readers};
 
 /// See the [module](self). Clones are the same.
@@ -37,7 +36,7 @@ pub(crate) struct Console(Arc<Inner>);
 struct Inner {
     id: String,
     observer: Observer,
-    access: Rules,
+    gate: Gate,
     readers: Readers,
     /// For pictures that are being made.
     places: Semaphore,
@@ -59,13 +58,13 @@ impl Console {
         id: &str,
         addresses: watch::Receiver<Addresses>,
         (settings, tls): (Settings, Option<ClientTls>),
-        access: &Rules,
+        gate: &Gate,
         readers: &Readers,
     ) -> Self {
         Self(Arc::new(Inner {
             id: id.to_owned(),
             observer: Observer::new(addresses, settings, tls),
-            access: access.clone(),
+            gate: gate.clone(),
             readers: readers.clone(),
             places: Semaphore::new(PICTURES_MAX),
             trials: OnceLock::new(),
@@ -79,17 +78,11 @@ impl Console {
     }
 
     /// What the page asks for.
-    pub(super) fn routes(&self) -> Router {
+    pub(super) fn routes(&self) -> Router<Senders> {
         let (cluster, pictures) = (self.clone(), self.clone());
-        let show = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>, query| {
-            let console = cluster.clone();
-            async move { console.show(client, query).await }
-        };
-        let picture = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
-                            Path(path): Path<String>,
-                            query| {
-            let console = pictures.clone();
-            async move { console.picture(client, &path, query).await }
+        let show = async move |sender: Sender| cluster.show(&sender).await;
+        let picture = async move |sender: Sender, Path(path): Path<String>| {
+            pictures.picture(&sender, &path).await
         };
         let router = Router::new()
             .route("/selvage/cluster", get(show))
@@ -101,10 +94,15 @@ impl Console {
     }
 
     /// The cluster as JSON.
-    async fn show(&self, client: SocketAddr, RawQuery(query): RawQuery) -> Response {
+    async fn show(&self, sender: &Sender) -> Response {
         let seen = self.0.observer.look().await;
-        let may_play = self.playable(client, query);
-        let streams = seen.streams.iter().filter(|(key, _)| may_play(key));
+        let grants = self
+            .0
+            .gate
+            .playable(sender.caller(sender.query()), seen.streams.keys());
+        let streams = grants
+            .iter()
+            .filter_map(|grant| seen.streams.get_key_value(grant.stream()));
         let origins = seen
             .origins
             .iter()
@@ -131,36 +129,25 @@ impl Console {
         (headers, text.to_string()).into_response()
     }
 
-    /// Whether a visitor may play a stream. A back end is not asked: it would be for each stream.
-    fn playable(
-        &self,
-        client: SocketAddr,
-        query: Option<String>,
-    ) -> impl Fn(&StreamKey) -> bool + use<> {
-        let (rules, address) = (self.0.access.now(), client.ip());
-        let is_refused = rules.refuses(address);
-        let query = query.unwrap_or_default();
-        move |key| {
-            let client = || rules.client(address, "", std::iter::once(query.as_str()));
-            let is_allowed = || rules.admit(Verb::Play, &key.path(), &client()).is_ok();
-            !is_refused && (rules.is_open(Verb::Play) || is_allowed())
-        }
-    }
-
     /// The newest key frame of a stream, as a file that browsers show.
-    async fn picture(&self, client: SocketAddr, path: &str, RawQuery(query): RawQuery) -> Response {
+    async fn picture(&self, sender: &Sender, path: &str) -> Response {
         let key = StreamKey::at_path(VhostName::default_vhost(), path);
         let Ok(key) = key else {
             return refuse(StatusCode::NOT_FOUND, "this is no name of a stream");
         };
-        if !self.playable(client, query)(&key) {
+        let Some(grant) = self
+            .0
+            .gate
+            .playable(sender.caller(sender.query()), [&key])
+            .pop()
+        else {
             return refuse(StatusCode::FORBIDDEN, "you may not play this stream");
-        }
+        };
         let Ok(_place) = self.0.places.try_acquire() else {
             let why = "too many pictures are being made";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
         };
-        let picture = tokio::time::timeout(PICTURE_TIMEOUT, self.newest(key)).await;
+        let picture = tokio::time::timeout(PICTURE_TIMEOUT, self.newest(&grant)).await;
         let Some(pieces) = picture.ok().flatten() else {
             return refuse(StatusCode::NOT_FOUND, "the stream has no picture now");
         };
@@ -173,8 +160,8 @@ impl Console {
         (headers, body).into_response()
     }
 
-    async fn newest(&self, key: StreamKey) -> Option<Vec<Bytes>> {
-        let mut reader = self.0.readers.join(key);
+    async fn newest(&self, grant: &Grant<Play>) -> Option<Vec<Bytes>> {
+        let mut reader = self.0.readers.join(grant);
         let mut configs = Vec::new();
         loop {
             let Next::Frame { frame, .. } = reader.next().await else {

@@ -420,7 +420,8 @@ mod tests {
     async fn a_response_lasts_until_no_publisher_follows_and_its_time_continues() {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (streams, mut requests) = streams::channel();
-        let reader = Readers::new(&streams, Duration::from_secs(10)).join(key.clone());
+        let reader = Readers::new(&streams, Duration::from_secs(10))
+            .join(&crate::access::Grant::play_as_server(key.clone()));
         let Some(Message::Subscribe { id, output, .. }) = requests.recv().await else {
             panic!("no subscription");
         };

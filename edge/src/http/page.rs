@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
-use super::{Console, PlayerLibraries, client};
+use super::{Console, PlayerLibraries, Senders, client};
 
 /// The page, for every stream.
 const PAGE: &str = include_str!("../../web/player.html");
@@ -90,7 +90,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       img-src 'self'; media-src 'self' blob:; base-uri 'none'; form-action 'none'";
 
 /// The pages without a stream, and the files.
-pub(super) fn routes(console: Option<&Console>, libraries: &PlayerLibraries) -> Router {
+pub(super) fn routes(console: Option<&Console>, libraries: &PlayerLibraries) -> Router<Senders> {
     let first = console.map_or_else(|| player(libraries), |_| CONSOLE);
     let mut router = console.map_or_else(Router::new, Console::routes);
     for &(path, text) in [("/", first)].iter().chain(OTHERS) {

@@ -3,37 +3,57 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Path, RawQuery};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::extract::Path;
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use model::{StreamKey, VhostName};
-use node::admin::{NotFollowed, RecordingCommand};
-use node::health::ClientAddr;
+use node::admin::NotFollowed;
+use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use recording::{File, Format, Reel};
+use recording::{File, Format, Reel, Timeline};
 use tracing::info;
 
 use super::Web;
-use super::admission::{Admission, Asked};
+use super::playlist::{self, QUERY};
 use super::refusal::refuse;
-use crate::cluster::library::{Found, Library};
-use crate::limits::FILES_BEGUN;
+use super::sender::{Sender, Senders};
+use super::sharing::{preflight, share};
+use super::visits::{self, Guest, Visits};
+use crate::access::{Gate, Grant, Play, Progress, Request};
+use crate::cluster::library::Found;
+use crate::egress;
+use crate::limits::{FILES_BEGUN, PLAYLISTS_BYTES};
 
-/// Serves recordings. Clones are the same.
-#[derive(Clone)]
+/// Serves recordings.
 struct Recordings {
-    library: Library,
-    admission: Admission,
-    /// The last file that each client has begun to load, by the bytes of its pieces. A recording that grows has another file
-    /// soon, and parts of two files do not fit together.
-    begun: Arc<Cache<(IpAddr, StreamKey, Format), u64>>,
+    store: egress::Recordings,
+    gate: Gate,
+    visits: Visits,
+    /// The last file that each client has begun to download, by the bytes of its segments. A recording that grows has
+    /// another file soon, and ranges of two files do not fit together.
+    begun: Cache<(IpAddr, StreamKey, Format), u64>,
+    /// Playlists, by stream and whether the recording grows. Players that do not read their responses share them.
+    playlists: Cache<(StreamKey, bool), Template, TemplateBytes>,
+}
+
+/// A playlist without the query of a client, and the timeline that it was made of.
+type Template = (Weak<Timeline>, Bytes);
+
+#[derive(Clone)]
+struct TemplateBytes;
+
+impl Weighter<(StreamKey, bool), Template> for TemplateBytes {
+    fn weight(&self, _: &(StreamKey, bool), (_, text): &Template) -> u64 {
+        text.len() as u64
+    }
 }
 
 /// What a path names.
@@ -47,62 +67,41 @@ enum What {
     File(Format),
 }
 
-const PLAYLIST: &str = "application/vnd.apple.mpegurl";
 const SEGMENT: &str = "video/mp4";
 
-pub(super) fn routes(web: &Web) -> Router {
-    let recordings = Recordings {
-        library: web.library.clone(),
-        admission: Admission::new(&web.access),
-        begun: Arc::new(Cache::new(FILES_BEGUN)),
+pub(super) fn routes(web: &Web) -> Router<Senders> {
+    let options = quick_cache::OptionsBuilder::new()
+        .shards(1)
+        .estimated_items_capacity(256)
+        .weight_capacity(PLAYLISTS_BYTES)
+        .build();
+    let Ok(options) = options else {
+        unreachable!("both capacities are set");
     };
+    let recordings = Arc::new(Recordings {
+        store: web.recordings.clone(),
+        gate: web.gate.clone(),
+        visits: web.visits.clone(),
+        begun: Cache::new(FILES_BEGUN),
+        playlists: Cache::with_options(
+            options,
+            TemplateBytes,
+            Default::default(),
+            Default::default(),
+        ),
+    });
     let deleting = recordings.clone();
-    let delete = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
-                       Path(path): Path<String>,
-                       RawQuery(query): RawQuery,
-                       headers: HeaderMap| {
-        let recordings = deleting.clone();
-        async move {
-            let Some(key) = parse_whole(&path) else {
-                return refuse(StatusCode::NOT_FOUND, "there is no such recording");
-            };
-            let asked = Asked {
-                client,
-                headers,
-                key,
-                query: query.unwrap_or_default(),
-            };
-            recordings.delete(asked).await
-        }
+    let delete = async move |sender: Sender, Path(path): Path<String>| match parse_whole(&path) {
+        Some(key) => deleting.delete(&sender, key).await,
+        None => refuse(StatusCode::NOT_FOUND, "there is no such recording"),
     };
-    let serve = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
-                      Path(path): Path<String>,
-                      RawQuery(query): RawQuery,
-                      headers: HeaderMap| {
-        let recordings = recordings.clone();
-        async move {
-            let Some((key, what)) = parse(&path) else {
-                return refuse(StatusCode::NOT_FOUND, "there is no such recording");
-            };
-            let query = query.unwrap_or_default();
-            let range = headers.get(header::RANGE).cloned();
-            let asked = Asked {
-                client,
-                headers,
-                key,
-                query: query.clone(),
-            };
-            match recordings.admission.admit(asked).await {
-                Ok(admitted) => {
-                    let of = (client.ip(), &admitted.key);
-                    recordings.answer(of, what, &query, range).await
-                }
-                Err(why) => refuse(StatusCode::FORBIDDEN, &why),
-            }
-        }
+    let serve = async move |sender: Sender, Path(path): Path<String>| {
+        recordings.serve(&sender, &path).await
     };
-    // There is no answer to OPTIONS: browsers let pages of other hosts load recordings, but not delete them.
-    Router::new().route("/recordings/{*path}", get(serve).delete(delete))
+    Router::new().route(
+        "/recordings/{*path}",
+        get(serve).delete(delete).options(preflight),
+    )
 }
 
 /// The stream whose recording is to be deleted: `live/a`, or the path of its file.
@@ -139,46 +138,79 @@ fn parse(path: &str) -> Option<(StreamKey, What)> {
 }
 
 impl Recordings {
-    async fn answer(
-        &self,
-        (client, key): (IpAddr, &StreamKey),
-        what: What,
-        query: &str,
-        range: Option<HeaderValue>,
-    ) -> Response {
-        match what {
-            What::Playlist => {
-                let found = self.library.find(key).await;
-                if found.timeline.entries().is_empty() {
-                    return refuse(StatusCode::NOT_FOUND, nothing(&found));
-                }
-                let suffix = segment::suffix(query);
-                let text = recording::playlist(&found.timeline, found.is_growing, &suffix);
-                let cached = match found.is_growing {
-                    true => "max-age=1",
-                    false => "max-age=60",
-                };
-                respond((PLAYLIST, cached), Body::from(text))
-            }
-            What::Segment(name) | What::Init(name) if recording::read_name(&name).is_none() => {
-                refuse(StatusCode::NOT_FOUND, "there is no such segment")
-            }
-            What::Segment(name) => self.segment(key, &name, false).await,
-            What::Init(name) => self.segment(key, &name, true).await,
-            What::File(format) => self.file((client, key), format, range.as_ref()).await,
+    async fn serve(&self, sender: &Sender, path: &str) -> Response {
+        let Some((key, what)) = parse(path) else {
+            return refuse(StatusCode::NOT_FOUND, "there is no such recording");
+        };
+        let file = path.rsplit('/').next().unwrap_or_default();
+        let wanted = match what {
+            What::Playlist => visits::Wanted::Playlist(file),
+            What::Segment(_) | What::Init(_) => visits::Wanted::Segment(file),
+            What::File(_) => visits::Wanted::File,
+        };
+        let guest = match self.visits.admit(sender, key, wanted).await {
+            Ok(guest) => Arc::new(guest),
+            Err(refusal) => return *refusal,
+        };
+        let grant = &guest.grant;
+        let response = match what {
+            What::Playlist => self.playlist(grant, sender.query()).await,
+            What::Segment(name) => self.segment(grant, &name, false).await,
+            What::Init(name) => self.segment(grant, &name, true).await,
+            What::File(format) => self.file(sender, &guest, format).await,
+        };
+        if response.status().is_success() {
+            guest.keep();
         }
+        share(response, grant, sender)
+    }
+
+    async fn playlist(&self, grant: &Grant<Play>, query: &str) -> Response {
+        let found = self.store.find(grant).await;
+        if found.timeline.entries().is_empty() {
+            return refuse(StatusCode::NOT_FOUND, nothing(&found));
+        }
+        let (key, timeline) = (
+            (grant.stream().clone(), found.is_growing),
+            Arc::downgrade(&found.timeline),
+        );
+        let known = self
+            .playlists
+            .get(&key)
+            .filter(|(of, _)| of.ptr_eq(&timeline));
+        let (_, template) = known.unwrap_or_else(|| {
+            let text = recording::playlist(&found.timeline, found.is_growing, QUERY);
+            let template = (timeline, Bytes::from(text));
+            self.playlists.insert(key, template.clone());
+            template
+        });
+        let cached = if found.is_growing {
+            "max-age=1"
+        } else {
+            "max-age=60"
+        };
+        playlist::respond(template, segment::suffix(query), cached)
     }
 
     /// Deletes a recording, as an operator does.
-    async fn delete(&self, asked: Asked) -> Response {
-        if let Err(why) = self.admission.admit_deletion(&asked).await {
-            return refuse(StatusCode::FORBIDDEN, &why);
-        }
-        let stream = asked.key.path();
-        let command = RecordingCommand::Delete { stream };
-        match self.library.follow(command).await {
-            Ok(_) => {
-                info!(peer = %asked.client, stream = %asked.key, "recording deleted over HTTP");
+    async fn delete(&self, sender: &Sender, key: StreamKey) -> Response {
+        let decided = match self
+            .gate
+            .admit(Request::delete(sender.caller(sender.query()), key))
+        {
+            Progress::Decided(decided) => decided,
+            Progress::Undecided(undecided) => {
+                let details = sender.details(0, "", sender.query(), "");
+                self.gate.decide(undecided, details).await
+            }
+        };
+        let grant = match decided {
+            Ok(grant) => grant,
+            Err(refusal) => return sender.deny("delete", &refusal),
+        };
+        match self.store.delete(&grant).await {
+            Ok(()) => {
+                info!(peer = %sender.peer, stream = %grant.stream(), "recording deleted over HTTP");
                 StatusCode::NO_CONTENT.into_response()
             }
             Err(NotFollowed::Wrong(why)) => refuse(StatusCode::BAD_REQUEST, &why),
@@ -188,9 +220,9 @@ impl Recordings {
     }
 
     /// A piece as a segment of HLS, or its init segment.
-    async fn segment(&self, key: &StreamKey, name: &str, is_init: bool) -> Response {
+    async fn segment(&self, grant: &Grant<Play>, name: &str, is_init: bool) -> Response {
         let loaded = match recording::read_name(name) {
-            Some((piece, from)) => self.library.load(key, &piece).await.map(|it| (it, from)),
+            Some((piece, from)) => self.store.load(grant, &piece).await.map(|it| (it, from)),
             None => None,
         };
         let Some((content, from)) = loaded else {
@@ -218,29 +250,24 @@ impl Recordings {
     }
 
     /// A whole recording, or a part of the file.
-    async fn file(
-        &self,
-        (client, key): (IpAddr, &StreamKey),
-        format: Format,
-        range: Option<&HeaderValue>,
-    ) -> Response {
-        let found = self.library.find_newest(key).await;
+    async fn file(&self, sender: &Sender, guest: &Arc<Guest>, format: Format) -> Response {
+        let (grant, range) = (&guest.grant, sender.headers.get(header::RANGE));
+        let found = self.store.find_newest(grant).await;
         if found.timeline.entries().is_empty() {
             return refuse(StatusCode::NOT_FOUND, nothing(&found));
         }
         let is_first = range.is_none_or(|range| range.as_bytes().starts_with(b"bytes=0-"));
-        let client = (client, key.clone(), format);
+        let client = (sender.peer.ip(), grant.stream().clone(), format);
         let begun = match is_first {
             true => None,
             false => self.begun.get(&client),
         };
-        let files = self.library.files();
-        let begun = begun.and_then(|bytes| files.get(&(key.clone(), format, bytes)));
+        let begun = begun.and_then(|bytes| self.store.earlier_file(grant, format, bytes));
         let file = match begun {
             Some(file) => Some(file),
             None => {
                 self.begun.insert(client, found.newest.bytes());
-                self.library.file(key, format, &found).await
+                self.store.file(grant, format, &found).await
             }
         };
         let Some(file) = file else {
@@ -269,7 +296,15 @@ impl Recordings {
             Format::Flv => "video/x-flv",
             Format::Mp4 => SEGMENT,
         };
-        let body = Body::from_stream(self.clone().parts(key.clone(), file, range.clone()));
+        let (held, alive) = ((guest.clone(), sender.request()), guest.sign_of_life());
+        // A body that is shorter than its `Content-Length` ends the connection, so the client notices.
+        let parts = self
+            .parts(grant.clone(), file, range.clone())
+            .take_until(guest.ended());
+        let body = Body::from_stream(parts.inspect(move |_| {
+            let _until_the_end = &held;
+            alive.store(true, Ordering::Relaxed);
+        }));
         let mut response = respond((kind, "no-cache"), body);
         *response.status_mut() = status;
         set(&mut response, header::ACCEPT_RANGES, "bytes");
@@ -288,11 +323,11 @@ impl Recordings {
 
     /// The bytes of a file in this range.
     fn parts(
-        self,
-        key: StreamKey,
+        &self,
+        grant: Grant<Play>,
         file: Arc<File>,
         range: Range<u64>,
-    ) -> impl Stream<Item = Result<Bytes, std::io::Error>> + Send {
+    ) -> impl Stream<Item = Result<Bytes, std::io::Error>> + Send + use<> {
         let head_len = file.head.len() as u64;
         let head = cut(vec![file.head.clone()], 0, &range);
         let reels: Vec<Reel> = file
@@ -304,12 +339,13 @@ impl Recordings {
             })
             .cloned()
             .collect();
+        let store = self.store.clone();
         let bodies = stream::iter(reels).then(move |reel| {
-            let (recordings, key, file, range) =
-                (self.clone(), key.clone(), file.clone(), range.clone());
+            let (store, grant, file, range) =
+                (store.clone(), grant.clone(), file.clone(), range.clone());
             async move {
                 let piece = &reel.entry.piece;
-                let Some(content) = recordings.library.load_part(&key, piece).await else {
+                let Some(content) = store.load_part(&grant, piece).await else {
                     // The client must not take the rest for the file.
                     return vec![Err(std::io::Error::other("a piece was lost"))];
                 };
@@ -388,40 +424,26 @@ fn respond((kind, cached): (&'static str, &'static str), body: Body) -> Response
     let headers = [
         (header::CONTENT_TYPE, kind),
         (header::CACHE_CONTROL, cached),
-        // Players in browsers run on pages of other hosts.
-        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     ];
     (headers, body).into_response()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use node::health::Server;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
-    use super::super::{Hls, Readers};
     use super::*;
-    use crate::access::Rules;
     use crate::cluster::streams;
-    use crate::transport::tunnel::Tunnels;
 
     /// What a client on this machine gets from an edge with these access rules, which knows no recording.
     async fn answers<const N: usize>(rules: &str, requests: [&str; N]) -> [String; N] {
         let (streams, _requests) = streams::channel();
-        let access = Rules::load(toml::from_str(rules).unwrap()).unwrap();
-        let web = Web {
-            readers: Readers::new(&streams, Duration::from_secs(10)),
-            hls: Hls::new(&streams, &access),
-            library: Library::unreachable(),
-            access,
-            tunnels: Tunnels::new(None),
-            console: None,
-            player_libraries: super::super::PlayerLibraries::default(),
-        };
-        let server = Server::bind(([127, 0, 0, 1], 0).into(), routes(&web));
+        let web = Web::with_rules(&streams, rules);
+        let routes = routes(&web).with_state(web.senders.clone());
+        let server = Server::bind(([127, 0, 0, 1], 0).into(), routes);
         let server = server.await.unwrap();
         let addr = server.addr();
         tokio::spawn(server.run(std::future::pending()));
@@ -480,8 +502,10 @@ mod tests {
     async fn browsers_do_not_let_pages_of_other_hosts_delete() {
         let rules = "[[allow]]\nmay = ['delete']";
         let [answer] = answers(rules, ["OPTIONS /recordings/live/a"]).await;
-        assert!(answer.contains(" 405 "), "{answer}");
-        assert!(!answer.contains("access-control-"), "{answer}");
+        assert!(
+            answer.contains("access-control-allow-methods: GET, HEAD\r"),
+            "{answer}"
+        );
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! Refusals of HTTP requests.
 
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+
+use crate::access::{Cause, Refusal};
 
 /// Why there is no stream, also for pages of other hosts.
 pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
@@ -10,4 +12,36 @@ pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     ];
     (code, headers, format!("{why}\n")).into_response()
+}
+
+/// The response for a refusal of the gate.
+pub(super) fn deny(refusal: &Refusal) -> Response {
+    let (code, more) = match refusal.cause {
+        Cause::Banned | Cause::Denied | Cause::Challenge | Cause::Quota => {
+            (StatusCode::FORBIDDEN, None)
+        }
+        // FFmpeg and browsers send a password only when they are asked for it.
+        Cause::NoLogin => (
+            StatusCode::UNAUTHORIZED,
+            Some((
+                header::WWW_AUTHENTICATE,
+                "Basic realm=\"Selvage\", charset=\"UTF-8\"",
+            )),
+        ),
+        Cause::TooOften => (
+            StatusCode::TOO_MANY_REQUESTS,
+            Some((header::RETRY_AFTER, "5")),
+        ),
+        Cause::Unavailable => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            Some((header::RETRY_AFTER, "5")),
+        ),
+    };
+    let mut response = refuse(code, &refusal.text);
+    if let Some((name, value)) = more {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
 }

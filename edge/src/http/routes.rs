@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
-use axum::extract::{ConnectInfo, Extension, Path, RawQuery};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
+use axum::extract::{Extension, Path};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -18,17 +18,16 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, abortable};
 use futures_util::{Stream, StreamExt as _};
 use model::{StreamKey, VhostName};
-use node::health::ClientAddr;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::admission::{Admission, Asked};
-use super::hls::Hls;
+use super::connection::{Bypass, Chunks};
 use super::refusal::refuse;
-use super::{FORMATS, Web, page, recordings};
-use crate::egress::reader::Reader;
-use crate::http::connection::{Bypass, Chunks};
-use crate::transport::tunnel;
+use super::sender::Sender;
+use super::sharing::{preflight, share};
+use super::visits::Wanted;
+use super::{FORMATS, Web, hls, page, recordings, rtmpt};
+use crate::egress::Reader;
 
 /// A format of live streams.
 pub(super) struct Format {
@@ -53,100 +52,123 @@ pub(crate) fn routes(web: &Web, responses_max: usize) -> Router {
 }
 
 fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Router {
-    let Web {
-        access,
-        readers,
-        hls,
-        tunnels,
-        console,
-        player_libraries,
-        ..
-    } = web.clone();
-    let player = page::player(&player_libraries);
-    let requests = tunnels.routes();
-    let places = Arc::new(Semaphore::new(responses_max));
-    let admission = Admission::new(&access);
+    let streams = Arc::new(Streams {
+        web: web.clone(),
+        formats,
+        responses: Arc::new(Semaphore::new(responses_max)),
+    });
     let serve =
-        move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
-              Path(path): Path<String>,
-              RawQuery(query): RawQuery,
-              headers: HeaderMap,
-              bypass: Option<Extension<Bypass>>,
-              web_socket: Result<WebSocketUpgrade, WebSocketUpgradeRejection>| {
-            let (readers, places, admission) = (readers.clone(), places.clone(), admission.clone());
-            let (hls, tunnels) = (hls.clone(), tunnels.clone());
-            async move {
-                let query = query.unwrap_or_default();
-                if let Some((key, file)) = Hls::parse(&path) {
-                    let asked = Asked {
-                        client,
-                        headers,
-                        key,
-                        query,
-                    };
-                    return hls.serve(asked, &file).await;
-                }
-                let Some((key, format)) = parse(&path, formats) else {
-                    if let Ok(upgrade) = web_socket {
-                        return tunnel::accept(&tunnels, upgrade, client, &headers);
-                    }
-                    return match page::is_wanted(&headers) {
-                        true => page::html(player),
-                        false => StatusCode::NOT_FOUND.into_response(),
-                    };
-                };
-                let asked = Asked {
-                    client,
-                    headers,
-                    key,
-                    query,
-                };
-                let admitted = match admission.admit(asked).await {
-                    Ok(admitted) => admitted,
-                    Err(why) => return refuse(StatusCode::FORBIDDEN, &why),
-                };
-                let Ok(place) = places.try_acquire_owned() else {
-                    let why = "too many clients receive streams over HTTP";
-                    return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
-                };
-                let mut reader = readers.join(admitted.key.clone());
-                let begun = tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()).await;
-                if begun.is_err() {
-                    return refuse(StatusCode::NOT_FOUND, "the stream is not published");
-                }
-                let alive = admitted.sign_of_life();
-                if let (Some(Extension(bypass)), Some(write), Err(_)) =
-                    (bypass, format.write, &web_socket)
-                {
-                    let body = bypass.body(alive, admitted.refused(), async move |to| {
-                        write(reader, to).await;
-                        drop(place);
-                    });
-                    return respond(format, body);
-                }
+        async move |sender: Sender,
+                    Path(path): Path<String>,
+                    bypass: Option<Extension<Bypass>>,
+                    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>| {
+            let bypass = bypass.map(|Extension(bypass)| bypass);
+            streams.serve(sender, &path, bypass, upgrade.ok()).await
+        };
+    page::routes(web.console.as_ref(), &web.player_libraries)
+        .merge(rtmpt::routes(&web.tunnels))
+        .merge(recordings::routes(web))
+        .route("/{*path}", get(serve).options(preflight))
+        .with_state(web.senders.clone())
+}
+
+/// Answers the paths that name a live stream or an application.
+struct Streams {
+    web: Web,
+    formats: &'static [Format],
+    responses: Arc<Semaphore>,
+}
+
+impl Streams {
+    async fn serve(
+        &self,
+        sender: Sender,
+        path: &str,
+        bypass: Option<Bypass>,
+        upgrade: Option<WebSocketUpgrade>,
+    ) -> Response {
+        let web = &self.web;
+        if let Some((key, file)) = hls::parse(path) {
+            return hls::serve((&web.visits, &web.segments), &sender, key, &file).await;
+        }
+        match (parse(path, self.formats), upgrade) {
+            (Some(wanted), upgrade) => {
+                let playing = Box::pin(self.play(sender, wanted, bypass, upgrade));
+                playing.await.unwrap_or_else(|refusal| *refusal)
+            }
+            (None, Some(upgrade)) => {
+                let refusal = sender.refuse_cross_origin();
+                refusal.unwrap_or_else(|| web.tunnels.accept(upgrade, sender.peer))
+            }
+            (None, None) if page::is_wanted(&sender.headers) => {
+                page::html(page::player(&web.player_libraries))
+            }
+            (None, None) => StatusCode::NOT_FOUND.into_response(),
+        }
+    }
+
+    /// Responds with a live stream, until it or the grant ends.
+    async fn play(
+        &self,
+        sender: Sender,
+        (key, format): (StreamKey, &Format),
+        bypass: Option<Bypass>,
+        upgrade: Option<WebSocketUpgrade>,
+    ) -> Result<Response, Box<Response>> {
+        let connection = sender.connect()?;
+        let guest = self.web.visits.admit(&sender, key, Wanted::Stream).await?;
+        let grant = guest.grant.clone();
+        let Ok(response) = self.responses.clone().try_acquire_owned() else {
+            let why = "too many clients receive streams over HTTP";
+            return Ok(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
+        };
+        let mut reader = self.web.readers.join(&grant);
+        let begun = guest.unless_ended(tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()));
+        if begun
+            .await
+            .map_err(|refusal| sender.deny("play", &refusal))?
+            .is_err()
+        {
+            let absent = refuse(StatusCode::NOT_FOUND, "the stream is not published");
+            return Ok(share(absent, &grant, &sender));
+        }
+        let (alive, ended) = (guest.sign_of_life(), guest.ended());
+        let ended = async move { drop(ended.await) };
+        let held = (guest, response, connection, sender.request());
+        let body = match (bypass, format.write, upgrade) {
+            (Some(bypass), Some(write), None) => bypass.body(alive, ended, async move |to| {
+                write(reader, to).await;
+                drop(held);
+            }),
+            (_, _, upgrade) => {
                 let (body, ending) = abortable((format.encode)(reader));
-                // Checked in a task of its own, so that media does not pass through the check.
+                // In a task of its own, so that media does not pass through the check.
                 let mut check = JoinSet::new();
                 check.spawn(node::task::boxed(async move {
-                    admitted.refused().await;
+                    ended.await;
                     ending.abort();
                 }));
                 let body = body.map(move |bytes| {
-                    // Held until the response ends.
-                    let _ = (&place, &check);
+                    let _until_the_end = (&held, &check);
                     alive.store(true, Ordering::Relaxed);
                     bytes
                 });
-                match web_socket {
-                    Ok(upgrade) => upgrade.on_upgrade(|socket| send_all(body, socket)),
-                    Err(_) => respond(format, Body::from_stream(body.map(Ok::<_, Infallible>))),
+                if let Some(upgrade) = upgrade {
+                    let upgrade = upgrade
+                        .read_buffer_size(SAID_MAX)
+                        .max_frame_size(SAID_MAX)
+                        .max_message_size(SAID_MAX);
+                    return Ok(upgrade.on_upgrade(|socket| send_all(body, socket)));
                 }
+                Body::from_stream(body.map(Ok::<_, Infallible>))
             }
         };
-    page::routes(console.as_ref(), &player_libraries)
-        .merge(requests)
-        .merge(recordings::routes(web))
-        .route("/{*path}", get(serve))
+        let headers = [
+            (header::CONTENT_TYPE, format.content_type),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        Ok(share((headers, body).into_response(), &grant, &sender))
+    }
 }
 
 /// Sends a stream over a WebSocket, until one of them ends.
@@ -166,11 +188,23 @@ async fn send_all(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket)
                 }
             }
             // Players send nothing, but the socket answers pings while it is read.
-            said = socket.recv() => if !matches!(said, Some(Ok(_))) { return },
+            said = socket.recv() => match said {
+                Some(Ok(_)) => {}
+                Some(Err(_)) => {
+                    let reason = format!("a viewer's messages have at most {SAID_MAX} bytes").into();
+                    let close = CloseFrame { code: close_code::SIZE, reason };
+                    let _ = socket.send(Message::Close(Some(close))).await;
+                    return;
+                }
+                None => return,
+            },
         }
     }
     let _ = socket.send(Message::Close(None)).await;
 }
+
+/// Bytes of a message from a viewer. Some players send a word now and then to keep the connection open.
+const SAID_MAX: usize = 1024;
 
 /// Parts of frames in one message of a WebSocket.
 const PARTS_MAX: usize = 64;
@@ -183,16 +217,6 @@ fn parse<'a>(path: &str, formats: &'a [Format]) -> Option<(StreamKey, &'a Format
     Some((key, format))
 }
 
-fn respond(format: &Format, body: Body) -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, format.content_type),
-        (header::CACHE_CONTROL, "no-store"),
-        // Players in browsers run on pages of other hosts.
-        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
-    ];
-    (headers, body).into_response()
-}
-
 #[cfg(test)]
 mod tests {
     use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Sequenced, Slot};
@@ -203,12 +227,9 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::access::Rules;
-    use crate::cluster::library::Library;
     use crate::cluster::streams::{self, Message};
-    use crate::egress::reader::{Next, Readers};
+    use crate::egress::reader::Next;
     use crate::observe::trace::Spans;
-    use crate::transport::tunnel::Tunnels;
 
     /// The payload of one frame.
     const PAYLOAD: Format = Format {
@@ -229,24 +250,7 @@ mod tests {
     #[tokio::test]
     async fn a_stream_is_served_in_the_format_that_the_path_names() {
         let (streams, mut requests) = streams::channel();
-        let access = Rules::load(crate::config::Access {
-            allow: vec![crate::config::Allow {
-                may: vec![crate::config::May::Play],
-                key: Some(node::config::Secret::new("k")),
-                ..Default::default()
-            }],
-            ..Default::default()
-        });
-        let access = access.unwrap();
-        let web = Web {
-            readers: Readers::new(&streams, Duration::from_secs(10)),
-            hls: Hls::new(&streams, &access),
-            library: Library::unreachable(),
-            access,
-            tunnels: Tunnels::new(None),
-            console: None,
-            player_libraries: super::super::PlayerLibraries::default(),
-        };
+        let web = Web::with_rules(&streams, "[[allow]]\nmay = ['play']\nkey = 'k'");
         let routes = routes_of(&[PAYLOAD], &web, 8);
         let server = Server::bind(([127, 0, 0, 1], 0).into(), routes)
             .await

@@ -33,7 +33,7 @@ pub(crate) use self::membership::reachable;
 use crate::access::{Places, Turn};
 use crate::config::{Direction, Exchange};
 use crate::egress::Readers;
-use crate::transport::tunnel::Tunnels;
+use crate::ingest::{Ingests, Over};
 
 /// What exchanges need of their edge.
 #[derive(Clone)]
@@ -44,9 +44,18 @@ pub(crate) struct Setup {
     pub(crate) pass: Arc<Secret>,
     pub(crate) places: Places,
     pub(crate) readers: Readers,
-    pub(crate) tunnels: Tunnels,
+    pub(crate) ingests: Ingests,
     /// Shown to operators.
     pub(crate) shown: Exchanges,
+}
+
+/// Why an exchange is interrupted.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Group(#[from] client::Error),
+    #[error(transparent)]
+    Cluster(#[from] Over),
 }
 
 /// Pause before an exchange that has failed is tried again. Meanwhile another edge can have the turn.
@@ -179,14 +188,14 @@ async fn work(
     setup: &Setup,
     (role, follows): (Role, bool),
     figures: &Arc<Figures>,
-) -> client::Error {
+) -> Failure {
     let done = async {
         match role {
             Role::Feeder => {
                 // The stream arrives while this edge joins.
                 let reader = feed::read(exchange, &setup.readers, follows);
                 let mut member = Membership::begin(exchange, setup, figures.clone()).await?;
-                feed::run(exchange, &mut member, reader, &setup.readers).await
+                Ok(feed::run(exchange, &mut member, reader, &setup.readers).await?)
             }
             Role::Publisher(standby) => ingest::run(exchange, setup, figures, *standby).await,
         }

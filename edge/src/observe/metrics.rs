@@ -273,6 +273,11 @@ impl EdgeMetrics {
         Self(Arc::new(instruments))
     }
 
+    /// Counts frames that are published outside the shards.
+    pub(crate) fn frames(&self) -> Counter {
+        self.0.frames.clone()
+    }
+
     /// Counters for one shard, made in its thread.
     pub(crate) fn for_shard(&self) -> ShardMetrics {
         let instruments = &self.0;

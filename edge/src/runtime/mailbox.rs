@@ -25,6 +25,12 @@ impl<E: Send> Mailbox<E> for mpsc::UnboundedSender<E> {
 pub(crate) struct Shards<E>(Vec<Arc<dyn Mailbox<E>>>);
 
 impl<E> Shards<E> {
+    /// Adds a mailbox after those of the shards. It gets the events for numbers with the next index.
+    pub(crate) fn with(mut self, mailbox: impl Mailbox<E> + 'static) -> Self {
+        self.0.push(Arc::new(mailbox));
+        self
+    }
+
     /// Sends an event to the shard with this index.
     pub(crate) fn send(&self, shard: usize, event: E) {
         if let Some(mailbox) = self.0.get(shard) {

@@ -19,10 +19,12 @@ mod state;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+
 use std::rc::Rc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
+use ::access::Peer;
 use ledger::replica::SubscriberId;
 use session::{Notice, Refusal};
 use tokio::sync::Notify;
@@ -46,12 +48,10 @@ use crate::transport::{Accepted, HttpSocket, Opened, Spoken, Transport};
 /// A client.
 pub(crate) struct Client {
     number: u64,
-    peer: SocketAddr,
+    peer: Peer,
     protocol: Protocol,
     /// It is the script of an application, which may do everything.
     is_ours: bool,
-    /// It is this edge's own member of a group, see [`crate::jobs::groups`].
-    is_own_member: Cell<bool>,
     context: Rc<Context>,
     /// Wakes the client's task.
     wake: Notify,
@@ -161,7 +161,7 @@ impl Client {
             }
             Opened::Http(socket) => Newcomer::Visitor(Visitor {
                 socket,
-                peer,
+                peer: peer.address,
                 permit,
             }),
         })
@@ -170,13 +170,19 @@ impl Client {
     /// Takes over an RTMFP session.
     pub(crate) fn with_flows(context: &Rc<Context>, new: NewClient) -> Rc<Self> {
         let transport = Transport::Flows(Box::new(new.flows));
-        Self::new(context, transport, (new.peer, false), new.permit, new.seed)
+        Self::new(
+            context,
+            transport,
+            (Peer::direct(new.peer), false),
+            new.permit,
+            new.seed,
+        )
     }
 
     fn new(
         context: &Rc<Context>,
         transport: Transport,
-        (peer, is_ours): (SocketAddr, bool),
+        (peer, is_ours): (Peer, bool),
         permit: Permit,
         seed: u64,
     ) -> Rc<Self> {
@@ -188,7 +194,6 @@ impl Client {
             peer,
             protocol,
             is_ours,
-            is_own_member: Cell::new(false),
             context: context.clone(),
             wake: Notify::new(),
             is_blocked: Cell::new(false),
@@ -231,6 +236,7 @@ impl Client {
         let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer) else {
             return Poll::Pending;
         };
+        let read = *outcome.as_ref().unwrap_or(&0);
         match outcome {
             Ok(0) => state.end(Ending::Broken("closed by the client".into())),
             Ok(read) => {
@@ -251,6 +257,13 @@ impl Client {
         drop(buffer);
         drop(state);
         self.handle_messages();
+        let mut state = self.state.borrow_mut();
+        if let Err(why) = state.count_held(&self.context.strangers, read) {
+            state.expel(self, why.to_owned(), Instant::now());
+            self.context
+                .strangers
+                .hold(std::mem::take(&mut state.held), 0);
+        }
         Poll::Ready(())
     }
 
@@ -300,9 +313,8 @@ impl Client {
             let why = "the client does not receive the end of its session";
             state.end(Ending::Broken(why.into()));
         }
-        let mut admitted = state.admitted.values();
-        if admitted.any(|it| it.until.is_some_and(|until| until <= now)) {
-            state.check_access(self, now);
+        if state.grants.review_at().is_some_and(|at| at <= now) {
+            state.review_grants(self, now);
         }
         state.handle_publish_timeouts(self, now);
         state
@@ -317,7 +329,7 @@ impl Client {
     fn deadline(&self) -> Option<Instant> {
         let state = self.state.borrow();
         let publishes = state.streams.values().filter_map(|role| match role {
-            Role::Publishing(publish) => publish.deadline(),
+            Role::Publishing(publish) => publish.ingest.deadline(),
             Role::Recorded(play) if state.pace.deadline().is_none() => play.deadline(),
             Role::Playing(_) | Role::Recorded(_) => None,
         });
@@ -330,7 +342,7 @@ impl Client {
             .chain(state.spans.deadline())
             .chain(state.session.deadline())
             .chain(state.pace.deadline())
-            .chain(state.admitted.values().filter_map(|it| it.until))
+            .chain(state.grants.review_at())
             .min()
     }
 
@@ -349,7 +361,9 @@ impl Client {
         for role in std::mem::take(&mut state.streams).into_values() {
             state.drop_role(self, role);
         }
-        state.allowed.clear();
+        self.context
+            .strangers
+            .hold(std::mem::take(&mut state.held), 0);
         state.leave_application(self);
         self.count_out(&state);
         if let Transport::Flows(flows) = &state.transport {
@@ -437,9 +451,9 @@ impl Client {
         });
     }
 
-    /// Other access rules are in force.
-    pub(crate) fn check_access(self: &Rc<Self>) {
-        self.update(|state, now| state.check_access(self, now));
+    /// Rules, keys or bans have changed.
+    pub(crate) fn review_grants(self: &Rc<Self>) {
+        self.update(|state, now| state.review_grants(self, now));
     }
 
     /// The edge ends: closes the connection with a status.

@@ -12,17 +12,16 @@ use bytes::BytesMut;
 use model::SessionId;
 use relay::PublicationId;
 
-use crate::access::Rules;
+use super::strangers::Strangers;
+use crate::access::Gate;
 use crate::cluster::apps::Apps;
-use crate::cluster::library::Library;
 use crate::cluster::replica;
-use crate::cluster::streams;
 use crate::config;
+use crate::egress::Recordings;
 use crate::egress::viewers::Viewers;
+use crate::ingest;
 use crate::observe::metrics::{EdgeMetrics, ShardMetrics};
-use crate::observe::trace::{self, Sampler};
 use crate::runtime::ids::Numbers;
-use crate::runtime::rates::AddressRate;
 
 /// How clients are served.
 #[derive(Clone, Debug)]
@@ -31,18 +30,16 @@ pub(crate) struct Settings {
     pub(crate) join_age: Duration,
     /// Chunk size towards clients.
     pub(crate) chunk_size: u32,
-    /// How long publishers wait, and are waited for.
-    pub(crate) publish: relay::publisher::Settings,
-    /// How often an address may ask to publish.
-    pub(crate) publish_rate: AddressRate,
+    /// Publishes streams.
+    pub(crate) ingest: ingest::Setup,
     /// Streams that clients of one shard may publish.
     pub(crate) publications_max: usize,
     /// Shared objects.
     pub(crate) objects: Arc<config::Objects>,
     /// Who may publish, play, read and write.
-    pub(crate) access: Rules,
+    pub(crate) gate: Gate,
     /// Recordings.
-    pub(crate) library: Library,
+    pub(crate) recordings: Recordings,
     /// What browsers find at the ports for RTMP, if anything.
     pub(crate) http: Option<Router>,
     /// Whether clients may use RTMPE.
@@ -57,15 +54,11 @@ pub(crate) struct Settings {
     pub(crate) session: session::ServerSetup,
     /// Whether clients may send a trace context.
     pub(crate) trace_clients: bool,
-    /// Which frames are traced.
-    pub(crate) trace: trace::Settings,
 }
 
 /// See the [module](self).
 pub(crate) struct Context {
     pub(crate) settings: Settings,
-    /// Publishes streams.
-    pub(crate) streams: streams::Handle,
     /// Shared objects.
     pub(crate) replica: replica::Handle,
     /// Applications with scripts.
@@ -78,6 +71,8 @@ pub(crate) struct Context {
     pub(crate) read_buffer: RefCell<BytesMut>,
     /// The edge drains: clients that can are asked to connect elsewhere.
     pub(crate) is_draining: Cell<bool>,
+    /// Input of clients who may not publish.
+    pub(super) strangers: Strangers,
     numbers: Numbers,
     random: RandomState,
     /// The client of each publish.
@@ -89,7 +84,6 @@ impl Context {
     pub(crate) fn new(
         shard: usize,
         settings: Settings,
-        streams: streams::Handle,
         (replica, apps): (replica::Handle, Apps),
         viewers: Viewers,
         metrics: Rc<ShardMetrics>,
@@ -97,7 +91,6 @@ impl Context {
     ) -> Self {
         Self {
             settings,
-            streams,
             replica,
             apps,
             viewers,
@@ -105,6 +98,7 @@ impl Context {
             edge_metrics,
             read_buffer: RefCell::default(),
             is_draining: Cell::new(false),
+            strangers: Strangers::default(),
             numbers: Numbers::new(shard),
             random: RandomState::new(),
             publishers: RefCell::default(),
@@ -153,10 +147,5 @@ impl Context {
     /// Publishes requested or granted.
     pub(crate) fn publications(&self) -> usize {
         self.publishers.borrow().len()
-    }
-
-    /// Samples frames of a publish.
-    pub(crate) fn sampler(&self, publication: PublicationId) -> Sampler {
-        Sampler::new(self.settings.trace.clone(), publication.0)
     }
 }

@@ -122,7 +122,7 @@ impl Shard {
         let mut settings = setup.viewers;
         settings.shard = index;
         let mailbox = Arc::new(handle.clone());
-        let viewers = Viewers::new(settings, setup.streams.clone(), mailbox, metrics.clone());
+        let viewers = Viewers::new(settings, setup.streams, mailbox, metrics.clone());
         let (listener, socket) = datagrams
             .map(|(shared, socket)| {
                 let listener = Listener::new(shared, index, setup.count, metrics.clone());
@@ -132,7 +132,6 @@ impl Shard {
         let context = Context::new(
             index,
             setup.clients,
-            setup.streams,
             (setup.replica, setup.apps),
             viewers,
             metrics,
@@ -174,14 +173,13 @@ impl Shard {
         }
     }
 
-    /// Checks all clients whenever other access rules are in force.
+    /// Reviews the grants of all clients whenever rules, keys or bans have changed.
     async fn follow_access(self: Rc<Self>) {
-        let mut access = self.context.settings.access.clone();
-        loop {
-            access.changed().await;
+        let mut changes = self.context.settings.gate.changes();
+        while changes.changed().await.is_ok() {
             let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
             for client in clients {
-                client.check_access();
+                client.review_grants();
                 // Media goes on between two signatures.
                 tokio::task::yield_now().await;
             }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Peer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -78,6 +79,8 @@ impl Acceptor {
                 },
                 Some(Ok((socket, proxy, source))) = headers.join_next() => {
                     let peer = match source {
+                        // The loopback address of another machine is not ours.
+                        Ok(Source::Client(client)) if is_loopback(client) && !is_loopback(proxy) => proxy,
                         Ok(Source::Client(client)) => client,
                         Ok(Source::Itself) => proxy,
                         Err(error) => {
@@ -115,7 +118,7 @@ impl Acceptor {
                 self.hand_over(pipe, (peer, is_ours), permit);
             }
             Err(refused) => {
-                self.refuse(peer, refused);
+                self.refuse(peer.address, refused);
                 return false;
             }
         }
@@ -132,7 +135,9 @@ impl Acceptor {
             }
         };
         match detach(socket) {
-            Ok(socket) => self.hand_over(Incoming::Tcp(socket), (peer, false), permit),
+            Ok(socket) => {
+                self.hand_over(Incoming::Tcp(socket), (Peer::direct(peer), false), permit);
+            }
             Err(error) => debug!(%peer, %error, "connection lost before it was accepted"),
         }
         true
@@ -144,7 +149,7 @@ impl Acceptor {
     }
 
     /// Sends a client to the shard with the fewest clients.
-    fn hand_over(&mut self, socket: Incoming, (peer, is_ours): (SocketAddr, bool), permit: Permit) {
+    fn hand_over(&mut self, socket: Incoming, (peer, is_ours): (Peer, bool), permit: Permit) {
         let Some(shard) = self.shards.iter().min_by_key(|shard| shard.clients()) else {
             return;
         };
@@ -163,6 +168,10 @@ impl Acceptor {
 async fn read_header(mut socket: TcpStream, peer: SocketAddr) -> Proxied {
     let source = proxy::read(&mut socket).await;
     (socket, peer, source)
+}
+
+const fn is_loopback(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
 }
 
 /// Removes a socket from this thread's reactor.

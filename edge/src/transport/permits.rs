@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use access::Network;
 use tokio::sync::Notify;
 
 use crate::observe::metrics::Refused;
@@ -20,6 +21,8 @@ pub(crate) struct Permits {
     /// How many connections may have a socket of their own. Where a process may open few files,
     /// this is less than `total`.
     sockets: usize,
+    /// HTTP proxies, whose clients are counted by their own addresses.
+    proxies: Arc<[Network]>,
     shared: Arc<Shared>,
 }
 
@@ -58,8 +61,15 @@ impl Permits {
             per_address,
             rate,
             sockets,
+            proxies: Arc::default(),
             shared: Arc::default(),
         }
+    }
+
+    /// Exempts the sockets of these networks from the limits of an address.
+    pub(crate) fn with_proxies(self, proxies: Vec<Network>) -> Self {
+        let proxies = proxies.into();
+        Self { proxies, ..self }
     }
 
     /// Takes a permit for a client that shares a socket with others: RTMFP.
@@ -75,6 +85,9 @@ impl Permits {
     /// # Errors
     /// The limit that is reached.
     pub(crate) fn take_with_socket(&self, address: IpAddr) -> Result<Permit, Refused> {
+        if self.proxies.iter().any(|network| network.has(address)) {
+            return self.hold(IpAddr::V4(Ipv4Addr::UNSPECIFIED), true, usize::MAX);
+        }
         self.take_one(address, true)
     }
 

@@ -7,18 +7,16 @@ mod post;
 mod web_socket;
 
 use std::collections::HashMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use access::Page;
-use axum::Router;
+use access::Peer;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
 use self::passage::Passage;
 use self::post::Session;
-pub(crate) use self::web_socket::accept;
 use crate::cluster::link::LinkSetup;
 use crate::observe::metrics::Protocol;
 
@@ -32,8 +30,6 @@ struct Inner {
     sessions: Mutex<HashMap<String, Arc<Session>>>,
     /// The way to those of other edges.
     passage: Passage,
-    /// Pages of other hosts that may connect; `None` if all may.
-    pages: Option<Vec<Page>>,
 }
 
 /// Takes a client in. Returns whether there is room for it.
@@ -41,7 +37,7 @@ type Entrance = Box<dyn Fn(Entering) -> bool + Send + Sync>;
 
 /// A client that comes through a tunnel.
 pub(crate) struct Entering {
-    pub(crate) peer: SocketAddr,
+    pub(crate) peer: Peer,
     pub(crate) protocol: Protocol,
     pub(crate) pipe: DuplexStream,
     /// It is the script of an application, which may do everything.
@@ -52,12 +48,11 @@ pub(crate) struct Entering {
 const PIPE: usize = 256 * 1024;
 
 impl Tunnels {
-    pub(crate) fn new(pages: Option<Vec<Page>>) -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Inner {
             entrance: OnceLock::new(),
             sessions: Mutex::default(),
             passage: Passage::new(),
-            pages,
         }))
     }
 
@@ -76,23 +71,18 @@ impl Tunnels {
         self.0.passage.clone().run(link, addresses, serve)
     }
 
-    /// The requests of RTMPT.
-    pub(crate) fn routes(&self) -> Router {
-        post::routes(self)
-    }
-
     /// Begins a client's connection; `None` if there is no room for it.
-    fn enter(&self, peer: SocketAddr, protocol: Protocol) -> Option<DuplexStream> {
+    fn enter(&self, peer: Peer, protocol: Protocol) -> Option<DuplexStream> {
         self.begin(peer, protocol, false)
     }
 
     /// Begins the connection of a script.
     pub(crate) fn enter_ours(&self) -> Option<DuplexStream> {
-        let nowhere = (Ipv4Addr::LOCALHOST, 0).into();
+        let nowhere = Peer::direct((Ipv4Addr::LOCALHOST, 0).into());
         self.begin(nowhere, Protocol::Rtmp, true)
     }
 
-    fn begin(&self, peer: SocketAddr, protocol: Protocol, is_ours: bool) -> Option<DuplexStream> {
+    fn begin(&self, peer: Peer, protocol: Protocol, is_ours: bool) -> Option<DuplexStream> {
         let (pipe, ours) = tokio::io::duplex(PIPE);
         let entering = Entering {
             peer,

@@ -57,9 +57,22 @@ impl Trust {
     /// # Errors
     /// None that depend on the arguments.
     pub fn public() -> Result<Arc<Self>, Error> {
-        let roots = RootCertStore {
+        Self::public_with(Vec::new())
+    }
+
+    /// The authorities that browsers trust, and those in the system's store or in `SSL_CERT_FILE`.
+    ///
+    /// # Errors
+    /// None that depend on the arguments.
+    pub fn public_and_system() -> Result<Arc<Self>, Error> {
+        Self::public_with(rustls_native_certs::load_native_certs().certs)
+    }
+
+    fn public_with(others: Vec<CertificateDer<'static>>) -> Result<Arc<Self>, Error> {
+        let mut roots = RootCertStore {
             roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
         };
+        roots.add_parsable_certificates(others);
         Ok(Arc::new(Self {
             current: RwLock::new(Verifiers::new(roots)?),
             source: None,

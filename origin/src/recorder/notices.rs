@@ -68,6 +68,7 @@ impl Notices {
             return Ok((Self(None), Sending(None)));
         };
         let client = node::http::client(ClientSettings {
+            trust: Some(node::tls::Trust::public_and_system()?),
             timeout: Some(TIMEOUT),
             redirects: Some(Policy::default()),
             uses_proxy: true,

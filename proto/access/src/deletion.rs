@@ -26,8 +26,8 @@ impl Policy {
         let rules = rules.filter(|rule| rule.on.as_ref().is_none_or(|on| on.has(path)));
         let by_rules = rules.map(|rule| rule.admits(Deletion, client, None));
         let by_token = self.deletes_by_token.then(|| {
-            let mut grants = client.grants.iter();
-            let is_granted = grants.any(|it| it.deletes && it.is_about(path, client.now));
+            let mut tokens = client.tokens.iter();
+            let is_granted = tokens.any(|it| it.deletes && it.is_about(path, client.now));
             is_granted.then_some(()).ok_or(Refused::Token(Deletion))
         });
         let mut refused = Refused::Name(Deletion);
@@ -49,7 +49,7 @@ mod tests {
 
     use super::*;
     use crate::issued::{IssuedKey, Presented};
-    use crate::{Grant, Key, Pattern, Rule, Verb};
+    use crate::{Key, Pattern, Rule, Token, Verb};
 
     fn client(keys: &[&'static str]) -> Client<'static> {
         Client {
@@ -115,12 +115,12 @@ mod tests {
     fn a_token_must_say_it_and_only_counts_if_tokens_are_about_it() {
         let end = Duration::from_secs(100);
         let with = |deletes, now| Client {
-            grants: vec![Grant {
+            tokens: vec![Token {
                 may: vec![Verb::Play],
                 deletes,
                 on: vec!["live/a".parse().unwrap()],
                 until: Some(end),
-                ..Grant::default()
+                ..Token::default()
             }],
             now,
             ..client(&[])

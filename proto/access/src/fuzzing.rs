@@ -1,8 +1,11 @@
-//! What the fuzz target `access` does with its input, here so that ordinary tests replay its corpus.
+//! What the fuzz targets `access` and `gate` do with their input, here so that ordinary tests replay their corpora.
+
+mod gate;
 
 use std::net::IpAddr;
 use std::time::Duration;
 
+pub use self::gate::run as gate;
 use crate::ask::{About, Answer, PATH_MAX, Question, Style};
 use crate::login::{Login, login};
 use crate::{Key, Network, Page, Pattern, Verb, keys_in};
@@ -36,6 +39,17 @@ pub fn run(input: &[u8]) {
         assert!(!key.is_empty());
     }
 
+    let forwarding = crate::Forwarding {
+        forwarded_for: Some(path),
+        forwarded: Some(query).filter(|it| !it.is_empty()),
+        real_ip: None,
+    };
+    let trusted: Vec<Network> = rule.parse().into_iter().collect();
+    assert_ne!(
+        forwarding.client(&trusted),
+        Ok(None),
+        "a header names a client, or is refused"
+    );
     let none: fn(&str) -> Option<&'static Key> = |_| None;
     let user = login(query, none, Duration::from_secs(answer.len() as u64));
     assert!(!matches!(user, Login::User(..)), "nobody has a password");

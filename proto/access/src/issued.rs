@@ -58,6 +58,14 @@ impl Presented {
 pub struct IssuedKeys {
     by_name: BTreeMap<String, Arc<IssuedKey>>,
     by_secret: HashMap<Hash, Arc<IssuedKey>>,
+    /// How many keys are about connections.
+    for_connections: usize,
+}
+
+impl IssuedKey {
+    fn is_for_connections(&self) -> bool {
+        self.may.iter().any(|verb| verb.is_of_connection())
+    }
 }
 
 impl IssuedKeys {
@@ -68,6 +76,7 @@ impl IssuedKeys {
             return false;
         }
         let had_other = self.revoke(&key.name);
+        self.for_connections += usize::from(key.is_for_connections());
         let key = Arc::new(key);
         for (secret, _) in &key.secrets {
             self.by_secret.insert(*secret, key.clone());
@@ -81,6 +90,7 @@ impl IssuedKeys {
         let Some(key) = self.by_name.remove(name) else {
             return false;
         };
+        self.for_connections -= usize::from(key.is_for_connections());
         for (secret, _) in &key.secrets {
             // Another key may have the same secret.
             if self
@@ -92,6 +102,11 @@ impl IssuedKeys {
             }
         }
         true
+    }
+
+    /// Whether a key allows to read, write or peer.
+    pub(crate) const fn has_key_for_connections(&self) -> bool {
+        self.for_connections > 0
     }
 
     /// The names of all keys.

@@ -1,4 +1,7 @@
-//! Access rules: who may publish, play, read and write, and delete recordings.
+//! Access: who may connect, publish, play, read and write, and delete recordings.
+//!
+//! Every request, by any protocol, passes the [`gate`], which returns the grant that opens a stream, a recording or
+//! shared objects. The rules are one of its steps.
 //!
 //! A [`Policy`] is asked once for each request of a client. What no rule is about is allowed, or only to clients on this
 //! machine ([`Policy::local_only`]). Otherwise one rule, token or [issued key](issued) must allow it, with all of its
@@ -28,19 +31,24 @@ mod deletion;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod grant;
+pub mod gate;
 pub mod issued;
 mod key;
 pub mod login;
 mod network;
 mod page;
 mod pattern;
+mod peer;
 mod policy;
+mod rates;
+mod token;
 
 pub use deletion::Deletion;
-pub use grant::Grant;
 pub use key::{Key, keys_in};
 pub use network::Network;
 pub use page::Page;
 pub use pattern::Pattern;
+pub use peer::{Forwarding, Peer};
 pub use policy::{AT_ONCE_MAX, AtOnce, Client, Policy, Refused, Rule, Verb};
+pub use rates::Rates;
+pub use token::Token;

@@ -38,10 +38,7 @@ pub fn login<'a, P>(query: &str, passwords: impl Fn(&str) -> P, now: Duration) -
 where
     P: IntoIterator<Item = &'a Key>,
 {
-    let value = |name: &str| {
-        let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
-    };
+    let value = |name| model::url::values(query, name).next();
     let (Some(mode @ ("adobe" | "llnw")), Some(user)) = (value("authmod"), value("user")) else {
         return Login::Absent;
     };

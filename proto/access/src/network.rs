@@ -34,6 +34,12 @@ impl Network {
         };
         differ.leading_zeros() >= u32::from(self.bits)
     }
+
+    /// Whether it has only loopback addresses.
+    #[must_use]
+    pub const fn is_loopback(&self) -> bool {
+        self.ip.is_loopback() && self.bits >= if self.ip.is_ipv4() { 8 } else { 128 }
+    }
 }
 
 /// One address.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::issued;
-use crate::{Grant, Key, Network, Page, Pattern};
+use crate::{Key, Network, Page, Pattern, Token};
 
 /// What a client wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,13 @@ pub enum Verb {
     Write,
     /// Connect to other clients directly, over RTMFP.
     Peer,
+}
+
+impl Verb {
+    /// Whether it is decided for a whole connection, and not for one stream.
+    pub(crate) const fn is_of_connection(self) -> bool {
+        matches!(self, Self::Read | Self::Write | Self::Peer)
+    }
 }
 
 /// What one rule allows, and its conditions, which must all hold. Absent conditions always do.
@@ -85,6 +92,12 @@ pub struct Policy {
     pub deletes_by_token: bool,
     /// What only clients on this machine may do without a key, because no rule is about it.
     pub local_only: Vec<Verb>,
+    /// Whether clients on this machine need a key, too.
+    pub distrusts_loopback: bool,
+    /// The actions that the authorization webhook decides if no rule, key or token allows them.
+    pub webhook: Vec<Verb>,
+    /// Applications whose HTTP viewers are not presented to the script. `*` is all of them.
+    pub http_without_script: Vec<String>,
 }
 
 /// What is known of a client.
@@ -92,6 +105,11 @@ pub struct Policy {
 pub struct Client<'a> {
     /// Its address.
     pub address: IpAddr,
+    /// See [`Peer::is_relayed`](crate::Peer::is_relayed).
+    pub is_relayed: bool,
+    /// Whether a browser sends the request for a foreign web origin, which must not use the rights of its visitor's
+    /// address.
+    pub is_cross_origin: bool,
     /// The page that it says it runs on, or empty.
     pub page: &'a str,
     /// The keys that it presents.
@@ -99,7 +117,7 @@ pub struct Client<'a> {
     /// The user that it has logged in as.
     pub user: Option<&'a str>,
     /// What its valid tokens allow.
-    pub grants: Vec<Grant>,
+    pub tokens: Vec<Token>,
     /// The issued keys among those that it presents.
     pub issued: Vec<issued::Presented>,
     /// The time since 1970.
@@ -121,6 +139,8 @@ pub enum Refused<V = Verb> {
     Address(V),
     /// The page is not allowed.
     Page(V),
+    /// Only the address would allow it, and a foreign web origin asks.
+    CrossOrigin(V),
     /// No rule is about this stream or object.
     Name(V),
 }
@@ -131,13 +151,20 @@ impl Client<'_> {
     pub const fn at(address: IpAddr) -> Self {
         Self {
             address,
+            is_relayed: false,
+            is_cross_origin: false,
             page: "",
             keys: Vec::new(),
             user: None,
-            grants: Vec::new(),
+            tokens: Vec::new(),
             issued: Vec::new(),
             now: Duration::ZERO,
         }
+    }
+
+    /// A loopback network stands for this machine, so it does not contain clients whose requests only pass through it.
+    fn is_in(&self, network: &Network) -> bool {
+        network.has(self.address) && !(self.is_relayed && network.is_loopback())
     }
 }
 
@@ -148,6 +175,18 @@ impl Policy {
         self.tokens.contains(&verb)
             || self.local_only.contains(&verb)
             || self.rules.iter().any(|rule| rule.may.contains(&verb))
+    }
+
+    /// Whether everybody may do this.
+    #[must_use]
+    pub fn is_open(&self, verb: Verb) -> bool {
+        !self.governs(verb) && !self.webhook.contains(&verb)
+    }
+
+    fn is_local(&self, client: &Client<'_>) -> bool {
+        !self.distrusts_loopback
+            && !client.is_relayed
+            && client.address.to_canonical().is_loopback()
     }
 
     /// Whether clients from this address are refused.
@@ -197,8 +236,8 @@ impl Policy {
             if !self.tokens.contains(&verb) {
                 return Err(refused);
             }
-            let mut grants = client.grants.iter();
-            match grants.any(|grant| grant.allows(verb, path, client.now)) {
+            let mut tokens = client.tokens.iter();
+            match tokens.any(|token| token.allows(verb, path, client.now)) {
                 true => Ok(None),
                 false if refused.rank() > Refused::Token(verb).rank() => Err(refused),
                 false => Err(Refused::Token(verb)),
@@ -215,13 +254,13 @@ impl Policy {
         }
         let issued = client.issued.iter();
         let issued = issued.filter(|it| it.allows(verb, path, client.now));
-        let grants = client
-            .grants
+        let tokens = client
+            .tokens
             .iter()
-            .filter(|grant| self.tokens.contains(&verb) && grant.allows(verb, path, client.now));
+            .filter(|token| self.tokens.contains(&verb) && token.allows(verb, path, client.now));
         let ends = issued
             .map(|it| it.until)
-            .chain(grants.map(|grant| grant.until));
+            .chain(tokens.map(|token| token.until));
         // One without an end is the latest.
         let latest = ends.map(|until| until.unwrap_or(Duration::MAX)).max();
         latest.filter(|until| *until != Duration::MAX)
@@ -235,12 +274,12 @@ impl Policy {
         let issued = issued.map(|it| Some(AtOnce::new(it.key.at_once?, "issued", &it.key.name)));
         let rules = self.allowing(verb, path, client);
         let rules = rules.map(|rule| rule.counted(path, client));
-        let grants = client.grants.iter();
-        let grants = grants
-            .filter(|grant| self.tokens.contains(&verb) && grant.allows(verb, path, client.now));
-        let grants = grants.map(|grant| Some(AtOnce::new(grant.at_once?, "token", &grant.id)));
+        let tokens = client.tokens.iter();
+        let tokens = tokens
+            .filter(|token| self.tokens.contains(&verb) && token.allows(verb, path, client.now));
+        let tokens = tokens.map(|token| Some(AtOnce::new(token.at_once?, "token", &token.id)));
         // Whatever has no limit is enough.
-        let all: Option<Vec<AtOnce>> = issued.chain(rules).chain(grants).collect();
+        let all: Option<Vec<AtOnce>> = issued.chain(rules).chain(tokens).collect();
         all?.into_iter().max()
     }
 
@@ -249,9 +288,9 @@ impl Policy {
     pub fn bitrate(&self, path: &str, client: &Client<'_>) -> Option<u64> {
         let verb = Verb::Publish;
         let mut issued = client.issued.iter();
-        let mut grants = client.grants.iter();
+        let mut tokens = client.tokens.iter();
         let is_granted =
-            self.tokens.contains(&verb) && grants.any(|grant| grant.allows(verb, path, client.now));
+            self.tokens.contains(&verb) && tokens.any(|token| token.allows(verb, path, client.now));
         if is_granted || issued.any(|it| it.allows(verb, path, client.now)) {
             return None;
         }
@@ -261,7 +300,7 @@ impl Policy {
     }
 
     /// The rules that allow something.
-    fn allowing<'a>(
+    pub(crate) fn allowing<'a>(
         &'a self,
         verb: Verb,
         path: &'a str,
@@ -282,10 +321,7 @@ impl Policy {
         client: &Client<'_>,
     ) -> Result<Option<&str>, Refused> {
         if self.local_only.contains(&verb) {
-            return match (
-                client.address.to_canonical().is_loopback(),
-                client.keys.is_empty(),
-            ) {
+            return match (self.is_local(client), client.keys.is_empty()) {
                 (true, _) => Ok(None),
                 (false, true) => Err(Refused::NoKey(verb)),
                 (false, false) => Err(Refused::WrongKey(verb)),
@@ -317,8 +353,7 @@ impl Policy {
         (app, instance): (&str, &str),
         client: &Client<'_>,
     ) -> Option<Vec<String>> {
-        let is_local =
-            self.local_only.contains(&verb) && client.address.to_canonical().is_loopback();
+        let is_local = self.local_only.contains(&verb) && self.is_local(client);
         if !self.governs(verb) || is_local {
             return None;
         }
@@ -329,12 +364,12 @@ impl Policy {
             Some(on) => on.folder_in(app, instance),
             None => Some("/".to_owned()),
         });
-        let is_valid = |grant: &&Grant| {
-            let is_over = grant.until.is_some_and(|until| until <= client.now);
-            self.tokens.contains(&verb) && grant.may.contains(&verb) && !is_over
+        let is_valid = |token: &&Token| {
+            let is_over = token.until.is_some_and(|until| until <= client.now);
+            self.tokens.contains(&verb) && token.may.contains(&verb) && !is_over
         };
-        let granted = client.grants.iter().filter(is_valid);
-        let granted = granted.flat_map(|grant| &grant.on);
+        let granted = client.tokens.iter().filter(is_valid);
+        let granted = granted.flat_map(|token| &token.on);
         let granted = granted.filter_map(|on| on.folder_in(app, instance));
         let issued = client.issued.iter().filter(|it| {
             let is_over = it.until.is_some_and(|until| until <= client.now);
@@ -372,7 +407,13 @@ impl Rule {
         client: &Client<'_>,
         name: Option<&str>,
     ) -> Result<(), Refused<V>> {
-        if !self.from.is_empty() && !self.from.iter().any(|from| from.has(client.address)) {
+        let has_other_condition =
+            !self.keys.is_empty() || !self.pages.is_empty() || self.user.is_some();
+        // Before the address is compared, so that the answer tells the web origin nothing about it.
+        if client.is_cross_origin && !self.from.is_empty() && !has_other_condition {
+            return Err(Refused::CrossOrigin(verb));
+        }
+        if !self.from.is_empty() && !self.from.iter().any(|from| client.is_in(from)) {
             return Err(Refused::Address(verb));
         }
         if !self.pages.is_empty() && !self.pages.iter().any(|page| page.has(client.page)) {
@@ -407,7 +448,7 @@ impl<V> Refused<V> {
         match self {
             Self::Name(_) => 0,
             Self::Address(_) => 1,
-            Self::Page(_) => 2,
+            Self::Page(_) | Self::CrossOrigin(_) => 2,
             Self::Token(_) => 3,
             Self::User(_) => 4,
             Self::NoKey(_) => 5,
@@ -445,256 +486,14 @@ impl<V: fmt::Display> fmt::Display for Refused<V> {
             Self::User(verb) => write!(f, "A user name and a password are needed to {verb} here."),
             Self::Address(verb) => write!(f, "Clients at this address may not {verb} here."),
             Self::Page(verb) => write!(f, "Players on this page may not {verb} here."),
+            Self::CrossOrigin(verb) => write!(
+                f,
+                "Pages of other hosts may not {verb} with the rights of a network: add the page to http.pages."
+            ),
             Self::Name(verb) => write!(f, "Nobody may {verb} under this name."),
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const AT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 1, 2, 3));
-
-    fn with_keys(keys: &[&'static str]) -> Client<'static> {
-        Client {
-            keys: keys.to_vec(),
-            ..Client::at(AT)
-        }
-    }
-
-    fn policy(rules: Vec<Rule>) -> Policy {
-        Policy {
-            refuse: vec!["203.0.113.7".parse().unwrap()],
-            rules,
-            ..Policy::default()
-        }
-    }
-
-    fn with_issued(may: Verb, public: Option<&str>, until: Option<Duration>) -> Client<'static> {
-        let key = issued::IssuedKey {
-            name: "amy".to_owned(),
-            may: vec![may],
-            on: "live".parse().unwrap(),
-            public: public.map(str::to_owned),
-            secrets: Vec::new(),
-            at_once: None,
-        };
-        let key = std::sync::Arc::new(key);
-        Client {
-            issued: vec![issued::Presented { key, until }],
-            ..with_keys(&["secret"])
-        }
-    }
-
-    #[test]
-    fn what_allows_a_stream_is_counted_unless_something_allows_it_without_a_limit() {
-        let rule = |key: Option<&str>, at_once| Rule {
-            may: vec![Verb::Play],
-            keys: key.map(Key::new).into_iter().collect(),
-            at_once,
-            ..Rule::default()
-        };
-        let counted = |rules, client: &Client<'_>| {
-            let at_once = policy(rules).at_once(Verb::Play, "live/a", client);
-            at_once.map(|it| (it.most, it.what))
-        };
-        let (club, other) = (with_keys(&["club"]), with_keys(&["other"]));
-        let clubs = || vec![rule(Some("club"), Some(2)), rule(Some("other"), Some(2))];
-        let (most, what) = counted(clubs(), &club).unwrap();
-        assert_eq!(most, 2);
-        assert!(!what.contains("club"), "{what}");
-        assert_ne!(counted(clubs(), &other).unwrap().1, what);
-        assert_eq!(counted(vec![rule(None, Some(3))], &club).unwrap().0, 3);
-        assert_eq!(
-            counted(vec![rule(None, Some(3)), rule(None, None)], &club),
-            None
-        );
-
-        let token = Client {
-            grants: vec![Grant {
-                may: vec![Verb::Play],
-                on: vec!["live".parse().unwrap()],
-                until: None,
-                at_once: Some(1),
-                id: "t".to_owned(),
-                ..Grant::default()
-            }],
-            ..Client::at(AT)
-        };
-        let tokens = Policy {
-            tokens: vec![Verb::Play],
-            ..Policy::default()
-        };
-        let at_once = tokens.at_once(Verb::Play, "live/a", &token);
-        assert_eq!(at_once.map(|it| it.most), Some(1));
-    }
-
-    #[test]
-    fn without_rules_a_key_is_needed_unless_the_client_is_on_this_machine() {
-        let policy = Policy {
-            local_only: vec![Verb::Publish, Verb::Write],
-            ..Policy::default()
-        };
-        let local = Client::at([127, 0, 0, 1].into());
-        assert_eq!(policy.decide(Verb::Publish, "live/a", &local), Ok(None));
-        assert_eq!(
-            policy.folders(Verb::Write, ("live", "_definst_"), &local),
-            None
-        );
-        let why = Refused::NoKey(Verb::Publish);
-        assert_eq!(
-            policy.decide(Verb::Publish, "live/a", &Client::at(AT)),
-            Err(why)
-        );
-        let why = Refused::WrongKey(Verb::Publish);
-        assert_eq!(
-            policy.decide(Verb::Publish, "live/a", &with_keys(&["k"])),
-            Err(why)
-        );
-        assert_eq!(
-            policy.decide(Verb::Play, "live/a", &Client::at(AT)),
-            Ok(None)
-        );
-
-        let end = Duration::from_secs(100);
-        let amy = with_issued(Verb::Publish, Some("live/amy"), Some(end));
-        assert_eq!(
-            policy.decide(Verb::Publish, "live/secret", &amy),
-            Ok(Some("live/amy"))
-        );
-        assert_eq!(policy.until(Verb::Publish, "live/secret", &amy), Some(end));
-        assert!(policy.decide(Verb::Publish, "other/a", &amy).is_err());
-        let folders = |client: &Client<'_>| {
-            let folders = policy.folders(Verb::Write, ("live", "_definst_"), client);
-            folders.unwrap()
-        };
-        assert!(folders(&amy).is_empty());
-        assert_eq!(folders(&with_issued(Verb::Write, None, None)), ["/"]);
-    }
-
-    #[test]
-    fn what_no_rule_is_about_is_allowed() {
-        let policy = policy(vec![Rule {
-            may: vec![Verb::Publish],
-            keys: vec![Key::new("one")],
-            ..Rule::default()
-        }]);
-        let nobody = Client::at(AT);
-        assert_eq!(policy.decide(Verb::Play, "live/a", &nobody), Ok(None));
-        let why = Refused::NoKey(Verb::Publish);
-        assert_eq!(policy.decide(Verb::Publish, "live/a", &nobody), Err(why));
-        let right = with_keys(&["other", "one"]);
-        assert_eq!(policy.decide(Verb::Publish, "live/a", &right), Ok(None));
-        let why = Refused::WrongKey(Verb::Publish);
-        // The key is no name here: viewers would see it.
-        let wrong = with_keys(&["other"]);
-        assert_eq!(policy.decide(Verb::Publish, "live/one", &wrong), Err(why));
-        assert!(policy.refuses([203, 0, 113, 7].into()) && !policy.refuses(AT));
-    }
-
-    #[test]
-    fn one_rule_is_enough_and_all_its_conditions_must_hold() {
-        let policy = policy(vec![
-            Rule {
-                may: vec![Verb::Publish, Verb::Play],
-                on: Some("live/cam*".parse().unwrap()),
-                from: vec!["10.0.0.0/8".parse().unwrap()],
-                ..Rule::default()
-            },
-            Rule {
-                may: vec![Verb::Publish],
-                keys: vec![Key::new("k")],
-                from: vec!["192.0.2.0/24".parse().unwrap()],
-                ..Rule::default()
-            },
-        ]);
-        let client = with_keys(&["k"]);
-        assert!(policy.decide(Verb::Publish, "live/cam1", &client).is_ok());
-        let why = Refused::Address(Verb::Publish);
-        assert_eq!(policy.decide(Verb::Publish, "live/a", &client), Err(why));
-        let why = Refused::Name(Verb::Play);
-        assert_eq!(policy.decide(Verb::Play, "live/a", &client), Err(why));
-    }
-
-    #[test]
-    fn a_user_is_asked_for_only_if_no_other_rule_may_help() {
-        let user = Rule {
-            may: vec![Verb::Publish],
-            on: Some("live".parse().unwrap()),
-            user: Some(("amy".to_owned(), vec![Key::new("secret")])),
-            ..Rule::default()
-        };
-        let key = Rule {
-            may: vec![Verb::Publish],
-            on: Some("other/a".parse().unwrap()),
-            keys: vec![Key::new("k")],
-            ..Rule::default()
-        };
-        let policy = policy(vec![user, key]);
-        assert!(policy.needs_user("live", AT));
-        assert!(!policy.needs_user("other", AT) && !policy.needs_user("third", AT));
-        let nobody = Client::at(AT);
-        let why = Refused::User(Verb::Publish);
-        assert_eq!(policy.decide(Verb::Publish, "live/a", &nobody), Err(why));
-        let amy = Client {
-            user: Some("amy"),
-            ..nobody
-        };
-        assert!(policy.decide(Verb::Publish, "live/a", &amy).is_ok());
-        assert_eq!(policy.passwords("amy").count(), 1);
-        assert_eq!(policy.passwords("bob").count(), 0);
-    }
-
-    #[test]
-    fn a_token_allows_what_no_rule_does() {
-        let mut policy = policy(vec![Rule {
-            may: vec![Verb::Play],
-            on: Some("live/free".parse().unwrap()),
-            ..Rule::default()
-        }]);
-        policy.tokens = vec![Verb::Play];
-        let end = Duration::from_secs(100);
-        let with = |until| Client {
-            grants: vec![Grant {
-                may: vec![Verb::Play],
-                on: vec!["live/a".parse().unwrap()],
-                until,
-                ..Grant::default()
-            }],
-            ..Client::at(AT)
-        };
-        let (short, long) = (with(Some(end)), with(None));
-        assert!(
-            policy
-                .decide(Verb::Play, "live/free", &Client::at(AT))
-                .is_ok()
-        );
-        assert!(policy.decide(Verb::Play, "live/a", &short).is_ok());
-        let why = Refused::Token(Verb::Play);
-        assert_eq!(policy.decide(Verb::Play, "live/b", &long), Err(why));
-        assert_eq!(policy.until(Verb::Play, "live/a", &short), Some(end));
-        assert_eq!(policy.until(Verb::Play, "live/a", &long), None);
-        assert_eq!(policy.until(Verb::Play, "live/free", &short), None);
-        let late = Client { now: end, ..short };
-        assert_eq!(policy.decide(Verb::Play, "live/a", &late), Err(why));
-    }
-
-    #[test]
-    fn objects_are_granted_by_folder() {
-        let rule = |on: &str, keys: &[&str]| Rule {
-            may: vec![Verb::Read, Verb::Write],
-            on: Some(on.parse().unwrap()),
-            keys: keys.iter().map(|key| Key::new(key)).collect(),
-            ..Rule::default()
-        };
-        let policy = policy(vec![rule("chat/*/messages", &[]), rule("chat", &["team"])]);
-        let folders = |at, keys: &[&'static str]| {
-            let folders = policy.folders(Verb::Write, at, &with_keys(keys));
-            folders.unwrap().join(" ")
-        };
-        assert_eq!(folders(("chat", "_definst_"), &[]), "messages");
-        assert_eq!(folders(("chat", "room"), &["team"]), "messages /");
-        assert_eq!(folders(("live", "_definst_"), &["team"]), "");
-    }
-}
+mod tests;

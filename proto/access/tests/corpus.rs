@@ -8,17 +8,38 @@ use proptest::prelude::*;
 
 #[test]
 fn the_corpus_passes() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/access");
-    let mut inputs = 0;
-    for entry in fs::read_dir(corpus).unwrap() {
-        let input = fs::read(entry.unwrap().path()).unwrap();
-        // Truncated inputs are checked, too.
-        for len in 0..=input.len() {
-            selvage_access::fuzzing::run(&input[..len]);
+    let targets = [
+        ("access", selvage_access::fuzzing::run as fn(&[u8])),
+        ("gate", selvage_access::fuzzing::gate),
+    ];
+    for (target, run) in targets {
+        let corpus = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../fuzz/corpus")
+            .join(target);
+        let mut inputs = 0;
+        for entry in fs::read_dir(corpus).unwrap() {
+            let input = fs::read(entry.unwrap().path()).unwrap();
+            // Truncated inputs are checked, too.
+            for len in 0..=input.len() {
+                run(&input[..len]);
+            }
+            inputs += 1;
         }
-        inputs += 1;
+        assert!(inputs > 0, "the corpus of {target} is missing");
     }
-    assert!(inputs > 0, "the corpus is missing");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 300,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(30),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn the_gate_decides_as_its_model_does(operations in prop::collection::vec(any::<u8>(), 0..600)) {
+        selvage_access::fuzzing::gate(&operations);
+    }
 }
 
 proptest! {

@@ -136,6 +136,8 @@ pub struct Session {
     receives: Vec<Receive>,
     ended_receives: usize,
     received_bytes: usize,
+    /// The most bytes that they may buffer.
+    received_max: usize,
     next_flow: u64,
     /// Flows with data to send, by priority: number and ticket.
     ready: [VecDeque<(u64, u32)>; Priority::ALL.len()],
@@ -208,6 +210,7 @@ impl Session {
             receives: Vec::new(),
             ended_receives: 0,
             received_bytes: 0,
+            received_max: limits::RECEIVED_MAX,
             next_flow: FIRST_FLOW,
             ready: Default::default(),
             acks: VecDeque::new(),
@@ -251,6 +254,12 @@ impl Session {
                 due: now,
             };
         }
+    }
+
+    /// Limits the bytes that all receiving flows buffer, to at most [`limits::RECEIVED_MAX`]. A longer message does not
+    /// arrive until the limit is raised.
+    pub fn limit_received(&mut self, bytes: usize) {
+        self.received_max = bytes.min(limits::RECEIVED_MAX);
     }
 
     /// Closes the session at once: the request is sent once, and no acknowledgement is awaited.

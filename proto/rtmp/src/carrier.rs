@@ -74,6 +74,11 @@ impl Carrier {
         Self::new(Some(handshake), greeting)
     }
 
+    /// Frees incomplete messages. No further bytes may be handled afterwards.
+    pub fn drop_input(&mut self) {
+        self.reader = Reader::new();
+    }
+
     /// An open connection without a handshake, for tests.
     #[cfg(feature = "fuzzing")]
     pub(crate) fn opened() -> Self {

@@ -21,9 +21,9 @@ const WITH_PARTS: u64 = 3;
 
 impl Packager {
     /// The playlist that names the codecs, and the media playlists `live.m3u8` and `low.m3u8`. `None` before there is
-    /// a segment. `query` is repeated in every address.
+    /// a segment. `suffix` is appended to every URL: see [`suffix`].
     #[must_use]
-    pub fn multivariant(&self, query: &str) -> Option<String> {
+    pub fn multivariant(&self, suffix: &str) -> Option<String> {
         self.newest()?;
         let (finished, open) = self.listed();
         let all: Vec<&Segment> = finished.chain(open).collect();
@@ -56,14 +56,14 @@ impl Packager {
             let rate = pictures as u64 * 1_000_000 / duration.max(1);
             let _ = write!(text, ",FRAME-RATE={}", seconds(rate));
         }
-        let _ = writeln!(text, "\nlow.m3u8{}", suffix(query));
+        let _ = writeln!(text, "\nlow.m3u8{suffix}");
         Some(text)
     }
 
     /// A media playlist; `None` before there is a finished segment: players that know no parts take an empty playlist
     /// for the end.
     #[must_use]
-    pub fn playlist(&self, latency: Latency, query: &str) -> Option<String> {
+    pub fn playlist(&self, latency: Latency, suffix: &str) -> Option<String> {
         self.newest()?;
         let (finished, open) = self.listed();
         let mut finished: Vec<&Segment> = finished.collect();
@@ -82,7 +82,6 @@ impl Packager {
             .max()
             .unwrap_or_default();
         let target = target(longest.max(newest.cut.longest_ms));
-        let suffix = suffix(query);
         let mut text = String::from("#EXTM3U\n");
         let version = if latency == Latency::Low { 9 } else { 6 };
         let _ = writeln!(
@@ -115,9 +114,9 @@ impl Packager {
         let all = finished.iter().copied().chain(open);
         let mut left: u64 = all.map(Segment::duration_ms).sum();
         for segment in finished.iter().copied() {
-            begin(&mut text, segment, before, &suffix);
+            begin(&mut text, segment, before, suffix);
             if latency == Latency::Low && left <= WITH_PARTS * target * 1_000 {
-                parts(&mut text, segment, &suffix);
+                parts(&mut text, segment, suffix);
             }
             left = left.saturating_sub(segment.duration_ms());
             let duration = seconds(segment.duration_ms());
@@ -125,8 +124,8 @@ impl Packager {
             before = Some(segment);
         }
         if let Some(open) = open {
-            begin(&mut text, open, before, &suffix);
-            parts(&mut text, open, &suffix);
+            begin(&mut text, open, before, suffix);
+            parts(&mut text, open, suffix);
             if is_growing {
                 let hint = open.part_name(open.parts.len());
                 let _ = writeln!(text, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"{hint}{suffix}\"");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use access::Network;
 use fabric::v1::access_change::Change;
@@ -72,13 +72,18 @@ impl Status {
     pub(super) async fn ban(&self, what: &str, time: Duration) -> Result<String, NotFollowed> {
         let whom = Whom::of(what);
         let closed = match &whom {
-            Whom::Network(_) | Whom::Stream(_) => self.carry_out(&whom, time).await,
+            Whom::Network(_) | Whom::Stream(_) => {
+                self.refuse(&whom, time);
+                self.disconnect(&whom, time).await
+            }
             Whom::Key(_) => Vec::new(),
         };
         info!(what, clients = closed.len(), "disconnected by an operator");
         let told = match whom {
             // Nobody else publishes it.
-            Whom::Stream(_) if !closed.is_empty() => self.refuse_everywhere(&closed, time).await,
+            Whom::Stream(_) if !closed.is_empty() => {
+                self.refuse_everywhere(closed.iter().flatten(), time).await
+            }
             Whom::Stream(_) | Whom::Network(_) | Whom::Key(_) => {
                 self.tell_origins(what.to_owned(), time, false).await
             }
@@ -103,47 +108,58 @@ impl Status {
         }
     }
 
-    /// Carries out a ban that an origin reports. One from before this edge started closes no streams.
-    pub(crate) async fn enforce(&self, ban: &AccessBan, time: Duration, is_old: bool) {
-        let (whom, keeps_others) = (&ban.whom, ban.newcomers_only);
-        let ban = Whom::of(whom);
-        if is_old && (time.is_zero() || matches!(ban, Whom::Stream(_))) {
+    /// Carries out a ban that an origin reports. New requests are refused when this returns. A ban from before this edge
+    /// started closes no streams.
+    pub(crate) fn enforce(&self, ban: AccessBan, time: Duration, is_old: bool) {
+        let whom = Whom::of(&ban.whom);
+        if is_old && (time.is_zero() || matches!(whom, Whom::Stream(_))) {
             return;
         }
-        if let (Whom::Network(network), true) = (&ban, keeps_others) {
-            return self.access.keep_out([*network], Instant::now() + time);
-        }
-        let closed = self.carry_out(&ban, time).await;
-        if closed.is_empty() {
+        self.refuse(&whom, time);
+        if ban.newcomers_only && matches!(whom, Whom::Network(_)) {
             return;
         }
-        info!(whom, clients = closed.len(), "disconnected by an operator");
-        if let Whom::Stream(_) = ban
-            && let Err(Refused { why, .. }) = self.refuse_everywhere(&closed, time).await
-        {
-            warn!(whom, why, "the other edges were not told of a ban");
+        let status = self.clone();
+        node::task::spawn(async move {
+            let closed = status.disconnect(&whom, time).await;
+            if closed.is_empty() {
+                return;
+            }
+            info!(
+                whom = ban.whom,
+                clients = closed.len(),
+                "disconnected by an operator"
+            );
+            if let Whom::Stream(_) = whom
+                && let Err(Refused { why, .. }) = status
+                    .refuse_everywhere(closed.iter().flatten(), time)
+                    .await
+            {
+                warn!(
+                    whom = ban.whom,
+                    why, "the other edges were not told of a ban"
+                );
+            }
+        });
+    }
+
+    /// Refuses new requests at this edge. Do it before clients are disconnected, since they may come back at once.
+    fn refuse(&self, whom: &Whom, time: Duration) {
+        match whom {
+            Whom::Network(network) if !time.is_zero() => self.gate.ban(*network, time),
+            Whom::Key(name) => self.gate.suspend(name, time.max(KEY_TIME)),
+            Whom::Network(_) | Whom::Stream(_) => {}
         }
     }
 
-    /// Disconnects clients of this edge, and refuses them here. Returns their addresses.
-    async fn carry_out(&self, whom: &Whom, time: Duration) -> Vec<IpAddr> {
-        let until = Instant::now() + time;
-        let target = match whom {
-            Whom::Network(network) => {
-                // Before they are disconnected, since they may come back at once.
-                if !time.is_zero() {
-                    self.access.keep_out([*network], until);
-                }
-                Target::Network(*network)
-            }
+    /// Disconnects clients of this edge. Returns their addresses; a source within the server has none.
+    async fn disconnect(&self, whom: &Whom, time: Duration) -> Vec<Option<IpAddr>> {
+        let target = Arc::new(match whom {
+            Whom::Network(network) => Target::Network(*network),
             Whom::Stream(stream) => Target::Publisher(stream.clone()),
-            Whom::Key(name) => {
-                self.access
-                    .suspend(name, Instant::now() + time.max(KEY_TIME));
-                return Vec::new();
-            }
-        };
-        let target = Arc::new(target);
+            // The gate has ended their grants.
+            Whom::Key(_) => return Vec::new(),
+        });
         let mut closed = Vec::new();
         for reply in self.ask(|reply| Query::Kick {
             target: target.clone(),
@@ -151,19 +167,32 @@ impl Status {
         }) {
             closed.extend(reply.await.unwrap_or_default());
         }
-        if let (Whom::Stream(_), false) = (whom, time.is_zero()) {
-            let networks = closed.iter().map(|address| Network::from(*address));
-            self.access.keep_out(networks, until);
-        }
-        closed
+        let sources = match &*target {
+            Target::Network(network) => {
+                closed.extend(self.gate.kick(*network));
+                0
+            }
+            Target::Publisher(stream) => {
+                for address in &closed {
+                    self.refuse(&Whom::Network((*address).into()), time);
+                }
+                self.ingests.kick(stream)
+            }
+        };
+        let closed = closed.into_iter().map(Some);
+        closed.chain(std::iter::repeat_n(None, sources)).collect()
     }
 
     /// Refuses clients from these addresses at all edges.
-    async fn refuse_everywhere(&self, addresses: &[IpAddr], time: Duration) -> Result<(), Refused> {
+    async fn refuse_everywhere(
+        &self,
+        addresses: impl Iterator<Item = &IpAddr>,
+        time: Duration,
+    ) -> Result<(), Refused> {
         if time.is_zero() {
             return Ok(());
         }
-        for address in addresses.iter().collect::<BTreeSet<_>>() {
+        for address in addresses.collect::<BTreeSet<_>>() {
             self.tell_origins(address.to_string(), time, true).await?;
         }
         Ok(())

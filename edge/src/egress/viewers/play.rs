@@ -12,6 +12,7 @@ use session::{Notice, PlayWindow};
 use super::image::{BURSTS, Burst, Shape, at_time, image, message_kind, shown_at};
 use super::recorded::Recorded;
 use super::stream::{Store, WatchedStream};
+use crate::access::{self, Grant};
 use crate::observe::trace::Watch;
 use crate::transport::rtmfp::Flows;
 use crate::transport::{ByteStream, Pages, Transport};
@@ -21,6 +22,8 @@ pub(crate) struct Play {
     /// The message stream.
     id: StreamId,
     stream: Rc<WatchedStream>,
+    /// The session reviews a grant for as long as it is kept.
+    _grant: Grant<access::Play>,
     view: View,
     is_paused: bool,
     /// Milliseconds of media to play, and the time of the first frame.
@@ -88,7 +91,7 @@ impl Play {
     /// A play on the message stream `id`, which joins at most `join_age` behind the live point.
     pub(crate) fn new(
         id: StreamId,
-        stream: Rc<WatchedStream>,
+        (stream, grant): (Rc<WatchedStream>, Grant<access::Play>),
         window: PlayWindow,
         join_age: Duration,
     ) -> Self {
@@ -103,6 +106,7 @@ impl Play {
         Self {
             id,
             stream,
+            _grant: grant,
             view: View::join_within(join_ms),
             is_paused: false,
             length,
@@ -136,6 +140,7 @@ impl Play {
         Ok(Self {
             id,
             stream,
+            _grant: recording.grant().clone(),
             view,
             is_paused: false,
             length: None,
@@ -583,6 +588,7 @@ mod tests {
         let key = StreamKey::at_path(model::VhostName::default_vhost(), "live/a").unwrap();
         let (streams, _requests) = crate::cluster::streams::channel();
         let subscription = streams.subscribe(key.clone(), std::sync::Arc::new(Ignored), None);
+        let grant = Grant::play_as_server(key.clone());
         let stream = Rc::new(WatchedStream::new(key, WatchId(1), subscription));
         let window = PlayWindow {
             start: PlayStart::Live,
@@ -590,7 +596,7 @@ mod tests {
             is_transition: false,
         };
         let join_age = Duration::from_millis(media::limits::JOIN_MS.into());
-        let mut play = Play::new(StreamId(1), stream.clone(), window, join_age);
+        let mut play = Play::new(StreamId(1), (stream.clone(), grant), window, join_age);
         let mut depending = |seconds| {
             stream.attach(film(seconds), None);
             let mut depending = Vec::new();

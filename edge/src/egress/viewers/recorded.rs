@@ -11,6 +11,7 @@ use rtmp::{Message, StreamId};
 
 use super::image::{message_kind, shown_at};
 use super::stream::WatchedStream;
+use crate::access::{Grant, Play};
 use crate::cluster::library::Found;
 use crate::transport::Transport;
 
@@ -18,7 +19,7 @@ use crate::transport::Transport;
 pub(crate) struct Recorded {
     /// The message stream.
     id: StreamId,
-    key: StreamKey,
+    grant: Grant<Play>,
     player: Player,
     /// Those that follow.
     queue: VecDeque<Queued>,
@@ -51,7 +52,7 @@ pub(crate) struct Recorded {
 }
 
 struct Queued {
-    key: StreamKey,
+    grant: Grant<Play>,
     found: Found,
     wanted: Wanted,
     /// The client's time goes on as if it was the same recording (`play2`).
@@ -65,11 +66,11 @@ pub(crate) enum Step {
     /// More can be written when the client has room.
     Written,
     /// The library must load this piece.
-    Load(StreamKey, Piece),
+    Load(Grant<Play>, Piece),
     /// The library must be asked whether the recording has grown.
-    Grow(StreamKey),
+    Grow(Grant<Play>),
     /// The library must be asked at once: the recording has grown.
-    Renew(StreamKey),
+    Renew(Grant<Play>),
     /// The next recording of the playlist begins.
     Switched,
     /// What the client asked for with `play2` begins.
@@ -85,10 +86,10 @@ const BURST_BYTES: usize = 128 * 1024;
 
 impl Recorded {
     /// A play on the message stream `id`.
-    pub(crate) fn new(id: StreamId, key: StreamKey, found: Found, wanted: Wanted) -> Self {
+    pub(crate) fn new(id: StreamId, grant: Grant<Play>, found: Found, wanted: Wanted) -> Self {
         Self {
             id,
-            key,
+            grant,
             is_live: found.is_live && wanted.length_ms.is_none(),
             is_live_wanted: wanted.length_ms.is_none(),
             live: None,
@@ -108,6 +109,11 @@ impl Recorded {
         }
     }
 
+    /// The grant of the recording that is played now.
+    pub(super) const fn grant(&self) -> &Grant<Play> {
+        &self.grant
+    }
+
     /// When there will be more to write.
     pub(crate) const fn deadline(&self) -> Option<Instant> {
         self.waits_until
@@ -116,9 +122,9 @@ impl Recorded {
     // ----- the client
 
     /// A recording follows.
-    pub(crate) fn append(&mut self, key: StreamKey, found: Found, wanted: Wanted) {
+    pub(crate) fn append(&mut self, grant: Grant<Play>, found: Found, wanted: Wanted) {
         self.queue.push_back(Queued {
-            key,
+            grant,
             found,
             wanted,
             is_transition: false,
@@ -127,7 +133,7 @@ impl Recorded {
     }
 
     /// Another recording of the same content follows with its next piece, which begins with a key frame (`play2`).
-    pub(crate) fn switch_to(&mut self, key: StreamKey, found: Found) {
+    pub(crate) fn switch_to(&mut self, grant: Grant<Play>, found: Found) {
         if self.queue.front().is_some_and(|next| next.is_transition) {
             self.queue.pop_front();
         }
@@ -142,7 +148,7 @@ impl Recorded {
             length_ms: None,
         };
         self.queue.push_front(Queued {
-            key,
+            grant,
             found,
             wanted,
             is_transition: true,
@@ -203,8 +209,8 @@ impl Recorded {
     // ----- the live stream
 
     /// The stream that the client could get live, since it has everything that is recorded.
-    pub(crate) fn has_caught_up(&self) -> Option<&StreamKey> {
-        (self.is_live && self.queue.is_empty() && self.reached.is_some()).then_some(&self.key)
+    pub(crate) fn has_caught_up(&self) -> Option<&Grant<Play>> {
+        (self.is_live && self.queue.is_empty() && self.reached.is_some()).then_some(&self.grant)
     }
 
     /// The live stream that it waits for.
@@ -258,7 +264,7 @@ impl Recorded {
         piece: &Piece,
         content: Option<std::sync::Arc<recording::Content>>,
     ) {
-        if self.key == *key {
+        if self.grant.stream() == key {
             self.is_asking = false;
             self.player.handle_content(piece, content);
         }
@@ -266,7 +272,7 @@ impl Recorded {
 
     /// The library knows what the recording has now.
     pub(crate) fn handle_found(&mut self, key: &StreamKey, found: Found) {
-        if self.key == *key {
+        if self.grant.stream() == key {
             self.is_asking = false;
             self.is_live = found.is_live && self.is_live_wanted;
             self.player.handle_timeline(found.newest, found.is_growing);
@@ -352,18 +358,18 @@ impl Recorded {
             Next::Frame(..) => Step::Written,
             Next::Load(piece) => {
                 self.is_asking = true;
-                Step::Load(self.key.clone(), piece)
+                Step::Load(self.grant.clone(), piece)
             }
             Next::Grow => {
                 self.is_asking = true;
                 let reached = self.player.reached();
                 let time = |(at, place): (_, u64)| (at, MediaTime(place.wrapping_add(self.shift)));
                 self.reached = reached.map(time).or(self.reached);
-                Step::Grow(self.key.clone())
+                Step::Grow(self.grant.clone())
             }
             Next::Renew => {
                 self.is_asking = true;
-                Step::Renew(self.key.clone())
+                Step::Renew(self.grant.clone())
             }
             Next::Wait(until) => {
                 self.waits_until = Some(until);
@@ -378,7 +384,7 @@ impl Recorded {
         let (ms, bytes) = self.player.played();
         let played = (self.before.0 + ms, self.before.1 + bytes);
         let Some(Queued {
-            key,
+            grant,
             found,
             wanted,
             is_transition,
@@ -388,7 +394,7 @@ impl Recorded {
             return Step::Complete(played.0, played.1);
         };
         self.before = played;
-        self.key = key;
+        self.grant = grant;
         self.is_live_wanted = wanted.length_ms.is_none();
         self.is_live = found.is_live && self.is_live_wanted;
         self.reached = None;

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, Path};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::extract::Path;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
-use node::health::ClientAddr;
 use serde_json::{Value, json};
+
+use crate::http::sender::{Sender, Senders};
 
 /// What visitors on the edge's own machine may do to a cluster for trials.
 #[derive(Clone)]
@@ -27,13 +28,10 @@ impl Trials {
         json!({"edges": edges.collect::<Vec<_>>()})
     }
 
-    pub(super) fn routes(&self) -> Router {
+    pub(super) fn routes(&self) -> Router<Senders> {
         let kill = self.kill.clone();
-        let answer = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>,
-                           Path(origin): Path<String>,
-                           uri: Uri,
-                           headers: HeaderMap| {
-            let answer = match client.ip().to_canonical().is_loopback() && is_own(&uri, &headers) {
+        let answer = move |sender: Sender, Path(origin): Path<String>| {
+            let answer = match sender.is_own_page() {
                 false => (StatusCode::FORBIDDEN, "only the console may do this\n"),
                 true if kill(&origin) => (StatusCode::OK, "killed\n"),
                 true => (StatusCode::NOT_FOUND, "no such origin is running\n"),
@@ -41,48 +39,5 @@ impl Trials {
             std::future::ready::<Response>(answer.into_response())
         };
         Router::new().route("/selvage/origins/{name}/kill", post(answer))
-    }
-}
-
-/// Whether a request comes from a page of this edge. Another website could send one, too, but browsers then name that
-/// website in `Origin`; and if its name was made to lead here, that name is in `Host`.
-fn is_own(uri: &Uri, headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    // HTTP/2 has the host in the address.
-    let host = uri.authority().map(axum::http::uri::Authority::as_str);
-    let Some(host) = host.or_else(|| text(header::HOST)) else {
-        return false;
-    };
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let is_near = matches!(name, "localhost" | "127.0.0.1" | "[::1]");
-    let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
-    is_near && origin.is_some_and(|(_, page)| page == host)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_console_can_kill() {
-        let check = |host: &str, origin: &str| {
-            let mut headers = HeaderMap::new();
-            headers.insert(header::HOST, host.parse().unwrap());
-            if !origin.is_empty() {
-                headers.insert(header::ORIGIN, origin.parse().unwrap());
-            }
-            is_own(&Uri::from_static("/selvage/origins/a/kill"), &headers)
-        };
-        assert!(check("127.0.0.1:1935", "http://127.0.0.1:1935"));
-        assert!(check("localhost:1935", "http://localhost:1935"));
-        assert!(check("[::1]:1935", "http://[::1]:1935"));
-        assert!(!check("127.0.0.1:1935", ""), "no page");
-        assert!(!check("127.0.0.1:1935", "null"));
-        assert!(!check("127.0.0.1:1935", "https://evil.example"));
-        assert!(!check("127.0.0.1:1935", "http://127.0.0.1:8000"));
-        assert!(!check("evil.example:1935", "http://evil.example:1935"));
     }
 }

@@ -9,16 +9,17 @@ use tracing::debug;
 
 use super::membership::Membership;
 use super::pace::Pace;
+use crate::access::Grant;
 use crate::config::Exchange;
 use crate::egress::{Next, Reader, Readers};
 
 /// The stream, as it is fed into a group. After another edge it begins some seconds ago, so that members miss nothing: they
 /// leave out what they have had.
 pub(super) fn read(exchange: &Exchange, readers: &Readers, follows: bool) -> Reader {
-    let stream = exchange.stream.clone();
+    let grant = Grant::play_as_server(exchange.stream.clone());
     match follows {
-        true => readers.join_past(stream),
-        false => readers.join(stream),
+        true => readers.join_past(&grant),
+        false => readers.join(&grant),
     }
 }
 
@@ -50,7 +51,7 @@ pub(super) async fn run(
             ended = member.watch() => return ended,
         }
         published.end().await?;
-        reader = readers.join(exchange.stream.clone());
+        reader = read(exchange, readers, false);
     }
 }
 

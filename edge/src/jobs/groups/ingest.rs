@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{
-    Arrival, Connection, Error, Message, NetStream, NetStreamEvents, Options, PlayRequest,
-    PublishMode, Publisher, Scheme, StreamEvent, Target,
+    Arrival, Error, Message, MessageKind, NetStream, NetStreamEvents, PlayRequest, StreamEvent,
 };
-use model::MediaTime;
+use model::{Kind, MediaTime, Unwrapper};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
@@ -16,13 +15,11 @@ use super::figures::Figures;
 use super::membership::Membership;
 use super::pace::Pace;
 use super::past::{Clock, Past, SILENCE_MAX, Shown};
-use super::{Pauses, Setup};
+use super::{Failure, Pauses, Setup};
+use crate::access::Grant;
 use crate::config::Exchange;
 use crate::egress::Reader;
-use crate::transport::tunnel::Tunnels;
-
-/// How long each step of publishing may take. It includes the time until a lost publisher is given up.
-const PATIENCE: Duration = Duration::from_secs(10);
+use crate::ingest::{Options, Over, Source};
 
 /// How long the log may take to give a turn that nobody has.
 const AT_ONCE: Duration = Duration::from_millis(200);
@@ -51,7 +48,9 @@ struct Player {
 
 /// The stream in the cluster.
 struct Published {
-    publisher: Publisher,
+    publisher: Source,
+    /// Extends the 32 bits of the group's times.
+    times: Unwrapper,
     clock: Clock,
     pace: Pace,
 }
@@ -61,7 +60,9 @@ impl Standby {
         Self {
             member: None,
             past: Past::default(),
-            cluster: setup.readers.join_past(exchange.stream.clone()),
+            cluster: setup
+                .readers
+                .join_past(&Grant::play_as_server(exchange.stream.clone())),
             shown: Shown::default(),
         }
     }
@@ -146,19 +147,19 @@ pub(super) async fn run(
     setup: &Setup,
     figures: &Arc<Figures>,
     mut standby: Standby,
-) -> Result<Infallible, Error> {
+) -> Result<Infallible, Failure> {
     let mut published = None;
     if standby.past.is_wanted(&standby.shown, Instant::now()) {
         let publisher = {
-            let publishing = publish(exchange, &setup.tunnels);
+            let publishing = publish(exchange, setup);
             tokio::select! {
                 publisher = publishing => publisher?,
-                ended = standby.follow(exchange, setup, figures) => return ended,
+                ended = standby.follow(exchange, setup, figures) => return Ok(ended?),
             }
         };
         let follow = standby.follow(exchange, setup, figures);
         if let Ok(ended) = timeout(KNOWN_FOR, follow).await {
-            return ended;
+            return Ok(ended?);
         }
         published = Published::resume(publisher, &standby).await?;
     }
@@ -170,15 +171,13 @@ pub(super) async fn run(
     loop {
         let event = tokio::select! {
             event = member.events.next() => event?,
-            ended = idle(&mut published) => return ended,
+            why = ended(&mut published) => return Err(why.into()),
             () = sleep_until(heard + SILENCE_MAX), if published.is_some() => {
                 // Viewers wait for a lost publisher longer than for one that has ended its stream.
-                if let Some(lost) = published.take() {
-                    lost.publisher.close_abruptly();
-                }
+                published = None;
                 continue;
             }
-            ended = member.membership.watch() => return ended,
+            ended = member.membership.watch() => return Ok(ended?),
         };
         heard = Instant::now();
         match of_stream(event) {
@@ -186,7 +185,7 @@ pub(super) async fn run(
                 let to = match &mut published {
                     Some(published) => published,
                     None => {
-                        let publisher = publish(exchange, &setup.tunnels).await?;
+                        let publisher = publish(exchange, setup).await?;
                         sleep(KNOWN_FOR).await;
                         published.insert(Published::begin(publisher))
                     }
@@ -195,7 +194,7 @@ pub(super) async fn run(
             }
             Some(Heard::End) => {
                 if let Some(published) = published.take() {
-                    published.publisher.close().await?;
+                    published.publisher.close().await;
                 }
             }
             None => {}
@@ -204,16 +203,17 @@ pub(super) async fn run(
 }
 
 impl Published {
-    fn begin(publisher: Publisher) -> Self {
+    fn begin(publisher: Source) -> Self {
         Self {
             publisher,
+            times: Unwrapper::default(),
             clock: Clock::default(),
             pace: Pace::default(),
         }
     }
 
     /// Publishes what viewers lack. `None` if the stream has ended there.
-    async fn resume(publisher: Publisher, standby: &Standby) -> Result<Option<Self>, Error> {
+    async fn resume(publisher: Source, standby: &Standby) -> Result<Option<Self>, Over> {
         let mut this = Self::begin(publisher);
         let (clock, messages) = standby.past.after(&standby.shown);
         for message in messages {
@@ -221,26 +221,45 @@ impl Published {
         }
         this.clock = clock;
         if standby.past.has_ended() {
-            this.publisher.close().await?;
+            this.publisher.close().await;
             return Ok(None);
         }
         Ok(Some(this))
     }
 
-    async fn send(&mut self, message: Message) -> Result<(), Error> {
+    async fn send(&mut self, message: Message) -> Result<(), Over> {
         let message = self.clock.set(message);
         self.put(message).await
     }
 
-    async fn put(&mut self, message: Message) -> Result<(), Error> {
+    async fn put(&mut self, message: Message) -> Result<(), Over> {
         let due = self
             .pace
             .due(MediaTime(message.time.into()), Instant::now());
         if let Some(due) = due {
             sleep_until(due).await;
         }
-        let to = &mut self.publisher;
-        to.send(message.kind, message.time, message.payload).await
+        let kind = match message.kind {
+            MessageKind::Audio => Kind::Audio,
+            MessageKind::Video => Kind::Video,
+            MessageKind::DataAmf0 | MessageKind::DataAmf3 => Kind::Data,
+            MessageKind::UserControl
+            | MessageKind::CommandAmf0
+            | MessageKind::CommandAmf3
+            | MessageKind::SharedObjectAmf0
+            | MessageKind::SharedObjectAmf3 => {
+                debug!(kind = ?message.kind, "a message of a group is no media, and is left out");
+                return Ok(());
+            }
+        };
+        match flv::frame(kind, self.times.unwrap(message.time), message.payload) {
+            Ok(Some(frame)) => return self.publisher.push(frame).await,
+            Ok(None) => {}
+            Err(error) => {
+                debug!(%error, "a data message of a group cannot be read, and is left out");
+            }
+        }
+        Ok(())
     }
 }
 
@@ -260,27 +279,15 @@ fn of_stream(event: StreamEvent) -> Option<Heard> {
     }
 }
 
-async fn idle(published: &mut Option<Published>) -> Result<Infallible, Error> {
+async fn ended(published: &mut Option<Published>) -> Over {
     match published {
-        Some(published) => published.publisher.idle().await,
+        Some(published) => published.publisher.ended().await,
         None => std::future::pending().await,
     }
 }
 
-/// Publishes as the scripts of applications do, which is not limited by access rules.
-async fn publish(exchange: &Exchange, tunnels: &Tunnels) -> Result<Publisher, Error> {
-    let target = Target {
-        scheme: Scheme::Rtmp,
-        host: "localhost".to_owned(),
-        port: 1935,
-        app: exchange.app(),
-        stream: String::new(),
-    };
-    let mut options = Options::publisher().with_patience(PATIENCE);
-    fabric::RELAY.clone_into(&mut options.setup.flash_ver);
-    let pipe = tunnels.enter_ours().ok_or(Error::Disconnected)?;
-    let connection = Connection::over(Box::new(pipe), &target, &options).await?;
-    connection
-        .publish(exchange.stream.name.as_str(), PublishMode::Live)
-        .await
+/// The operator has configured the exchange, so access rules do not limit it.
+async fn publish(exchange: &Exchange, setup: &Setup) -> Result<Source, Over> {
+    let grant = Grant::publish_as_server(exchange.stream.clone());
+    setup.ingests.open(grant, Options::default()).await
 }

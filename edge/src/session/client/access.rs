@@ -1,74 +1,43 @@
-//! Whether a client may do what it requests.
+//! Takes the requests of a client to the gate, and closes its connection when one of its grants ends.
 
-use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::Instant;
 
 use access::ask::Question;
-use access::{Network, Refused, Verb};
-use model::{AppInstance, RecordMode, StreamKey};
+use access::gate::{Connecting, Pending};
+use access::{Network, Verb};
+use amf::Value;
+use model::{RecordMode, StreamKey};
 use relay::limits::IN_TRANSIT;
 use rtmp::StreamId;
-use session::{PlayWindow, Refusal, Reply, RequestId};
-use tokio::task::AbortHandle;
+use session::{PlayWindow, Reply, RequestId};
 use tracing::info;
 
-use super::Client;
 use super::requests::LIMITS_LOGGED;
-use super::state::{Role, State};
-use crate::access::{Admitted, Allowance, Check, InForce, News, Place};
+use super::state::State;
+use super::{Client, admission};
+use crate::access::{
+    Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Watch,
+};
 use crate::transport::Transport;
 
-/// A request for a stream. What it names may be a key, so it is not logged before it is allowed.
-#[derive(Clone)]
-pub(super) struct Asked {
-    pub(super) wish: Wish,
-    pub(super) key: StreamKey,
-    pub(super) query: String,
-    /// Bits per second that may be published.
-    pub(super) bitrate: Option<u64>,
+/// What the gate has granted a client, and what it has not decided yet.
+#[derive(Default)]
+pub(super) struct Grants {
+    /// `None` until the client has connected.
+    connection: Option<Grant<Connect>>,
+    /// What the client said when it connected, for the webhook.
+    question: Option<Box<Question>>,
+    /// All its grants, with their message streams. Publishes and plays keep them.
+    watched: Vec<(StreamId, Watch)>,
+    /// When a token or key of one of them ends.
+    review_at: Option<Instant>,
+    /// Requests for streams that wait at the gate.
+    asking: BTreeMap<StreamId, RequestId>,
+    /// Requests at the gate, also those that the client has withdrawn.
+    undecided: usize,
 }
-
-/// What the client wants to do with the stream.
-#[derive(Clone, Copy)]
-pub(super) enum Wish {
-    /// And maybe a recording.
-    Publish(Option<RecordMode>),
-    Play(PlayWindow),
-}
-
-/// A request that waits for the back end, or for a place.
-pub(super) struct Asking {
-    request: RequestId,
-    asked: Asked,
-}
-
-/// A stream that the back end has allowed, or that has a place.
-pub(super) struct Allowed {
-    allowance: Option<Allowance>,
-    /// Finds out when it may not go on.
-    checking: Option<AbortHandle>,
-}
-
-impl Allowed {
-    /// It is a publish that is recorded.
-    pub(super) const fn note_recording(&mut self) {
-        if let Some(allowance) = &mut self.allowance {
-            allowance.note_recording();
-        }
-    }
-}
-
-impl Wish {
-    const fn verb(self) -> Verb {
-        match self {
-            Self::Publish(_) => Verb::Publish,
-            Self::Play(_) => Verb::Play,
-        }
-    }
-}
-
-/// The least time until a token's end is checked again.
-const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// Whom an operator disconnects.
 pub(crate) enum Target {
@@ -78,12 +47,53 @@ pub(crate) enum Target {
     Network(Network),
 }
 
+/// A request for a stream. Its name may be a key, so it is not logged.
+struct Asked {
+    request: RequestId,
+    stream: StreamId,
+    verb: Verb,
+    query: String,
+    publish_type: &'static str,
+}
+
+impl Grants {
+    pub(super) const fn review_at(&self) -> Option<Instant> {
+        self.review_at
+    }
+
+    pub(super) fn is_asking(&self) -> bool {
+        !self.asking.is_empty()
+    }
+
+    pub(super) const fn undecided(&self) -> usize {
+        self.undecided
+    }
+
+    /// The client no longer wants what it has asked for on a message stream.
+    pub(super) fn withdraw(&mut self, stream: StreamId) {
+        self.asking.remove(&stream);
+    }
+
+    /// The grant of the connection.
+    pub(super) const fn connection(&self) -> Option<&Grant<Connect>> {
+        self.connection.as_ref()
+    }
+
+    /// The client, with the query of a stream's name. The session passes on no request before `connect`.
+    fn caller(&self, own: &Client, query: &str) -> Caller {
+        let connected = self.connection.as_ref().map(Grant::caller);
+        let mut caller = connected.unwrap_or_else(|| Caller::new(own.peer, ""));
+        caller.present_query(query);
+        caller
+    }
+}
+
 impl Client {
     /// An operator disconnects clients: closes this one if it is meant. Returns whether it is.
     pub(crate) fn kick(self: &Rc<Self>, target: &Target) -> bool {
         let is_meant = match target {
             Target::Network(network) => network.has(self.peer.ip()),
-            Target::Publisher(stream) => self.state.borrow().publishes(stream),
+            Target::Publisher(stream) => self.state.borrow_mut().is_publisher_of(stream),
         };
         if is_meant {
             self.update(|state, now| {
@@ -94,352 +104,355 @@ impl Client {
         is_meant
     }
 
-    /// Goes on with a request that has waited, unless the client has withdrawn it.
-    fn take_up(
-        self: &Rc<Self>,
-        (request, stream): (RequestId, StreamId),
-        go_on: impl FnOnce(&mut State, Asked, Instant),
-    ) {
-        self.update(|state, now| {
-            state.questions -= 1;
-            let is_it = |asking: &Asking| asking.request == request;
-            if !state.asking.get(&stream).is_some_and(is_it) || state.ending.is_some() {
-                return;
-            }
-            if let Some(Asking { asked, .. }) = state.asking.remove(&stream) {
-                go_on(state, asked, now);
-            }
-        });
-    }
-
-    /// The back end has decided.
-    fn handle_answer(
-        self: &Rc<Self>,
-        (request, stream): (RequestId, StreamId),
-        answer: Result<(StreamKey, Allowance), String>,
-    ) {
-        self.take_up((request, stream), |state, asked, now| match answer {
-            Ok((key, allowance)) => {
-                state.go_on(self, (request, stream), Asked { key, ..asked }, now);
-                let checking = allowance.check().map(|check| self.check(stream, check));
-                let allowed = Allowed {
-                    allowance: Some(allowance),
-                    checking,
-                };
-                state.allowed.insert(stream, allowed);
-            }
-            Err(why) => state.refuse(self, request, asked.wish.verb(), why, now),
-        });
-    }
-
-    /// There is a place for a stream, or none.
-    fn handle_place(
-        self: &Rc<Self>,
-        (request, stream): (RequestId, StreamId),
-        place: Result<Place, String>,
-    ) {
-        self.take_up((request, stream), |state, asked, now| match place {
-            Ok(place) => {
-                state.go_on(self, (request, stream), asked, now);
-                let allowed = Allowed {
-                    allowance: None,
-                    checking: Some(self.keep(place)),
-                };
-                state.allowed.insert(stream, allowed);
-            }
-            Err(why) => state.refuse(self, request, asked.wish.verb(), why, now),
-        });
-    }
-
-    /// Keeps a place, until another client wants it and this one is not alive.
-    fn keep(self: &Rc<Self>, mut place: Place) -> AbortHandle {
-        let client = Rc::downgrade(self);
-        let keeping = node::task::spawn_local(async move {
-            loop {
-                let news = place.news().await;
-                let Some(client) = client.upgrade() else {
-                    return;
-                };
-                let why = match news {
-                    News::Challenged if client.is_alive().await => {
-                        place.affirm();
-                        continue;
-                    }
-                    News::Challenged => {
-                        "Another client has this place, because this one is silent."
-                    }
-                    News::Lost => "Another client has this place.",
-                };
-                return client.update(|state, now| state.expel(&client, why.to_owned(), now));
-            }
-        });
-        keeping.abort_handle()
-    }
-
     /// Whether the client gives a sign of life when it is asked for one.
-    async fn is_alive(&self) -> bool {
+    async fn is_alive(this: Weak<Self>) -> bool {
         // What is in transit already says nothing.
         tokio::time::sleep(IN_TRANSIT).await;
-        let heard = self.heard.notified();
+        let Some(this) = this.upgrade() else {
+            return false;
+        };
+        let heard = this.heard.notified();
         tokio::pin!(heard);
         heard.as_mut().enable();
-        self.is_asked.set(true);
-        self.state.borrow_mut().ping();
-        self.wake.notify_one();
-        let patience = self.context.settings.publish.timeout;
-        tokio::time::timeout(patience, heard).await.is_ok()
+        this.is_asked.set(true);
+        this.state.borrow_mut().ping();
+        this.wake.notify_one();
+        let timeout = this.context.settings.ingest.publisher.timeout;
+        tokio::time::timeout(timeout, heard).await.is_ok()
     }
 
-    /// Closes the connection when the back end does not allow a stream any more.
-    fn check(self: &Rc<Self>, stream: StreamId, check: Check) -> AbortHandle {
-        let client = Rc::downgrade(self);
-        let checking = node::task::spawn_local(async move {
-            let media_time = || {
-                let client = client.upgrade();
-                client.map_or(0, |client| client.state.borrow().media_time(stream))
-            };
-            let why = check.refused(media_time).await;
-            if let Some(client) = client.upgrade() {
-                client.update(|state, now| state.expel(&client, why, now));
-            }
-        });
-        checking.abort_handle()
-    }
-}
-
-impl Drop for Allowed {
-    fn drop(&mut self) {
-        if let Some(checking) = &self.checking {
-            checking.abort();
+    /// The client, with everything that it presents in `connect`.
+    fn present(&self, connect: &session::Connect, is_rtmfp: bool) -> Request<Connect> {
+        let settings = &self.context.settings;
+        let is_own_member = is_rtmfp && admission::has_key(connect, &settings.pass);
+        let mut caller = match self.is_ours {
+            true if connect.flash_ver != fabric::RELAY => Caller::script(),
+            true => Caller::server(),
+            false if is_own_member => Caller::server(),
+            false => Caller::new(self.peer, &connect.page_url),
+        };
+        caller.present_query(&connect.query);
+        caller.present_query(connect.tc_url.split_once('?').unwrap_or_default().1);
+        for argument in connect.args.iter().filter_map(Value::as_str) {
+            caller.present_key(argument);
         }
+        let developer_key = settings.developer_key.as_ref().filter(|_| is_rtmfp);
+        if developer_key.is_some() {
+            caller.present_other(&connect.tc_url);
+        }
+        let connecting = Connecting {
+            at: connect.at.clone(),
+            login: connect.query.clone(),
+            // Players do not publish, and do not know these logins.
+            is_encoder: connect.flash_ver.starts_with("FMLE/"),
+            has_developer_key: developer_key.map(|key| admission::has_key(connect, key)),
+        };
+        Request::connect(caller, connecting)
     }
 }
 
 impl State {
-    /// Goes on with a request for a stream if the access rules allow it. Otherwise the back end is asked, if
-    /// there is one, or the request is refused.
-    pub(super) fn admit(
+    // ----- connect
+
+    pub(super) fn admit_connection(
+        &mut self,
+        own: &Rc<Client>,
+        request: RequestId,
+        connect: Box<session::Connect>,
+        now: Instant,
+    ) {
+        let asked = own.present(&connect, matches!(self.transport, Transport::Flows(_)));
+        let progress = own.context.settings.gate.admit(asked);
+        self.go_on_connecting(own, (request, connect), progress, now);
+    }
+
+    /// The script of the application has accepted the client.
+    pub(super) fn resume_connection(
+        &mut self,
+        own: &Rc<Client>,
+        asked: (RequestId, Box<session::Connect>),
+        pending: Pending<Connect>,
+        now: Instant,
+    ) {
+        let progress = own.context.settings.gate.resume_connection(pending);
+        self.go_on_connecting(own, asked, progress, now);
+    }
+
+    fn go_on_connecting(
+        &mut self,
+        own: &Rc<Client>,
+        (request, connect): (RequestId, Box<session::Connect>),
+        progress: Progress<Connect>,
+        now: Instant,
+    ) {
+        match progress {
+            Progress::Decided(Ok(grant)) => {
+                self.watch_grant(own, StreamId::CONNECTION, &grant);
+                self.grants.connection = Some(grant.clone());
+                self.grants.question = Some(Box::new(question(own, &connect)));
+                self.accept(own, request, &connect, &grant, now);
+            }
+            Progress::Decided(Err(refusal)) => {
+                let (client, peer) = (own.number, own.peer);
+                match refusal.cause {
+                    Cause::Challenge => {}
+                    Cause::Banned => {
+                        info!(client, %peer, "refused by access.refuse or an operator");
+                    }
+                    Cause::NoLogin => {
+                        info!(client, %peer, "access refused: wrong user or password");
+                    }
+                    Cause::TooOften | Cause::Denied | Cause::Quota | Cause::Unavailable => {
+                        info!(client, %peer, why = refusal.text, "access refused");
+                    }
+                }
+                let refusal = session::Refusal::Rejected {
+                    description: refusal.text,
+                    application: Value::Undefined,
+                };
+                self.reply(request, Reply::Refuse(refusal), now);
+            }
+            Progress::Undecided(undecided) => match undecided.into_script() {
+                Ok(pending) => self.enter_application(own, request, connect, pending),
+                Err(undecided) => {
+                    let client = own.clone();
+                    node::task::spawn_local(async move {
+                        let progress = client.context.settings.gate.wait(undecided).await;
+                        client.update(|state, now| {
+                            if state.ending.is_none() {
+                                state.go_on_connecting(&client, (request, connect), progress, now);
+                            }
+                        });
+                    });
+                }
+            },
+        }
+    }
+
+    // ----- streams
+
+    pub(super) fn admit_publish(
         &mut self,
         own: &Rc<Client>,
         (request, stream): (RequestId, StreamId),
-        mut asked: Asked,
+        (key, query): (StreamKey, String),
+        record: Option<RecordMode>,
         now: Instant,
     ) {
-        self.admitted.remove(&stream);
-        if asked.key.at.app.as_str() == recording::film::APP {
-            // Some players encode what is not allowed in addresses. Access rules are about the plain name.
-            asked.key = asked.key.decoded().unwrap_or(asked.key);
-        }
-        if own.is_ours {
-            return self.go_on(own, (request, stream), asked, now);
-        }
-        let rules = own.context.settings.access.now();
-        let (verb, address) = (asked.wish.verb(), own.peer.ip());
-        let rate = &own.context.settings.publish_rate;
-        if verb == Verb::Publish && !rate.take(address, now) {
-            let why = "This address asks to publish too often: try again in a second.";
-            return self.refuse(own, request, verb, why.to_owned(), now);
-        }
-        let (key, path) = (asked.key.clone(), asked.key.path());
-        let why = match self
-            .presented
-            .admit(&rules, (verb, address), key, &asked.query)
-        {
-            Ok((public, terms)) => {
-                let admitted = Admitted {
-                    verb,
-                    key: asked.key,
-                    query: asked.query.clone(),
-                    has_key: self.presented.has_issued_key(&rules, &path, &asked.query),
-                    public: public.clone(),
-                    until: terms.left.map(|left| now + left),
-                };
-                self.admitted.insert(stream, admitted);
-                let asked = Asked {
-                    key: public,
-                    bitrate: terms.bitrate,
-                    ..asked
-                };
-                let Some(wanted) = terms.at_once else {
-                    return self.go_on(own, (request, stream), asked, now);
-                };
-                self.wait(stream, Asking { request, asked });
-                let (client, places) = (own.clone(), own.context.settings.access.places().clone());
-                node::task::spawn_local(async move {
-                    let place = places.take_in_time(&wanted).await;
-                    client.handle_place((request, stream), place);
-                });
-                return;
-            }
-            Err(why) => why,
+        let wanted = Request::publish(self.grants.caller(own, &query), key);
+        let asked = Asked {
+            request,
+            stream,
+            verb: Verb::Publish,
+            query: query.clone(),
+            publish_type: super::application::publish_type(record),
         };
-        let Some(back_end) = rules.back_end(verb).cloned() else {
-            return self.refuse(own, request, verb, why.to_string(), now);
-        };
-        let question = Question {
-            client: own.number,
-            port: own.peer.port(),
-            protocol: own.protocol.name(),
-            query: asked.query.clone(),
-            ..self.presented.question(verb, address)
-        };
-        let key = asked.key.clone();
-        self.wait(stream, Asking { request, asked });
-        let client = own.clone();
-        node::task::spawn_local(async move {
-            let answer = back_end.ask(key, question).await;
-            client.handle_answer((request, stream), answer);
+        self.admit(own, wanted, asked, now, move |state, own, grant, now| {
+            state.publish(own, (request, stream), grant, (query, record), now);
         });
     }
 
-    /// A request waits for an answer.
-    fn wait(&mut self, stream: StreamId, asking: Asking) {
-        // The client may have had another stream, whose place is free now.
-        self.allowed.remove(&stream);
-        self.asking.insert(stream, asking);
-        self.questions += 1;
-    }
-
-    fn go_on(
+    pub(super) fn admit_play(
         &mut self,
         own: &Rc<Client>,
         (request, stream): (RequestId, StreamId),
+        (key, query): (StreamKey, String),
+        window: PlayWindow,
+        now: Instant,
+    ) {
+        let wanted = Request::play(self.grants.caller(own, &query), key);
+        let asked = Asked {
+            request,
+            stream,
+            verb: Verb::Play,
+            query,
+            publish_type: super::application::publish_type(None),
+        };
+        self.admit(own, wanted, asked, now, move |state, own, grant, now| {
+            state.note_stream(stream, grant.stream());
+            state.play(own, (request, stream), grant, window, now);
+        });
+    }
+
+    /// The grant for a question about a stream, if the client has it without the webhook and without a slot.
+    pub(super) fn playable(
+        &self,
+        own: &Client,
+        key: StreamKey,
+        query: &str,
+    ) -> Option<Grant<Play>> {
+        let caller = self.grants.caller(own, query);
+        own.context.settings.gate.playable(caller, [&key]).pop()
+    }
+
+    /// Calls `go_on` if the gate grants a request, and the client has not withdrawn it by then.
+    fn admit<A: 'static>(
+        &mut self,
+        own: &Rc<Client>,
+        wanted: Request<A>,
         asked: Asked,
         now: Instant,
+        go_on: impl FnOnce(&mut Self, &Rc<Client>, Grant<A>, Instant) + 'static,
     ) {
-        self.allowed.remove(&stream);
-        self.note_stream(stream, &asked.key);
-        let Asked {
-            wish,
-            key,
-            query,
-            bitrate,
-        } = asked;
-        match wish {
-            Wish::Publish(record) => {
-                self.publish(own, (request, stream), (key, record), &query, now);
-                if let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) {
-                    publish.limit(bitrate);
-                }
+        let (request, stream, verb) = (asked.request, asked.stream, asked.verb);
+        let finish = move |state: &mut Self, own: &Rc<Client>, decided, now| match decided {
+            Ok(grant) => {
+                state.watch_grant(own, stream, &grant);
+                go_on(state, own, grant, now);
             }
-            Wish::Play(window) => self.play(own, (request, stream), &key, window, now),
-        }
-    }
-
-    fn refuse(
-        &mut self,
-        own: &Rc<Client>,
-        request: RequestId,
-        verb: Verb,
-        why: String,
-        now: Instant,
-    ) {
-        let mut phase = self.spans.begin(match verb {
-            Verb::Publish => "publish",
-            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => "play",
-        });
-        phase.fail(why.clone());
-        if self.limits_logged < LIMITS_LOGGED {
-            self.limits_logged += 1;
-            let hint = own.context.settings.access.now().hint(verb);
-            info!(client = own.number, peer = %own.peer, %verb, why, hint, "access refused");
-        }
-        let refusal = Refusal::Failed { description: why };
-        self.refuse_slowly(own, request, refusal, now);
-    }
-
-    /// Refuses a request. If many from this address were refused, the answer takes longer.
-    pub(super) fn refuse_slowly(
-        &mut self,
-        own: &Rc<Client>,
-        request: RequestId,
-        refusal: Refusal,
-        now: Instant,
-    ) {
-        let delay = own.context.settings.access.delay(own.peer.ip(), now);
-        if delay.is_zero() {
-            return self.reply(request, Reply::Refuse(refusal), now);
-        }
-        self.questions += 1;
-        let client = own.clone();
+            Err(refusal) => state.refuse(own, request, verb, refusal, now),
+        };
+        let undecided = match own.context.settings.gate.admit(wanted) {
+            Progress::Decided(decided) => return finish(self, own, decided, now),
+            Progress::Undecided(undecided) => undecided,
+        };
+        let (client, details) = (own.clone(), self.details(own, asked));
+        self.grants.asking.insert(stream, request);
+        self.grants.undecided += 1;
         node::task::spawn_local(async move {
-            tokio::time::sleep(delay).await;
+            let decided = client
+                .context
+                .settings
+                .gate
+                .decide(undecided, details)
+                .await;
             client.update(|state, now| {
-                state.questions -= 1;
-                if state.ending.is_none() {
-                    // The client may have given up.
-                    let _ = state
-                        .session
-                        .handle_reply(request, Reply::Refuse(refusal), now);
+                state.grants.undecided -= 1;
+                if state.ending.is_none() && state.grants.asking.get(&stream) == Some(&request) {
+                    state.grants.withdraw(stream);
+                    finish(state, &client, decided, now);
                 }
             });
         });
     }
 
-    /// Other access rules are in force: closes the connection if they do not allow what it does.
-    pub(super) fn check_access(&mut self, own: &Rc<Client>, now: Instant) {
-        let Some(at) = self
-            .objects
-            .at()
-            .cloned()
-            .filter(|_| !own.is_ours && !own.is_own_member.get())
-        else {
-            return;
-        };
-        let policy = own.context.settings.access.now();
-        let address = own.peer.ip();
-        if policy.refuses(address) {
-            return self.expel(
-                own,
-                "Clients from this address are refused.".to_owned(),
-                now,
-            );
-        }
-        self.limit_objects(own, &policy, &at);
-        if let Transport::Flows(flows) = &self.transport
-            && self.presented.may_peer(&policy, address, &at).is_err()
-        {
-            flows.unlist();
-        }
-        self.admitted
-            .retain(|stream, _| self.streams.contains_key(stream));
-        let mut refused = None;
-        for it in self.admitted.values_mut() {
-            let asked = (it.verb, address);
-            match self
-                .presented
-                .admit(&policy, asked, it.key.clone(), &it.query)
-            {
-                // Its key stands for another name now, or for none.
-                Ok((public, _)) if public != it.public => {
-                    refused = Some(Refused::WrongKey(it.verb));
-                }
-                // The system's clock may have been set.
-                Ok((_, terms)) => {
-                    it.until = terms.left.map(|left| now + left.max(RECHECK_AFTER));
-                }
-                // A new back end decides about newcomers.
-                Err(_) if !policy.governs(it.verb) && !it.has_key => {}
-                Err(why) => refused = Some(why),
-            }
-        }
-        if let Some(why) = refused {
-            self.expel(own, why.to_string(), now);
+    fn details(&self, own: &Client, asked: Asked) -> Details {
+        let connected = self.grants.question.as_deref().cloned();
+        let connected = connected.unwrap_or_else(|| Question::new(asked.verb, own.peer.ip()));
+        let mut replaced = self
+            .grants
+            .watched
+            .iter()
+            .filter(|(of, _)| *of == asked.stream);
+        Details {
+            uri: connected.tc_url.clone(),
+            slot: replaced.find_map(|(_, watch)| watch.slot()),
+            question: Question {
+                verb: asked.verb,
+                query: asked.query,
+                publish_type: asked.publish_type,
+                ..connected
+            },
         }
     }
 
-    /// Limits the client to the objects that the access rules grant.
-    pub(super) fn limit_objects(&mut self, own: &Client, policy: &InForce, at: &AppInstance) {
-        let folders = |verb| {
-            let asked = (verb, own.peer.ip());
-            self.presented.folders(policy, asked, at)
+    fn refuse(
+        &mut self,
+        own: &Client,
+        request: RequestId,
+        verb: Verb,
+        refusal: Refusal,
+        now: Instant,
+    ) {
+        let why = refusal.text;
+        let mut phase = self.spans.begin(if verb == Verb::Publish {
+            "publish"
+        } else {
+            "play"
+        });
+        phase.fail(why.clone());
+        if self.limits_logged < LIMITS_LOGGED {
+            self.limits_logged += 1;
+            let hint = own
+                .context
+                .settings
+                .gate
+                .hint(verb)
+                .filter(|_| refusal.cause == Cause::Denied);
+            info!(client = own.number, peer = %own.peer, %verb, why, hint, "access refused");
+        }
+        let refusal = session::Refusal::Failed { description: why };
+        self.reply(request, Reply::Refuse(refusal), now);
+    }
+
+    // ----- the ends of grants
+
+    fn watch_grant<A: 'static>(&mut self, own: &Rc<Client>, stream: StreamId, grant: &Grant<A>) {
+        let (grants, watch) = (&mut self.grants, grant.watch());
+        let ends = [
+            grants.review_at,
+            watch.review_at(&own.context.settings.gate),
+        ];
+        grants.review_at = ends.into_iter().flatten().min();
+        grants.watched.retain(|(_, watch)| watch.is_kept());
+        grants.watched.push((stream, watch));
+
+        let [asked, timed, client] = [(); 3].map(|()| Rc::downgrade(own));
+        let is_alive = move || Client::is_alive(asked.clone());
+        let media_time = move || {
+            timed
+                .upgrade()
+                .map_or(0, |it| it.state.borrow().media_time(stream))
         };
-        let (read, write) = (folders(Verb::Read), folders(Verb::Write));
+        if let Some(ended) = grant.conditions(is_alive, media_time) {
+            let task = node::task::spawn_local(async move {
+                let why = ended.await.text;
+                if let Some(client) = client.upgrade() {
+                    client.update(|state, now| state.expel(&client, why, now));
+                }
+            });
+            grant.own_task(task.abort_handle());
+        }
+    }
+
+    /// Rules, keys or bans have changed, or a token has ended: closes the connection if it does what it may not.
+    pub(super) fn review_grants(&mut self, own: &Rc<Client>, now: Instant) {
+        let gate = &own.context.settings.gate;
+        let watched = || self.grants.watched.iter().map(|(_, watch)| watch);
+        let reviewed = watched().try_for_each(|watch| watch.review(gate));
+        let review_at = watched().filter_map(|watch| watch.review_at(gate)).min();
+        self.grants.review_at = review_at.filter(|_| reviewed.is_ok());
+        if let Err(refusal) = reviewed {
+            return self.expel(own, refusal.text, now);
+        }
+        let Some(grant) = self.grants.connection.clone() else {
+            return;
+        };
+        if let Transport::Flows(flows) = &self.transport
+            && grant.may_peer().is_err()
+        {
+            flows.unlist();
+        }
+        self.limit_objects(own, &grant);
+        if !self
+            .objects
+            .read()
+            .all(|name| grant.may_go_on_reading(name))
+        {
+            let why = "The key or token does not allow to read this shared object any more.";
+            self.expel(own, why.to_owned(), now);
+        }
+    }
+
+    /// Limits the client to the objects of its grant.
+    pub(super) fn limit_objects(&mut self, own: &Client, grant: &Grant<Connect>) {
         let objects = &own.context.settings.objects;
-        let (read, write) = self.application.narrow(
-            read.unwrap_or_else(|| objects.read.clone()),
-            write.unwrap_or_else(|| objects.write.clone()),
-        );
+        let read = grant.folders(Verb::Read, &objects.read);
+        let write = grant.folders(Verb::Write, &objects.write);
         self.session.set_object_access(read, write);
+    }
+}
+
+/// What the webhook is told about a connection.
+fn question(own: &Client, connect: &session::Connect) -> Question {
+    Question {
+        client: own.number,
+        port: own.peer.address.port(),
+        protocol: own.protocol.name(),
+        tc_url: connect.tc_url.clone(),
+        page_url: connect.page_url.clone(),
+        swf_url: connect.swf_url.clone(),
+        flash_ver: connect.flash_ver.clone(),
+        ..Question::new(Verb::Play, own.peer.ip())
     }
 }

@@ -2,7 +2,7 @@
 
 use amf::Value;
 use node::config::Secret;
-use session::{Connect, Refusal};
+use session::Connect;
 
 /// Whether a client presents the key: as a string argument of `connect`, as a segment of its URL's path, or
 /// as `developerKey` in a query.
@@ -13,21 +13,12 @@ pub(super) fn has_key(connect: &Connect, key: &Secret) -> bool {
     // The host ends at the first slash.
     let segments = path.split('/').skip(1);
     let arguments = connect.args.iter().filter_map(Value::as_str);
-    let pairs = query.split('&').chain(connect.query.split('&'));
-    let values = pairs.filter_map(|pair| pair.strip_prefix("developerKey="));
+    let values = [query, &connect.query].map(|query| model::url::values(query, "developerKey"));
     // All candidates are compared, so that the time reveals nothing.
     arguments
         .chain(segments)
-        .chain(values)
+        .chain(values.into_iter().flatten())
         .fold(false, |found, text| key.is(text.as_bytes()) | found)
-}
-
-/// The status for a client without the key.
-pub(super) fn refusal() -> Refusal {
-    Refusal::Rejected {
-        description: "A developer key of this server is needed.".to_owned(),
-        application: Value::Undefined,
-    }
 }
 
 #[cfg(test)]

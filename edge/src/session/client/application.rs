@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
 
+use access::gate::{Pending, ScriptAccess};
 use amf::Value;
 use bytes::Bytes;
 use fabric::v1::{Answer, Call, to_app};
@@ -17,9 +18,6 @@ use super::state::State;
 use crate::cluster::apps::{Entering, Folders, Request, Wish};
 use crate::observe::metrics::Protocol;
 use crate::transport::Transport;
-
-/// The `flashVer` of connections with which applications publish and play.
-const RELAY: &str = fabric::RELAY;
 
 /// Calls of scripts have greater numbers than this, which the client's own calls do not reach: some clients take a call with
 /// the number of one of theirs for its answer.
@@ -38,6 +36,7 @@ pub(super) enum Application {
     Asked {
         request: RequestId,
         connect: Box<Connect>,
+        pending: Pending<crate::access::Connect>,
     },
     /// The script has accepted the client.
     Member(Member),
@@ -45,7 +44,6 @@ pub(super) enum Application {
 
 /// A client that a script has accepted.
 pub(super) struct Member {
-    folders: Folders,
     last: u32,
     /// Calls of the script, by the numbers that the client knows.
     calls: BTreeMap<u32, u64>,
@@ -55,48 +53,15 @@ impl Application {
     pub(super) const fn is_some(&self) -> bool {
         !matches!(self, Self::None)
     }
-
-    /// Limits folders of shared objects to those that the script grants.
-    pub(super) fn narrow(
-        &self,
-        read: Vec<String>,
-        write: Vec<String>,
-    ) -> (Vec<String>, Vec<String>) {
-        match self {
-            Self::Member(Member { folders, .. }) => {
-                (narrow(read, &folders.read), narrow(write, &folders.write))
-            }
-            Self::None | Self::Asked { .. } => (read, write),
-        }
-    }
 }
 
-/// The folders that are in both lists. `by` is separated by semicolons.
-fn narrow(folders: Vec<String>, by: &str) -> Vec<String> {
-    let by: Vec<&str> = by
-        .split([';', ','])
-        .map(str::trim)
-        .filter(|folder| !folder.is_empty())
-        .collect();
-    if by.contains(&"/") {
-        return folders;
+/// The mode of a publish, as scripts and webhooks know it.
+pub(super) const fn publish_type(record: Option<RecordMode>) -> &'static str {
+    match record {
+        None => "live",
+        Some(RecordMode::Replace) => "record",
+        Some(RecordMode::Append | RecordMode::AppendWithGap) => "append",
     }
-    let is_within = |inner: &str, outer: &str| {
-        let (inner, outer) = (inner.trim_matches('/'), outer.trim_matches('/'));
-        let rest = inner.strip_prefix(outer);
-        outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    let mut both = Vec::new();
-    for folder in folders.iter().filter(|folder| !folder.is_empty()) {
-        for other in &by {
-            if is_within(other, folder) {
-                both.push((*other).to_owned());
-            } else if is_within(folder, other) {
-                both.push(folder.clone());
-            }
-        }
-    }
-    both
 }
 
 /// The name of a stream as a script knows it: relative to the instance that the client is connected to.
@@ -162,20 +127,6 @@ impl Client {
 }
 
 impl State {
-    /// A script connects. To another application it is a client like any other.
-    pub(super) fn connect_ours(
-        &mut self,
-        own: &Rc<Client>,
-        request: RequestId,
-        connect: Box<Connect>,
-        now: Instant,
-    ) {
-        if connect.flash_ver != RELAY && own.context.apps.has(&connect.at.app) {
-            return self.enter_application(own, request, connect);
-        }
-        self.accept(own, request, &connect, now);
-    }
-
     /// A script wants to join a group. Other clients, and the script's own calls, do not learn the pass.
     pub(super) fn tell_door(&mut self, own: &Client, request: Option<RequestId>, now: Instant) {
         let settings = &own.context.settings;
@@ -197,6 +148,7 @@ impl State {
         own: &Rc<Client>,
         request: RequestId,
         connect: Box<Connect>,
+        pending: Pending<crate::access::Connect>,
     ) {
         let about = own.describe(self.session.client_id(), &connect, &self.transport);
         let entering = Entering {
@@ -206,7 +158,11 @@ impl State {
         };
         let enter = Request::Enter(Box::new(entering));
         own.context.apps.send(own.number, enter);
-        self.application = Application::Asked { request, connect };
+        self.application = Application::Asked {
+            request,
+            connect,
+            pending,
+        };
     }
 
     /// The client is gone.
@@ -308,15 +264,10 @@ impl State {
     ) -> Option<String> {
         let at = self.objects.at().filter(|_| self.application.is_some())?;
         let name = name_at(at, key);
-        let mode = match record {
-            None => "live",
-            Some(RecordMode::Replace) => "record",
-            Some(RecordMode::Append | RecordMode::AppendWithGap) => "append",
-        };
         let published = to_app::Published {
             name: name.clone(),
             query,
-            mode: mode.to_owned(),
+            mode: publish_type(record).to_owned(),
         };
         self.tell_application(own, to_app::Event::Published(published));
         Some(name)
@@ -332,24 +283,27 @@ impl State {
 
     fn handle_wish(&mut self, own: &Rc<Client>, wish: Wish, now: Instant) {
         match wish {
-            Wish::Accept(folders) => {
+            Wish::Accept(Folders { read, write }) => {
                 let member = Application::Member(Member {
-                    folders,
                     last: 0,
                     calls: BTreeMap::new(),
                 });
                 let before = std::mem::replace(&mut self.application, member);
-                if let Application::Asked { request, connect } = before {
-                    self.accept(own, request, &connect, now);
+                if let Application::Asked {
+                    request,
+                    connect,
+                    mut pending,
+                } = before
+                {
+                    let at = connect.at.clone();
+                    pending.handle_script(Ok(ScriptAccess { at, read, write }));
+                    self.resume_connection(own, (request, connect), pending, now);
                 }
             }
-            Wish::Grant(folders) => {
-                if let Application::Member(member) = &mut self.application {
-                    member.folders = folders;
-                    if let Some(at) = self.objects.at().cloned() {
-                        let policy = own.context.settings.access.now();
-                        self.limit_objects(own, &policy, &at);
-                    }
+            Wish::Grant(Folders { read, write }) => {
+                if let Some(grant) = self.grants.connection().cloned() {
+                    grant.handle_script(read, write);
+                    self.limit_objects(own, &grant);
                 }
             }
             Wish::Reject {
@@ -473,26 +427,6 @@ mod tests {
     use model::VhostName;
 
     use super::*;
-
-    fn list(text: &str) -> Vec<String> {
-        text.split_whitespace().map(str::to_owned).collect()
-    }
-
-    #[test]
-    fn a_script_can_only_take_access_away() {
-        for (allowed, by, both) in [
-            ("/", "/", "/"),
-            ("rooms private", "/", "rooms private"),
-            ("/", "rooms/1; lobby", "rooms/1 lobby"),
-            ("rooms", "rooms/1;private", "rooms/1"),
-            ("rooms/1", "/rooms", "rooms/1"),
-            ("roomservice", "rooms", ""),
-            ("/", "", ""),
-            ("", "/", ""),
-        ] {
-            assert_eq!(narrow(list(allowed), by), list(both), "{allowed} by {by}");
-        }
-    }
 
     #[test]
     fn scripts_know_streams_by_their_name_in_the_instance() {

@@ -153,7 +153,7 @@ impl Client {
 
     /// Whether it is the script of an application, which comes from no address.
     const fn is_script(&self) -> bool {
-        self.peer.port() == 0
+        self.is_ours
     }
 
     fn figures(&self) -> ClientFigures {
@@ -165,7 +165,7 @@ impl Client {
             since_ms: figures.since.map_or(0, millis),
             traffic: Some(self.traffic(&state).into()),
             protocol: self.protocol.name().to_owned(),
-            address: self.peer.ip().to_canonical().to_string(),
+            address: self.peer.ip().to_string(),
             agent: figures.agent.clone(),
             referrer: figures.referrer.clone(),
             script: self.is_script(),
@@ -208,7 +208,7 @@ impl State {
         let mut all = Vec::new();
         for (id, role) in &self.streams {
             let role = match role {
-                Role::Publishing(publish) if publish.is_requested() => continue,
+                Role::Publishing(publish) if publish.ingest.is_requested() => continue,
                 Role::Publishing(_) => stream_figures::Role::Publishing,
                 Role::Playing(_) => stream_figures::Role::Playing,
                 Role::Recorded(_) => stream_figures::Role::PlayingRecorded,

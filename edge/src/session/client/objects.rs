@@ -93,6 +93,12 @@ impl Objects {
         !self.uses.is_empty()
     }
 
+    /// The objects that the client reads.
+    pub(super) fn read(&self) -> impl Iterator<Item = &str> {
+        let read = self.uses.iter().filter(|(_, access)| access.read);
+        read.map(|(name, _)| name.as_str())
+    }
+
     /// Whether the replica knows the client.
     pub(super) const fn is_known(&self) -> bool {
         self.is_known
@@ -208,8 +214,6 @@ impl State {
             self.objects.session = session;
             self.objects.is_durable = true;
         }
-        self.session
-            .set_object_access(settings.read.clone(), settings.write.clone());
     }
 
     /// Says once why the client cannot write, if it needs a key by default: its users may not know that.
@@ -218,7 +222,7 @@ impl State {
         if request.access.write || self.objects.is_told || !request.asks.iter().any(is_write) {
             return;
         }
-        let Some(hint) = own.context.settings.access.now().hint(Verb::Write) else {
+        let Some(hint) = own.context.settings.gate.hint(Verb::Write) else {
             return;
         };
         self.objects.is_told = true;

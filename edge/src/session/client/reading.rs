@@ -11,6 +11,7 @@ use node::moderation;
 use tokio::time::{Sleep, sleep_until};
 
 use super::state::{Role, State};
+use crate::session::strangers::Strangers;
 use crate::transport::Transport;
 
 /// The timer of a client that is not read for now. It is kept for the next pause.
@@ -40,6 +41,38 @@ impl State {
         self.transport.poll_read(cx, buffer)
     }
 
+    /// Counts the input that is held for a client who may not publish, after `read` more bytes.
+    ///
+    /// # Errors
+    /// The client holds more than its share. The text is for people.
+    pub(super) fn count_held(
+        &mut self,
+        strangers: &Strangers,
+        read: usize,
+    ) -> Result<(), &'static str> {
+        self.early = if self.grants.is_asking() {
+            self.early + read
+        } else {
+            0
+        };
+        let is_publisher = self
+            .streams
+            .values()
+            .any(|role| matches!(role, Role::Publishing(_)));
+        let held = if is_publisher {
+            0
+        } else {
+            self.early.max(self.transport.unfinished())
+        };
+        let before = std::mem::replace(&mut self.held, held);
+        match before == held || strangers.hold(before, held) {
+            true => Ok(()),
+            false => {
+                Err("The server holds too many unfinished messages of clients that do not publish.")
+            }
+        }
+    }
+
     /// Whether the client only publishes one stream: it makes no calls and no writes that a pause would delay.
     fn is_encoder(&self) -> bool {
         self.streams.len() == 1
@@ -54,7 +87,7 @@ impl State {
         let mut until = None;
         for role in self.streams.values_mut() {
             if let Role::Publishing(publish) = role {
-                until = publish.pause_reading(may_pause, Instant::now());
+                until = publish.ingest.pause_reading(may_pause, Instant::now());
             }
         }
         let Some(until) = until.map(Into::into) else {

@@ -5,7 +5,6 @@ mod transitions;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use access::Verb;
 use amf::Value;
 use model::StreamKey;
 use recording::{Piece, Wanted};
@@ -16,6 +15,7 @@ use tracing::debug;
 use super::Client;
 use super::requests::describe;
 use super::state::{Role, State};
+use crate::access::{Grant, Play};
 use crate::cluster::library::Found;
 use crate::egress::viewers::{Recorded, Step};
 
@@ -33,12 +33,12 @@ impl Client {
     /// Looks for a recording, and calls `go_on` unless the client has withdrawn its request.
     pub(super) fn look_up(
         self: &Rc<Self>,
-        key: &StreamKey,
+        grant: &Grant<Play>,
         go_on: impl FnOnce(&Rc<Self>, &mut State, Found, Instant) + 'static,
     ) {
-        let (client, key) = (self.clone(), key.clone());
+        let (client, grant) = (self.clone(), grant.clone());
         node::task::spawn_local(async move {
-            let found = client.context.settings.library.find_newest(&key).await;
+            let found = client.context.settings.recordings.find_newest(&grant).await;
             client.update(|state, now| {
                 if state.ending.is_none() {
                     go_on(&client, state, found, now);
@@ -48,35 +48,35 @@ impl Client {
     }
 
     /// A piece that the client plays is needed.
-    fn load(self: &Rc<Self>, id: StreamId, key: StreamKey, piece: Piece) {
+    fn load(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, piece: Piece) {
         let client = Rc::downgrade(self);
-        let library = self.context.settings.library.clone();
+        let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
-            let content = library.load(&key, &piece).await;
+            let content = recordings.load(&grant, &piece).await;
             let Some(client) = client.upgrade() else {
                 return;
             };
             client.update(|state, _| {
                 if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
-                    play.handle_content(&key, &piece, content);
+                    play.handle_content(grant.stream(), &piece, content);
                 }
             });
         });
     }
 
     /// The client has played everything that was recorded, and the recording goes on.
-    fn grow(self: &Rc<Self>, id: StreamId, key: StreamKey, after: Duration) {
+    fn grow(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, after: Duration) {
         let client = Rc::downgrade(self);
-        let library = self.context.settings.library.clone();
+        let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
             tokio::time::sleep(after).await;
-            let found = library.find_newest(&key).await;
+            let found = recordings.find_newest(&grant).await;
             let Some(client) = client.upgrade() else {
                 return;
             };
             client.update(|state, _| {
                 if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
-                    play.handle_found(&key, found);
+                    play.handle_found(grant.stream(), found);
                 }
             });
         });
@@ -91,15 +91,14 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, id): (RequestId, StreamId),
-        key: &StreamKey,
+        grant: Grant<Play>,
         window: PlayWindow,
     ) {
         let mut phase = self.spans.begin("play");
-        describe(own, &mut phase, key);
+        describe(own, &mut phase, grant.stream());
         phase.set("selvage.recorded", true);
         self.searching.insert(request, id);
-        let of = key.clone();
-        own.look_up(key, move |own, state, found, now| {
+        own.look_up(&grant.clone(), move |own, state, found, now| {
             if state.searching.remove(&request).is_none() {
                 // The client has withdrawn it.
                 return;
@@ -107,14 +106,14 @@ impl State {
             let is_nothing = found.timeline.entries().is_empty();
             let wanted = wanted(window);
             match state.streams.get_mut(&id) {
-                Some(Role::Recorded(play)) if !is_nothing => play.append(of, found, wanted),
+                Some(Role::Recorded(play)) if !is_nothing => play.append(grant, found, wanted),
                 None if !is_nothing => {
-                    let play = Recorded::new(id, of, found, wanted);
+                    let play = Recorded::new(id, grant, found, wanted);
                     state.streams.insert(id, Role::Recorded(Box::new(play)));
                 }
                 None if wanted.start_ms == 0 && found.unplayable.is_none() => {
                     drop(phase);
-                    return state.play_live(own, (request, id), &of, window, now);
+                    return state.play_live(own, (request, id), grant, window, now);
                 }
                 Some(_) | None => {
                     let refusal = match found.unplayable {
@@ -124,7 +123,7 @@ impl State {
                         None => Refusal::StreamNotFound,
                     };
                     phase.fail("nothing is recorded");
-                    debug!(client = own.number, stream = %of, "nothing is recorded");
+                    debug!(client = own.number, stream = %grant.stream(), "nothing is recorded");
                     return state.reply(request, Reply::Refuse(refusal), now);
                 }
             }
@@ -138,27 +137,27 @@ impl State {
         &self,
         own: &Rc<Client>,
         id: StreamId,
-        key: &StreamKey,
+        grant: Grant<Play>,
         window: PlayWindow,
     ) {
         let is_waiting = move |state: &Self, key: &StreamKey| match state.streams.get(&id) {
             Some(Role::Playing(play)) => play.stream().key() == key && !play.stream().is_joinable(),
             Some(Role::Recorded(_) | Role::Publishing(_)) | None => false,
         };
-        if !is_waiting(self, key) {
+        if !is_waiting(self, grant.stream()) {
             return;
         }
-        let (client, key) = (Rc::downgrade(own), key.clone());
-        let library = own.context.settings.library.clone();
+        let client = Rc::downgrade(own);
+        let recordings = own.context.settings.recordings.clone();
         node::task::spawn_local(async move {
             let mut patience = LIVE_PATIENCE;
             loop {
                 tokio::time::sleep(patience).await;
-                let waits = |client: Rc<Client>| is_waiting(&client.state.borrow(), &key);
+                let waits = |client: Rc<Client>| is_waiting(&client.state.borrow(), grant.stream());
                 if !client.upgrade().is_some_and(waits) {
                     return;
                 }
-                let found = library.find(&key).await;
+                let found = recordings.find(&grant).await;
                 let Some(client) = client.upgrade() else {
                     return;
                 };
@@ -173,7 +172,7 @@ impl State {
                 }
                 if !found.is_live {
                     return client.update(|state, now| {
-                        state.turn_to_recording(&client, id, (&key, found, window), now);
+                        state.turn_to_recording(&client, id, (grant, found, window), now);
                     });
                 }
                 // The publisher may have left a moment ago.
@@ -199,17 +198,17 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         id: StreamId,
-        (key, found, window): (&StreamKey, Found, PlayWindow),
+        (grant, found, window): (Grant<Play>, Found, PlayWindow),
         now: Instant,
     ) {
         if self.ending.is_some() {
             return;
         }
-        debug!(client = own.number, stream = %key, "not published: playing its recording");
+        debug!(client = own.number, stream = %grant.stream(), "not published: playing its recording");
         if let Some(live) = self.streams.remove(&id) {
             self.drop_role(own, live);
         }
-        let play = Recorded::new(id, key.clone(), found, wanted(window));
+        let play = Recorded::new(id, grant, found, wanted(window));
         self.streams.insert(id, Role::Recorded(Box::new(play)));
         self.session.handle_notice(id, Notice::Recorded, now);
     }
@@ -222,12 +221,10 @@ impl State {
         (key, query): (StreamKey, &str),
         now: Instant,
     ) {
-        let rules = own.context.settings.access.now();
-        let asked = (Verb::Play, own.peer.ip());
-        let Ok((key, _)) = self.presented.admit(&rules, asked, key, query) else {
+        let Some(grant) = self.playable(own, key, query) else {
             return self.reply(request, Reply::Result(Value::Number(0.0)), now);
         };
-        own.look_up(&key, move |_, state, found, now| {
+        own.look_up(&grant, move |_, state, found, now| {
             #[allow(clippy::cast_precision_loss, reason = "it is exact for centuries")]
             let seconds = match found.is_live {
                 true => 0.0,
@@ -243,14 +240,14 @@ impl State {
         match step {
             Step::Written => return true,
             Step::Nothing => {}
-            Step::Load(key, piece) => own.load(id, key, piece),
-            Step::Grow(key) => {
+            Step::Load(grant, piece) => own.load(id, grant, piece),
+            Step::Grow(grant) => {
                 if self.catch_up(own, id) {
                     return true;
                 }
-                own.grow(id, key, GROW_EVERY);
+                own.grow(id, grant, GROW_EVERY);
             }
-            Step::Renew(key) => own.grow(id, key, Duration::ZERO),
+            Step::Renew(grant) => own.grow(id, grant, Duration::ZERO),
             Step::Transitioned => {
                 self.session.handle_notice(id, Notice::Transitioned, now);
                 self.settle(own, now);

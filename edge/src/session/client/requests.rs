@@ -12,11 +12,10 @@ use session::{
 };
 use tracing::{debug, info};
 
-use super::access::{Asked, Wish};
+use super::Client;
 use super::spans::CONTEXT;
 use super::state::{Ending, Role, State};
-use super::{Client, admission};
-use crate::access::{Presented, log_in};
+use crate::access::{self, Grant};
 use crate::egress::viewers::{Play, WatchedStream};
 use crate::transport::Transport;
 
@@ -59,13 +58,7 @@ impl State {
                     PublishMode::Append => Some(RecordMode::Append),
                     PublishMode::AppendWithGap => Some(RecordMode::AppendWithGap),
                 };
-                let asked = Asked {
-                    wish: Wish::Publish(record),
-                    key,
-                    query,
-                    bitrate: None,
-                };
-                self.admit(own, (request, stream), asked, now);
+                self.admit_publish(own, (request, stream), (key, query), record, now);
             }
             Event::Play {
                 request,
@@ -74,15 +67,7 @@ impl State {
                 query,
                 window,
                 ..
-            } => {
-                let asked = Asked {
-                    wish: Wish::Play(window),
-                    key,
-                    query,
-                    bitrate: None,
-                };
-                self.admit(own, (request, stream), asked, now);
-            }
+            } => self.admit_play(own, (request, stream), (key, query), window, now),
             Event::Frame { stream, frame } => {
                 if let Err(why) = self.push_frame(own, stream, frame) {
                     self.expel(own, why, now);
@@ -90,7 +75,7 @@ impl State {
             }
             Event::Playback { stream, change } => self.change_playback(own, stream, change),
             Event::Finished { stream } => {
-                self.asking.remove(&stream);
+                self.grants.withdraw(stream);
                 self.searching.retain(|_, of| *of != stream);
                 if let Some(role) = self.streams.remove(&stream) {
                     self.drop_role(own, role);
@@ -121,51 +106,7 @@ impl State {
     ) {
         debug!(client = own.number, at = %connect.at, flash = connect.flash_ver, "connect");
         self.figures.connect(&connect);
-        let settings = &own.context.settings;
-        if let Transport::Flows(_) = self.transport
-            && admission::has_key(&connect, &settings.pass)
-        {
-            own.is_own_member.set(true);
-            return self.accept(own, request, &connect, now);
-        }
-        if let (Transport::Flows(_), Some(key)) = (&self.transport, &settings.developer_key)
-            && !admission::has_key(&connect, key)
-        {
-            let refusal = admission::refusal();
-            return self.reply(request, Reply::Refuse(refusal), now);
-        }
-        if own.is_ours {
-            return self.connect_ours(own, request, connect, now);
-        }
-        let policy = settings.access.now();
-        let address = own.peer.ip();
-        if policy.refuses(address) || settings.access.keeps_out(address, now) {
-            info!(client = own.number, peer = %own.peer, "refused by access.refuse or an operator");
-            let refusal = Refusal::Rejected {
-                description: "Clients from this address are refused.".to_owned(),
-                application: Value::Undefined,
-            };
-            return self.reply(request, Reply::Refuse(refusal), now);
-        }
-        let user = match log_in(&policy, &connect, own.peer.ip()) {
-            Ok(user) => user,
-            Err((description, is_wrong)) => {
-                let refusal = Refusal::Rejected {
-                    description,
-                    application: Value::Undefined,
-                };
-                if is_wrong {
-                    info!(client = own.number, peer = %own.peer, "access refused: wrong user or password");
-                    return self.refuse_slowly(own, request, refusal, now);
-                }
-                return self.reply(request, Reply::Refuse(refusal), now);
-            }
-        };
-        self.presented = Presented::of(&connect, user);
-        if own.context.apps.has(&connect.at.app) {
-            return self.enter_application(own, request, connect);
-        }
-        self.accept(own, request, &connect, now);
+        self.admit_connection(own, request, connect, now);
     }
 
     /// The client may connect.
@@ -174,18 +115,17 @@ impl State {
         own: &Rc<Client>,
         request: RequestId,
         connect: &Connect,
+        grant: &Grant<access::Connect>,
         now: Instant,
     ) {
         let settings = &own.context.settings;
-        let (policy, address) = (settings.access.now(), own.peer.ip());
         self.transport.begin(settings.chunk_size);
         self.begin_objects(connect, &settings.objects);
-        self.limit_objects(own, &policy, &connect.at);
+        self.limit_objects(own, grant);
         self.reply(request, Reply::Accept, now);
         self.count_in(own);
         if let Transport::Flows(flows) = &self.transport {
-            match self.presented.may_peer(&policy, address, &connect.at) {
-                _ if own.is_own_member.get() => flows.list(&connect.at),
+            match grant.may_peer() {
                 Ok(()) => flows.list(&connect.at),
                 Err(why) => {
                     info!(client = own.number, peer = %own.peer, %why, "not introduced to others");
@@ -228,24 +168,24 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, id): (RequestId, StreamId),
-        key: &StreamKey,
+        grant: Grant<access::Play>,
         window: PlayWindow,
         now: Instant,
     ) {
         if window.is_transition {
-            return self.play_next(own, (request, id), key, window, now);
+            return self.play_next(own, (request, id), grant, window, now);
         }
         let is_queued = matches!(self.streams.get(&id), Some(Role::Recorded(_)));
         match window.start {
             // A playlist continues with recordings.
             PlayStart::Live | PlayStart::LiveOrRecorded if !is_queued => {
-                self.play_live(own, (request, id), key, window, now);
+                self.play_live(own, (request, id), grant.clone(), window, now);
                 if window.start == PlayStart::LiveOrRecorded {
-                    self.fall_back(own, id, key, window);
+                    self.fall_back(own, id, grant, window);
                 }
             }
             PlayStart::Live | PlayStart::LiveOrRecorded | PlayStart::Recorded(_) => {
-                self.play_recorded(own, (request, id), key, window);
+                self.play_recorded(own, (request, id), grant, window);
             }
         }
     }
@@ -255,16 +195,17 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, id): (RequestId, StreamId),
-        key: &StreamKey,
+        grant: Grant<access::Play>,
         window: PlayWindow,
         now: Instant,
     ) {
         if let Some(old) = self.streams.remove(&id) {
             self.drop_role(own, old);
         }
+        let key = grant.stream();
         let mut phase = self.spans.begin("play");
         describe(own, &mut phase, key);
-        let Some(stream) = own.context.viewers.open(key, phase.place()) else {
+        let Some(stream) = own.context.viewers.open(&grant, phase.place()) else {
             phase.fail(FULL);
             info!(
                 client = own.number,
@@ -282,7 +223,7 @@ impl State {
         if !self.is_playing(&stream) {
             stream.add(own.clone());
         }
-        let play = Play::new(id, stream, window, own.context.settings.join_age);
+        let play = Play::new(id, (stream, grant), window, own.context.settings.join_age);
         self.streams.insert(id, Role::Playing(Box::new(play)));
     }
 

@@ -10,7 +10,7 @@ use session::{CloseReason, Event, Notice, Output, Refusal, Reply, RequestId, Ser
 use tracing::info;
 
 use super::Client;
-use super::access::{Allowed, Asking};
+use super::access::Grants;
 use super::application::Application;
 use super::figures::Figures;
 use super::objects::Objects;
@@ -18,7 +18,6 @@ use super::pace::Pace;
 use super::publishing::Publish;
 use super::reading::ReadPause;
 use super::spans::Spans;
-use crate::access::{Admitted, Presented};
 use crate::egress::viewers::{Next, Play, Recorded};
 use crate::limits::{CLIENT_QUESTIONS_MAX, OUTBOX_HIGH_WATER, OUTBOX_MAX};
 use crate::observe::trace::Watch;
@@ -37,26 +36,20 @@ pub(super) struct State {
     pub(super) pace: Pace,
     /// What operators learn of the client.
     pub(super) figures: Figures,
-    /// What the access rules are asked about.
-    pub(super) presented: Presented,
-    /// The streams that the client was allowed to publish and play, as it requested them.
-    pub(super) admitted: BTreeMap<StreamId, Admitted>,
-    /// The streams that the back end has allowed, or that have a place.
-    pub(super) allowed: BTreeMap<StreamId, Allowed>,
-    /// Requests that wait for the back end, or for a place.
-    pub(super) asking: BTreeMap<StreamId, Asking>,
+    /// What the gate has granted.
+    pub(super) grants: Grants,
+    /// Bytes that it has sent since its oldest request that waits at the gate.
+    pub(super) early: usize,
+    /// Bytes that count against the shard's budget for clients who may not publish.
+    pub(super) held: usize,
     /// Requests for recordings that are being looked for.
     pub(super) searching: BTreeMap<RequestId, StreamId>,
-    /// Questions without an answer, also about requests that the client has withdrawn.
-    pub(super) questions: usize,
     /// Spans of the client's requests.
     pub(super) spans: Spans,
     /// Traced frames that the client is watched for.
     pub(super) watch: Watch,
     /// The client publishes frames that may be traced: the time of each read is recorded.
     pub(super) records_reads: bool,
-    /// The log has a hint about the client's key frames.
-    pub(super) is_hinted: bool,
     /// How often the log says that the client reached a limit.
     pub(super) limits_logged: u32,
     pub(super) opened: Instant,
@@ -97,16 +90,13 @@ impl State {
             application: Application::default(),
             pace: Pace::default(),
             figures: Figures::default(),
-            presented: Presented::default(),
-            admitted: BTreeMap::new(),
-            allowed: BTreeMap::new(),
-            asking: BTreeMap::new(),
+            grants: Grants::default(),
+            early: 0,
+            held: 0,
             searching: BTreeMap::new(),
-            questions: 0,
             spans: Spans::new(context.settings.trace_clients),
             watch: Watch::default(),
             records_reads: false,
-            is_hinted: false,
             limits_logged: 0,
             opened: now,
             stalled: None,
@@ -139,11 +129,13 @@ impl State {
         self.ending.is_none()
             && self.transport.queued_responses() < OUTBOX_HIGH_WATER
             && !self.objects.is_full()
-            && (self.asking.is_empty() || !self.session.is_full())
-            && self.questions < CLIENT_QUESTIONS_MAX
+            && (!self.grants.is_asking() || !self.session.is_full())
+            && self.grants.undecided() < CLIENT_QUESTIONS_MAX
             && self.streams.values().all(|role| match role {
-                Role::Publishing(publish) if publish.is_requested() => !self.session.is_full(),
-                Role::Publishing(publish) => publish.wants_frames(),
+                Role::Publishing(publish) if publish.ingest.is_requested() => {
+                    !self.session.is_full()
+                }
+                Role::Publishing(publish) => publish.ingest.wants_frames(),
                 Role::Playing(_) | Role::Recorded(_) => true,
             })
     }
@@ -163,7 +155,7 @@ impl State {
     /// The time of the last frame that the client has published on this stream, in milliseconds.
     pub(super) fn media_time(&self, stream: StreamId) -> u32 {
         match self.streams.get(&stream) {
-            Some(Role::Publishing(publish)) => publish.media_time(),
+            Some(Role::Publishing(publish)) => publish.ingest.media_time(),
             Some(Role::Playing(_) | Role::Recorded(_)) | None => 0,
         }
     }
@@ -178,8 +170,6 @@ impl State {
                 Output::Event(event) => self.handle_event(own, event, now),
             }
         }
-        self.allowed
-            .retain(|stream, _| self.streams.contains_key(stream));
         self.collect();
     }
 
@@ -286,6 +276,7 @@ impl State {
     // ----- end
 
     pub(super) fn end(&mut self, ending: Ending) {
+        self.transport.drop_input();
         if !matches!(self.ending, Some(Ending::Broken(_))) {
             self.ending = Some(ending);
             self.ended.get_or_insert_with(Instant::now);

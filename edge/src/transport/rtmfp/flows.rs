@@ -21,6 +21,7 @@ use rtmp::{Message, StreamId};
 use super::Listener;
 use super::groups::{Joined, SERVER_CHANNEL};
 use crate::cluster::peers::{Membership, Report, ToPeers};
+use crate::limits::STRANGER_FLOWS_BYTES;
 
 /// How long a picture that no other needs is worth sending. Later it would be shown too late.
 const DELTA_LIFE: Duration = Duration::from_secs(2);
@@ -75,6 +76,9 @@ pub(crate) struct Flows {
 
 impl Flows {
     pub(super) fn new(listener: Rc<Listener>, session: SessionId, id: Fingerprint) -> Self {
+        if let Some(mut session) = listener.session(session) {
+            session.limit_received(STRANGER_FLOWS_BYTES);
+        }
         Self {
             listener,
             session,
@@ -264,6 +268,13 @@ impl Flows {
     /// Whether the flow of a message stream has room for media.
     pub(crate) fn has_room_for_media(&self, stream: StreamId) -> bool {
         self.inner.has_room_for_media(stream)
+    }
+
+    /// The client may publish, so its messages may be large.
+    pub(crate) fn expect_media(&self) {
+        if let Some(mut session) = self.listener.session(self.session) {
+            session.limit_received(usize::MAX);
+        }
     }
 
     /// Stops the client from sending, or lets it continue.

@@ -7,22 +7,18 @@
 //! | `/idle/NAME/N` | bytes for the client |
 //! | `/close/NAME/N` | |
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::Router;
+use access::Peer;
 use axum::body::{Body, Bytes};
-use axum::extract::{ConnectInfo, Path};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::post;
 use bytes::{BufMut as _, BytesMut};
 use fabric::v1::tunnel_request::Kind;
 use fabric::v1::tunnel_response::State;
 use fabric::v1::{TunnelRequest, TunnelResponse};
 use futures_util::{FutureExt as _, StreamExt as _};
-use node::health::ClientAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::time::Instant;
 
@@ -78,41 +74,6 @@ pub(super) const SESSIONS_MAX: usize = 16_000;
 /// A session without a request for this long is over.
 const IDLE: Duration = Duration::from_secs(60);
 
-pub(super) fn routes(tunnels: &Tunnels) -> Router {
-    let opened = tunnels.clone();
-    let open = move |ConnectInfo(ClientAddr(client)): ConnectInfo<ClientAddr>, body: Body| async move {
-        if !is_read(body).await {
-            return StatusCode::BAD_REQUEST.into_response();
-        }
-        match opened.open(client) {
-            Some(name) => respond(format!("{name}\n").into()),
-            None => StatusCode::SERVICE_UNAVAILABLE.into_response(),
-        }
-    };
-    let request = |kind| {
-        let tunnels = tunnels.clone();
-        post(
-            move |Path((session, number)): Path<(String, String)>, body: Body| async move {
-                let request = TunnelRequest {
-                    session,
-                    number,
-                    kind: kind as i32,
-                    ..TunnelRequest::default()
-                };
-                match tunnels.request(request, body).await {
-                    Ok(response) => respond(response),
-                    Err(code) => code.into_response(),
-                }
-            },
-        )
-    };
-    Router::new()
-        .route("/open/{number}", post(open))
-        .route("/send/{name}/{number}", request(Kind::Send))
-        .route("/idle/{name}/{number}", request(Kind::Idle))
-        .route("/close/{name}/{number}", request(Kind::Close))
-}
-
 /// Reads the body of a request that needs none: one that is not read ends the connection.
 async fn is_read(body: Body) -> bool {
     let read = axum::body::to_bytes(body, 1024);
@@ -120,8 +81,38 @@ async fn is_read(body: Body) -> bool {
 }
 
 impl Tunnels {
+    /// Answers `/open`.
+    pub(crate) async fn post_open(&self, client: Peer, body: Body) -> Response {
+        if !is_read(body).await {
+            return StatusCode::BAD_REQUEST.into_response();
+        }
+        match self.open(client) {
+            Some(name) => respond(format!("{name}\n").into()),
+            None => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        }
+    }
+
+    /// Answers a request of a session. Its name cannot be guessed, so the address of the sender does not matter.
+    pub(crate) async fn post(
+        &self,
+        kind: Kind,
+        (session, number): (String, String),
+        body: Body,
+    ) -> Response {
+        let request = TunnelRequest {
+            session,
+            number,
+            kind: kind as i32,
+            ..TunnelRequest::default()
+        };
+        match self.request(request, body).await {
+            Ok(response) => respond(response),
+            Err(code) => code.into_response(),
+        }
+    }
+
     /// Begins a session; `None` if there are too many.
-    fn open(&self, client: SocketAddr) -> Option<String> {
+    fn open(&self, client: Peer) -> Option<String> {
         if lock(&self.0.sessions).len() >= SESSIONS_MAX {
             return None;
         }

@@ -1,10 +1,10 @@
 //! RTMP over a WebSocket: its bytes in binary messages, whose borders mean nothing.
 
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use access::Peer;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -26,25 +26,23 @@ const PING_EVERY: Duration = Duration::from_secs(20);
 /// Bytes that are sent in one message.
 const READ: usize = 64 * 1024;
 
-/// Accepts a WebSocket.
-pub(crate) fn accept(
-    tunnels: &Tunnels,
-    upgrade: WebSocketUpgrade,
-    client: SocketAddr,
-    headers: &HeaderMap,
-) -> Response {
-    if let Err(origin) = tunnels.check_page(client.ip(), headers) {
-        let why = format!("pages of {origin} may not connect here: add it to http.pages\n");
-        return (StatusCode::FORBIDDEN, why).into_response();
+/// Bytes that are read from the socket at a time. The library allocates them for each connection.
+const READ_BUFFER: usize = 16 * 1024;
+
+impl Tunnels {
+    /// Accepts a WebSocket.
+    pub(crate) fn accept(&self, upgrade: WebSocketUpgrade, client: Peer) -> Response {
+        let Some(pipe) = self.enter(client, Protocol::WebSocket) else {
+            let why = "there are too many connections\n";
+            return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+        };
+        upgrade
+            .protocols(PROTOCOLS)
+            .read_buffer_size(READ_BUFFER)
+            .max_frame_size(MESSAGE_MAX)
+            .max_message_size(MESSAGE_MAX)
+            .on_upgrade(|socket| carry(socket, pipe))
     }
-    let Some(pipe) = tunnels.enter(client, Protocol::WebSocket) else {
-        let why = "there are too many connections\n";
-        return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
-    };
-    upgrade
-        .protocols(PROTOCOLS)
-        .max_message_size(MESSAGE_MAX)
-        .on_upgrade(|socket| carry(socket, pipe))
 }
 
 /// Passes bytes on in both directions, until one side ends.
@@ -93,68 +91,4 @@ async fn carry(socket: WebSocket, pipe: DuplexStream) {
     let _ = to_client
         .send(Message::Close(Some(CloseFrame { code, reason })))
         .await;
-}
-
-impl Tunnels {
-    /// Checks the page that a browser names in `Origin`. Otherwise any page could use the rights that its visitor's
-    /// address has.
-    ///
-    /// # Errors
-    /// The page's host.
-    fn check_page(&self, client: IpAddr, headers: &HeaderMap) -> Result<(), String> {
-        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let Some(origin) = text(header::ORIGIN) else {
-            return Ok(());
-        };
-        let host = origin.split_once("://").map_or(origin, |(_, host)| host);
-        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-        let is_near = matches!(name, "localhost" | "127.0.0.1" | "[::1]");
-        let is_own = text(header::HOST) == Some(host);
-        let is_allowed = match &self.0.pages {
-            Some(pages) => pages.iter().any(|page| page.has(origin)),
-            None => true,
-        };
-        match is_own || is_allowed || is_near && client.to_canonical().is_loopback() {
-            true => Ok(()),
-            false => Err(origin
-                .chars()
-                .filter(|c| !c.is_control())
-                .take(200)
-                .collect()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_of_others_may_connect_only_if_they_are_named() {
-        let check = |pages: Option<&[&str]>, client: [u8; 4], origin: &str| {
-            let pages = pages.map(|pages| pages.iter().map(|page| page.parse().unwrap()).collect());
-            let mut headers = HeaderMap::new();
-            headers.insert(header::HOST, "tv.example.com:1935".parse().unwrap());
-            if !origin.is_empty() {
-                headers.insert(header::ORIGIN, origin.parse().unwrap());
-            }
-            Tunnels::new(pages)
-                .check_page(client.into(), &headers)
-                .is_ok()
-        };
-        let (here, far) = ([127, 0, 0, 1], [192, 0, 2, 7]);
-        let named: &[&str] = &["https://www.example.com"];
-        assert!(check(Some(&[]), far, ""), "no browser");
-        assert!(check(Some(&[]), far, "http://tv.example.com:1935"));
-        assert!(!check(Some(&[]), here, "https://evil.example"));
-        assert!(check(Some(&[]), here, "http://localhost:8000"));
-        assert!(!check(Some(&[]), far, "http://localhost:8000"));
-        assert!(check(Some(named), far, "https://www.example.com"));
-        assert!(!check(
-            Some(named),
-            far,
-            "https://www.example.com.evil.example"
-        ));
-        assert!(check(None, far, "https://evil.example"));
-    }
 }

@@ -210,7 +210,7 @@ impl Session {
             self.with_receive(at, |receive| receive.reject(0));
             self.events.push_back(Event::FlowBroken { flow });
         }
-        let room = limits::RECEIVED_MAX.saturating_sub(self.received_bytes);
+        let room = self.received_max.saturating_sub(self.received_bytes);
         let arrival = self.with_receive(at, |receive| receive.handle_data(data, room, now));
         self.stats.fragments_dropped += u64::from(arrival.dropped);
         self.ack_now |= arrival.urgent;

@@ -132,7 +132,9 @@ fn reader(sent: &[(Position, Frame)], from: usize) -> Packager {
 fn a_playlist_has_what_players_need() {
     let sent = publish(&mut Cutter::default(), 7, 500, 50);
     let packager = reader(&sent, 0);
-    let multivariant = packager.multivariant("key=k&_HLS_msn=3").unwrap();
+    let multivariant = packager
+        .multivariant(&selvage_segment::suffix("key=k&_HLS_msn=3"))
+        .unwrap();
     assert!(multivariant.contains("CODECS=\"avc1.42c00c,mp4a.40.2\",RESOLUTION=320x180"));
     assert!(multivariant.ends_with("low.m3u8?key=k\n"), "{multivariant}");
     let low = packager.playlist(Latency::Low, "").unwrap();

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use model::StreamKey;
 use rtmp::StreamId;
 use session::{Notice, PlayStart, PlayWindow, Reply, RequestId};
 use tracing::debug;
@@ -11,6 +10,7 @@ use tracing::debug;
 use super::super::Client;
 use super::super::requests::describe;
 use super::super::state::{Role, State};
+use crate::access::{self, Grant};
 use crate::egress::viewers::Play;
 
 impl State {
@@ -21,7 +21,7 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, id): (RequestId, StreamId),
-        key: &StreamKey,
+        grant: Grant<access::Play>,
         window: PlayWindow,
         now: Instant,
     ) {
@@ -34,7 +34,7 @@ impl State {
                 let Some(Role::Playing(before)) = self.streams.remove(&id) else {
                     return;
                 };
-                self.play_live(own, (request, id), key, window, now);
+                self.play_live(own, (request, id), grant, window, now);
                 match self.streams.remove(&id) {
                     Some(Role::Playing(next)) => {
                         let next = next.behind(before);
@@ -47,11 +47,11 @@ impl State {
                 }
             }
             (Some(Role::Recorded(_)), PlayStart::LiveOrRecorded | PlayStart::Recorded(_)) => {
-                self.play_next_recording(own, (request, id), key);
+                self.play_next_recording(own, (request, id), grant);
             }
             // There is nothing to go on with.
             _ => {
-                self.play(own, (request, id), key, at_once, now);
+                self.play(own, (request, id), grant, at_once, now);
                 self.session.handle_notice(id, Notice::Transitioned, now);
             }
         }
@@ -61,21 +61,20 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, id): (RequestId, StreamId),
-        key: &StreamKey,
+        grant: Grant<access::Play>,
     ) {
         let mut phase = self.spans.begin("play");
-        describe(own, &mut phase, key);
+        describe(own, &mut phase, grant.stream());
         phase.set("selvage.recorded", true);
         self.searching.insert(request, id);
-        let of = key.clone();
-        own.look_up(key, move |_, state, found, now| {
+        own.look_up(&grant.clone(), move |_, state, found, now| {
             if state.searching.remove(&request).is_none() {
                 // The client has withdrawn it.
                 return;
             }
             let reply = match state.streams.get_mut(&id) {
                 Some(Role::Recorded(play)) if !found.timeline.entries().is_empty() => {
-                    play.switch_to(of, found);
+                    play.switch_to(grant, found);
                     Reply::AcceptRecorded
                 }
                 Some(_) | None => {
@@ -108,13 +107,13 @@ impl State {
         let Some(Role::Recorded(play)) = self.streams.get(&id) else {
             return false;
         };
-        let Some(key) = play.has_caught_up() else {
+        let Some(grant) = play.has_caught_up() else {
             return false;
         };
         let live = match play.live() {
             Some(live) => live.clone(),
             None => {
-                let Some(live) = own.context.viewers.open(key, None) else {
+                let Some(live) = own.context.viewers.open(grant, None) else {
                     return false;
                 };
                 if !self.is_playing(&live) {

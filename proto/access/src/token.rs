@@ -7,7 +7,7 @@ use crate::{Pattern, Verb};
 
 /// What a token allows the client that presents it.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Grant {
+pub struct Token {
     /// What it allows.
     pub may: Vec<Verb>,
     /// Whether it allows to delete recordings.
@@ -22,16 +22,16 @@ pub struct Grant {
     pub id: String,
 }
 
-impl fmt::Debug for Grant {
+impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Grant");
+        let mut shown = f.debug_struct("Token");
         shown.field("may", &self.may).field("on", &self.on);
         shown.field("deletes", &self.deletes);
         shown.finish_non_exhaustive()
     }
 }
 
-impl Grant {
+impl Token {
     /// Whether it allows this at the time `now`.
     #[must_use]
     pub fn allows(&self, verb: Verb, path: &str, now: Duration) -> bool {

@@ -1,0 +1,271 @@
+//! Takes a request through the steps of the gate.
+
+use std::time::Duration;
+
+use access::AtOnce;
+use access::ask::Question;
+use access::gate::{Pending, ScriptAccess, Step};
+use amf::Value;
+use bytes::Bytes;
+use model::{AppInstance, StreamKey};
+
+use super::back_end::Allowance;
+use super::grant::{Held, Slot};
+use super::{Caller, Cause, Connect, Gate, Grant, Play, Refusal, Request};
+use crate::cluster::apps::{Entering, Verdict, Visitor};
+use crate::runtime::timer::sleep_until;
+
+/// How far a request has come. Most are decided at once, without a task.
+pub(crate) enum Progress<A> {
+    Decided(Result<Grant<A>, Refusal>),
+    Undecided(Undecided<A>),
+}
+
+/// A request that waits for something.
+pub(crate) struct Undecided<A>(Waits<A>);
+
+enum Waits<A> {
+    /// A token names a key that the signer may have published since the last fetch.
+    SigningKeys(Box<Request<A>>),
+    Time(Pending<A>, Duration),
+    Webhook(Pending<A>),
+    Script(Pending<A>),
+    Slot(Pending<A>, AtOnce),
+}
+
+/// What the webhook and the script are told about a request for a stream.
+pub(crate) struct Details {
+    /// The client. The path is filled in later.
+    pub(crate) question: Question,
+    /// The URL that the script sees as `Client.uri`.
+    pub(crate) uri: String,
+    /// A slot that the client has for the stream that this one replaces.
+    pub(crate) slot: Option<Slot>,
+}
+
+/// How long a script may take to accept or reject a client that it cannot call.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(12);
+
+impl Gate {
+    /// Decides about a request, as far as that needs nobody else.
+    pub(crate) fn admit<A>(&self, mut request: Request<A>) -> Progress<A> {
+        if self.lacks_signing_key(request.caller_mut()) {
+            return Progress::Undecided(Undecided(Waits::SigningKeys(Box::new(request))));
+        }
+        self.begin(request)
+    }
+
+    /// Waits until a request is decided, or until the webhook, the script or a quota must be asked.
+    pub(crate) async fn wait<A>(&self, undecided: Undecided<A>) -> Progress<A> {
+        // Before the gate is asked, so that no change is missed.
+        let mut changes = self.changes();
+        changes.mark_changed();
+        let Undecided(mut waits) = undecided;
+        loop {
+            let progress = match waits {
+                Waits::SigningKeys(request) => {
+                    self.in_force().refresh_keys().await;
+                    self.begin(*request)
+                }
+                Waits::Time(pending, at) => {
+                    tokio::select! {
+                        () = sleep_until(self.instant(at)) => {}
+                        _ = changes.changed() => {}
+                    }
+                    self.resume(pending, &mut Held::default())
+                }
+                Waits::Webhook(_) | Waits::Script(_) | Waits::Slot(..) => {
+                    return Progress::Undecided(Undecided(waits));
+                }
+            };
+            let Progress::Undecided(Undecided(next)) = progress else {
+                return progress;
+            };
+            waits = next;
+        }
+    }
+
+    /// Finishes the decision about a stream. The future must run to its end, even if the client leaves: otherwise a
+    /// wrong guess would not be counted.
+    pub(crate) async fn decide<A>(
+        &self,
+        undecided: Undecided<A>,
+        details: Details,
+    ) -> Result<Grant<A>, Refusal> {
+        let mut held = Held::default();
+        let mut progress = self.wait(undecided).await;
+        loop {
+            let waits = match progress {
+                Progress::Decided(decided) => return decided,
+                Progress::Undecided(Undecided(waits)) => waits,
+            };
+            let pending = match waits {
+                Waits::Webhook(mut pending) => {
+                    let answer = self.ask_webhook(stream_of(&pending)?, &details).await;
+                    pending.handle_webhook(answer.map(|(stream, allowance)| {
+                        held.allowance = Some(allowance);
+                        stream
+                    }));
+                    pending
+                }
+                Waits::Script(mut pending) => {
+                    let answer = self.ask_script(stream_of(&pending)?.at, &details).await;
+                    pending.handle_script(answer.map(|(access, visitor)| {
+                        held.visitor = Some(visitor);
+                        access
+                    }));
+                    pending
+                }
+                Waits::Slot(mut pending, wanted) => {
+                    let answer = self.take_slot(&wanted, &details).await;
+                    pending.handle_slot(answer.map(|slot| {
+                        held.slot = Some(slot);
+                        wanted
+                    }));
+                    pending
+                }
+                waits @ (Waits::SigningKeys(_) | Waits::Time(..)) => {
+                    progress = self.wait(Undecided(waits)).await;
+                    continue;
+                }
+            };
+            progress = self.resume(pending, &mut held);
+        }
+    }
+
+    /// Goes on with a connection after the script of its application has answered.
+    pub(crate) fn resume_connection(&self, pending: Pending<Connect>) -> Progress<Connect> {
+        self.resume(pending, &mut Held::default())
+    }
+
+    /// See [`access::gate::Gate::playable`].
+    pub(crate) fn playable<'a>(
+        &self,
+        mut caller: Caller,
+        streams: impl IntoIterator<Item = &'a StreamKey>,
+    ) -> Vec<Grant<Play>> {
+        self.verify_tokens(&mut caller);
+        let now = self.now();
+        let grants = self.machine().playable(&caller, streams, now);
+        grants.into_iter().map(Grant::plain).collect()
+    }
+
+    fn lacks_signing_key(&self, caller: &Caller) -> bool {
+        caller
+            .tokens()
+            .any(|token| self.in_force().lacks_key_for(token))
+    }
+
+    fn begin<A>(&self, mut request: Request<A>) -> Progress<A> {
+        self.verify_tokens(request.caller_mut());
+        let now = self.now();
+        let step = self.machine().admit(request, now);
+        self.progress(step, &mut Held::default())
+    }
+
+    fn resume<A>(&self, mut pending: Pending<A>, held: &mut Held) -> Progress<A> {
+        self.verify_tokens(pending.caller_mut());
+        let now = self.now();
+        let step = self.machine().resume(pending, now);
+        self.progress(step, held)
+    }
+
+    fn progress<A>(&self, step: Step<A>, held: &mut Held) -> Progress<A> {
+        Progress::Undecided(Undecided(match step {
+            Step::Granted(grant) => {
+                return Progress::Decided(Ok(Grant::new(self, grant, std::mem::take(held))));
+            }
+            Step::Refused(refusal) => return Progress::Decided(Err(refusal)),
+            Step::Wait(pending, at) => Waits::Time(pending, at),
+            Step::Webhook(pending) => Waits::Webhook(pending),
+            Step::Script(pending) => Waits::Script(pending),
+            Step::Slot(pending, wanted) => Waits::Slot(pending, wanted),
+        }))
+    }
+
+    async fn ask_webhook(
+        &self,
+        stream: StreamKey,
+        details: &Details,
+    ) -> Result<(StreamKey, Allowance), Refusal> {
+        match &self.in_force().back_end {
+            Some(back_end) => back_end.ask(stream, details.question.clone()).await,
+            None => Err(Refusal::new(
+                Cause::Unavailable,
+                "The access rules have changed. Try again.",
+            )),
+        }
+    }
+
+    /// Presents a client that has no connection to the application.
+    async fn ask_script(
+        &self,
+        at: AppInstance,
+        details: &Details,
+    ) -> Result<(ScriptAccess, Visitor), Refusal> {
+        let question = &details.question;
+        let about = Value::object([
+            (
+                "id",
+                Value::from(format!(
+                    "{:016x}",
+                    u64::from_be_bytes(client::random_bytes())
+                )),
+            ),
+            ("ip", question.address.to_string().into()),
+            ("agent", question.flash_ver.as_str().into()),
+            ("referrer", question.page_url.as_str().into()),
+            ("pageUrl", question.page_url.as_str().into()),
+            ("uri", details.uri.as_str().into()),
+            ("protocol", question.protocol.into()),
+            (
+                "protocolVersion",
+                format!("{}-1.0", question.protocol).into(),
+            ),
+            ("secure", details.uri.starts_with("https:").into()),
+        ]);
+        let mut visitor = self.0.apps.visit(Entering {
+            at: at.clone(),
+            about: amf::amf0::write_all(&[about]).unwrap_or_default(),
+            args: Bytes::new(),
+        });
+        match tokio::time::timeout(SCRIPT_TIMEOUT, visitor.verdict()).await {
+            Ok(Verdict::Accepted(folders)) => {
+                let (read, write) = (folders.read, folders.write);
+                Ok((ScriptAccess { at, read, write }, visitor))
+            }
+            Ok(Verdict::Dismissed(why)) => Err(Refusal::new(Cause::Denied, why)),
+            Err(_) => {
+                let why = "The application has neither accepted nor rejected this client.";
+                Err(Refusal::new(Cause::Unavailable, why))
+            }
+        }
+    }
+
+    async fn take_slot(&self, wanted: &AtOnce, details: &Details) -> Result<Slot, Refusal> {
+        if let Some(slot) = details.slot.as_ref().filter(|slot| slot.is_of(wanted)) {
+            return Ok(slot.clone());
+        }
+        let place = self.0.places.take_in_time(wanted).await;
+        let place = place.map_err(|why| Refusal::new(Cause::Quota, why))?;
+        Ok(Slot::new(wanted.clone(), place))
+    }
+}
+
+impl Undecided<Connect> {
+    /// The request, if it waits for the script. A connection is presented by its session, which passes on calls.
+    ///
+    /// # Errors
+    /// It waits for something else: see [`Gate::wait`].
+    pub(crate) fn into_script(self) -> Result<Pending<Connect>, Self> {
+        let Waits::Script(pending) = self.0 else {
+            return Err(self);
+        };
+        Ok(pending)
+    }
+}
+
+fn stream_of<A>(pending: &Pending<A>) -> Result<StreamKey, Refusal> {
+    let stream = pending.media().map(|(_, stream)| stream.clone());
+    stream.ok_or_else(|| Refusal::new(Cause::Denied, "This request is about no stream."))
+}

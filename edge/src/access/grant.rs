@@ -1,0 +1,333 @@
+//! Grants, with everything that they hold, and their ends.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Instant;
+
+use access::gate::{self, Sharing};
+use access::{AtOnce, Refused, Verb};
+use futures_util::future::OptionFuture;
+use model::StreamKey;
+use tokio::task::AbortHandle;
+
+use super::back_end::Allowance;
+use super::places::{News, Place};
+use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
+use crate::cluster::apps::Visitor;
+use crate::runtime::timer::sleep_until;
+
+/// A [grant of the gate](gate::Grant). Whatever it has opened keeps a clone. When the last one is dropped, its slot is
+/// free, and the webhook and the script learn of the end.
+pub(crate) struct Grant<A>(Arc<Inner<A>>);
+
+struct Inner<A> {
+    /// The stream of `granted`, to lend it without the lock.
+    stream: Option<StreamKey>,
+    granted: Mutex<gate::Grant<A>>,
+    held: Mutex<Held>,
+}
+
+/// What the steps of the gate have taken for a grant.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) allowance: Option<Allowance>,
+    pub(super) slot: Option<Slot>,
+    pub(super) visitor: Option<Visitor>,
+    /// Watches the conditions.
+    task: Option<AbortOnDrop>,
+    http_client: Option<HttpClient>,
+}
+
+/// A slot of a quota. A stream that replaces another one shares its slot.
+#[derive(Clone)]
+pub(crate) struct Slot(Arc<(AtOnce, tokio::sync::Mutex<Place>)>);
+
+/// Reviews a grant for as long as something keeps it.
+pub(crate) struct Watch(Weak<dyn Reviewed>);
+
+trait Reviewed {
+    fn review(&self, gate: &Gate) -> Result<(), Refusal>;
+    fn review_at(&self, gate: &Gate) -> Option<Instant>;
+    fn slot(&self) -> Option<Slot>;
+}
+
+struct AbortOnDrop(AbortHandle);
+
+/// An entry of the gate's count of HTTP clients.
+struct HttpClient(Gate, IpAddr);
+
+impl<A> Grant<A> {
+    pub(super) fn new(gate: &Gate, granted: gate::Grant<A>, mut held: Held) -> Self {
+        let caller = granted.caller();
+        if caller.is_http() {
+            let address = caller.peer().ip();
+            *lock(&gate.0.http_clients).entry(address).or_default() += 1;
+            held.http_client = Some(HttpClient(gate.clone(), address));
+        }
+        Self::with(granted, held)
+    }
+
+    /// A grant that holds nothing.
+    pub(super) fn plain(granted: gate::Grant<A>) -> Self {
+        Self::with(granted, Held::default())
+    }
+
+    fn with(granted: gate::Grant<A>, held: Held) -> Self {
+        Self(Arc::new(Inner {
+            stream: granted.resource().cloned(),
+            granted: Mutex::new(granted),
+            held: Mutex::new(held),
+        }))
+    }
+
+    /// The client's address.
+    pub(crate) fn address(&self) -> IpAddr {
+        lock(&self.0.granted).caller().peer().ip()
+    }
+
+    /// Resolves when the webhook, the script or the quota ends the grant; `None` if none of them can. Call it once.
+    ///
+    /// `is_alive` is asked when another client wants the slot. `media_time` is told to the webhook, in milliseconds.
+    pub(crate) fn conditions<L, F, T>(
+        &self,
+        is_alive: L,
+        media_time: T,
+    ) -> Option<impl Future<Output = Refusal> + use<A, L, F, T>>
+    where
+        L: Fn() -> F,
+        F: Future<Output = bool>,
+        T: Fn() -> u32,
+    {
+        let mut held = lock(&self.0.held);
+        let check = held.allowance.as_ref().and_then(Allowance::check);
+        let (slot, visitor) = (held.slot.clone(), held.visitor.take());
+        (check.is_some() || slot.is_some() || visitor.is_some()).then_some(async move {
+            let refused = OptionFuture::from(check.map(|check| check.refused(media_time)));
+            let displaced = OptionFuture::from(slot.map(|slot| slot.displaced(is_alive)));
+            let dismissed = OptionFuture::from(visitor.map(Visitor::dismissed));
+            tokio::select! {
+                Some(why) = refused => Refusal::new(Cause::Denied, why),
+                Some(why) = displaced => Refusal::new(Cause::Quota, why),
+                Some(why) = dismissed => Refusal::new(Cause::Denied, why),
+            }
+        })
+    }
+
+    /// Aborts the task that watches the [conditions](Self::conditions) when the grant is dropped.
+    pub(crate) fn own_task(&self, task: AbortHandle) {
+        lock(&self.0.held).task = Some(AbortOnDrop(task));
+    }
+
+    /// Resolves when the grant has ended, for whatever reason. See [`Self::conditions`].
+    pub(crate) async fn ended<F: Future<Output = bool>>(
+        &self,
+        gate: &Gate,
+        is_alive: impl Fn() -> F,
+    ) -> Refusal {
+        let conditions = OptionFuture::from(self.conditions(is_alive, || 0).map(Box::pin));
+        let reviews = async {
+            let mut changes = gate.changes();
+            loop {
+                if let Err(refusal) = self.0.review(gate) {
+                    return refusal;
+                }
+                tokio::select! {
+                    () = sleep_until(self.0.review_at(gate).map(Into::into)) => {}
+                    _ = changes.changed() => {}
+                }
+            }
+        };
+        tokio::select! {
+            refusal = reviews => refusal,
+            Some(refusal) = conditions => refusal,
+        }
+    }
+
+    fn named(&self) -> &StreamKey {
+        match &self.0.stream {
+            Some(stream) => stream,
+            None => unreachable!("only the grant of a connection has no stream"),
+        }
+    }
+}
+
+impl<A: 'static> Grant<A> {
+    /// For a holder that reviews its grants itself.
+    pub(crate) fn watch(&self) -> Watch {
+        Watch(Arc::downgrade(&self.0) as _)
+    }
+}
+
+impl Grant<Connect> {
+    /// The client, for a further request.
+    pub(crate) fn caller(&self) -> Caller {
+        lock(&self.0.granted).caller().clone()
+    }
+
+    /// See [`gate::Grant::folders`].
+    pub(crate) fn folders(&self, verb: Verb, unruled: &[String]) -> Vec<String> {
+        lock(&self.0.granted).folders(verb, unruled)
+    }
+
+    /// Whether rules, keys and tokens still allow to read an object.
+    pub(crate) fn may_go_on_reading(&self, object: &str) -> bool {
+        let granted = lock(&self.0.granted);
+        let folders = granted.ruled_folders(Verb::Read);
+        folders
+            .is_none_or(|folders| gate::is_in_folders(object, folders.iter().map(String::as_str)))
+    }
+
+    /// See [`gate::Grant::may_peer`].
+    pub(crate) fn may_peer(&self) -> Result<(), Refused> {
+        lock(&self.0.granted).may_peer()
+    }
+
+    /// See [`gate::Grant::handle_script`].
+    pub(crate) fn handle_script(&self, read: String, write: String) {
+        lock(&self.0.granted).handle_script(read, write);
+    }
+}
+
+impl Grant<Publish> {
+    /// The grant with which a part of the server publishes.
+    pub(crate) fn publish_as_server(stream: StreamKey) -> Self {
+        Self::plain(gate::Grant::publish_as_server(stream))
+    }
+
+    /// The public name of the stream.
+    pub(crate) fn stream(&self) -> &StreamKey {
+        self.named()
+    }
+
+    /// The bits per second that the publisher may send.
+    pub(crate) fn bitrate(&self) -> Option<u64> {
+        lock(&self.0.granted).bitrate()
+    }
+
+    /// The publish is recorded: the webhook that has allowed it is told when the recording is complete.
+    pub(crate) fn note_recording(&self) {
+        if let Some(allowance) = &mut lock(&self.0.held).allowance {
+            allowance.note_recording();
+        }
+    }
+}
+
+impl Grant<Play> {
+    /// The grant with which a part of the server reads a stream.
+    pub(crate) fn play_as_server(stream: StreamKey) -> Self {
+        Self::plain(gate::Grant::play_as_server(stream))
+    }
+
+    /// The stream, which the webhook may have named.
+    pub(crate) fn stream(&self) -> &StreamKey {
+        self.named()
+    }
+
+    /// Who else may have a response.
+    pub(crate) fn sharing(&self) -> Sharing {
+        lock(&self.0.granted).sharing()
+    }
+}
+
+impl Grant<Delete> {
+    /// The stream whose recording may be deleted.
+    pub(crate) fn stream(&self) -> &StreamKey {
+        self.named()
+    }
+}
+
+impl<A> Clone for Grant<A> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<A> fmt::Debug for Grant<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Grant").field(&self.0.stream).finish()
+    }
+}
+
+impl<A> Reviewed for Inner<A> {
+    fn review(&self, gate: &Gate) -> Result<(), Refusal> {
+        let mut granted = lock(&self.granted);
+        gate.verify_tokens(granted.caller_mut());
+        let now = gate.now();
+        gate.machine().review(&mut granted, now)
+    }
+
+    fn review_at(&self, gate: &Gate) -> Option<Instant> {
+        let uptime = lock(&self.granted).review_at()?;
+        gate.instant(uptime).map(Into::into)
+    }
+
+    fn slot(&self) -> Option<Slot> {
+        lock(&self.held).slot.clone()
+    }
+}
+
+impl Watch {
+    /// Whether something still keeps the grant.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// Checks the grant against the rules, keys and bans in force.
+    ///
+    /// # Errors
+    /// It has ended.
+    pub(crate) fn review(&self, gate: &Gate) -> Result<(), Refusal> {
+        self.0.upgrade().map_or(Ok(()), |grant| grant.review(gate))
+    }
+
+    /// When a token or key of the grant ends.
+    pub(crate) fn review_at(&self, gate: &Gate) -> Option<Instant> {
+        self.0.upgrade()?.review_at(gate)
+    }
+
+    /// The slot that the grant has.
+    pub(crate) fn slot(&self) -> Option<Slot> {
+        self.0.upgrade()?.slot()
+    }
+}
+
+impl Slot {
+    pub(super) fn new(quota: AtOnce, place: Place) -> Self {
+        Self(Arc::new((quota, tokio::sync::Mutex::new(place))))
+    }
+
+    pub(super) fn is_of(&self, quota: &AtOnce) -> bool {
+        self.0.0 == *quota
+    }
+
+    /// Resolves when another client has the slot. One of the grants that share it answers challenges at a time.
+    async fn displaced<F: Future<Output = bool>>(self, is_alive: impl Fn() -> F) -> &'static str {
+        let mut place = self.0.1.lock().await;
+        loop {
+            match place.news().await {
+                News::Challenged if is_alive().await => place.affirm(),
+                News::Challenged => {
+                    return "Another client has this place, because this one is silent.";
+                }
+                News::Lost => return "Another client has this place.",
+            }
+        }
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Drop for HttpClient {
+    fn drop(&mut self) {
+        let mut clients = lock(&self.0.0.http_clients);
+        match clients.get_mut(&self.1) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => drop(clients.remove(&self.1)),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Clients without a connection to their application, such as HTTP viewers. Its script accepts, rejects and disconnects
+//! them, but cannot call them.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use fabric::v1::{Answer, to_app};
+use tokio::sync::watch;
+
+use super::{Apps, ClientEvent, Entering, Folders, Request, Wish};
+
+/// The visitors of all applications. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Visitors(Arc<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    last: AtomicU64,
+    verdicts: Mutex<HashMap<u64, watch::Sender<Option<Verdict>>>>,
+}
+
+/// A visitor. The script's `onDisconnect` is called when it is dropped.
+pub(crate) struct Visitor {
+    apps: Apps,
+    number: u64,
+    verdict: watch::Receiver<Option<Verdict>>,
+}
+
+/// What a script has decided about a visitor.
+#[derive(Clone, Debug)]
+pub(crate) enum Verdict {
+    Accepted(Folders),
+    /// It is rejected or disconnected, for this reason.
+    Dismissed(String),
+}
+
+/// The first number of a visitor, which no shard draws.
+const FIRST: u64 = 1 << 62;
+
+impl Apps {
+    /// Presents a client to the script.
+    pub(crate) fn visit(&self, entering: Entering) -> Visitor {
+        let number = FIRST + self.visitors.0.last.fetch_add(1, Ordering::Relaxed);
+        let (sender, verdict) = watch::channel(None);
+        self.visitors.verdicts().insert(number, sender);
+        self.send(number, Request::Enter(Box::new(entering)));
+        Visitor {
+            apps: self.clone(),
+            number,
+            verdict,
+        }
+    }
+}
+
+impl Visitors {
+    pub(super) const fn is_visitor(client: u64) -> bool {
+        client >= FIRST
+    }
+
+    /// Takes what a script wants of a visitor. Returns the answer, if the script waits for one.
+    pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
+        let verdict = match event.wish {
+            Wish::Accept(folders) => Verdict::Accepted(folders),
+            Wish::Reject { description, .. } | Wish::Close(description) => {
+                Verdict::Dismissed(description)
+            }
+            Wish::Call {
+                request: request @ 1..,
+                ..
+            } => {
+                let why = "This client cannot be called: it has no RTMP connection.";
+                return Some(Request::Event(to_app::Event::Answer(Answer {
+                    request,
+                    result: false,
+                    value: amf::amf0::write_all(&[why.into()]).unwrap_or_default(),
+                })));
+            }
+            Wish::Call { .. }
+            | Wish::Grant(_)
+            | Wish::Limit(_)
+            | Wish::Answer { .. }
+            | Wish::Insert { .. }
+            | Wish::Forget => return None,
+        };
+        self.verdicts()
+            .get(&event.client)?
+            .send_replace(Some(verdict));
+        None
+    }
+
+    fn verdicts(&self) -> MutexGuard<'_, HashMap<u64, watch::Sender<Option<Verdict>>>> {
+        self.0
+            .verdicts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Visitor {
+    /// Waits until the script has accepted or rejected the visitor.
+    pub(crate) async fn verdict(&mut self) -> Verdict {
+        loop {
+            if let Some(verdict) = self.verdict.borrow_and_update().clone() {
+                return verdict;
+            }
+            // The sender lives as long as this.
+            let _ = self.verdict.changed().await;
+        }
+    }
+
+    /// Resolves when the script has disconnected the visitor, with the reason.
+    pub(crate) async fn dismissed(mut self) -> String {
+        loop {
+            if let Verdict::Dismissed(why) = self.verdict().await {
+                return why;
+            }
+            let _ = self.verdict.changed().await;
+        }
+    }
+}
+
+impl Drop for Visitor {
+    fn drop(&mut self) {
+        self.apps.visitors.verdicts().remove(&self.number);
+        let left = to_app::Event::Left(to_app::Left {});
+        self.apps.send(self.number, Request::Event(left));
+    }
+}

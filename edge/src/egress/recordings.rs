@@ -1,0 +1,75 @@
+//! Recordings and VOD files, for those who have a grant.
+
+use std::sync::Arc;
+
+use node::admin::{NotFollowed, RecordingCommand};
+use recording::{Content, File, Format, Piece};
+
+use crate::access::{Delete, Grant, Play};
+use crate::cluster::library::{Found, Library};
+
+/// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Recordings(Library);
+
+impl Recordings {
+    pub(crate) const fn new(library: Library) -> Self {
+        Self(library)
+    }
+
+    /// See [`Library::find`].
+    pub(crate) async fn find(&self, grant: &Grant<Play>) -> Found {
+        self.0.find(grant.stream()).await
+    }
+
+    /// See [`Library::find_newest`].
+    pub(crate) async fn find_newest(&self, grant: &Grant<Play>) -> Found {
+        self.0.find_newest(grant.stream()).await
+    }
+
+    /// See [`Library::load`].
+    pub(crate) async fn load(&self, grant: &Grant<Play>, piece: &Piece) -> Option<Arc<Content>> {
+        self.0.load(grant.stream(), piece).await
+    }
+
+    /// See [`Library::load_part`].
+    pub(crate) async fn load_part(
+        &self,
+        grant: &Grant<Play>,
+        piece: &Piece,
+    ) -> Option<Arc<Content>> {
+        self.0.load_part(grant.stream(), piece).await
+    }
+
+    /// See [`Library::file`].
+    pub(crate) async fn file(
+        &self,
+        grant: &Grant<Play>,
+        format: Format,
+        found: &Found,
+    ) -> Option<Arc<File>> {
+        self.0.file(grant.stream(), format, found).await
+    }
+
+    /// The file that was made when the segments had this many bytes, if it is still in memory.
+    pub(crate) fn earlier_file(
+        &self,
+        grant: &Grant<Play>,
+        format: Format,
+        bytes: u64,
+    ) -> Option<Arc<File>> {
+        self.0.files().get(&(grant.stream().clone(), format, bytes))
+    }
+
+    /// Deletes a recording at all origins.
+    ///
+    /// # Errors
+    /// There is none, or an origin does not answer.
+    pub(crate) async fn delete(&self, grant: &Grant<Delete>) -> Result<(), NotFollowed> {
+        let stream = grant.stream().path();
+        self.0
+            .follow(RecordingCommand::Delete { stream })
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,408 @@
+//! Who sends an HTTP request: its address, its web origin and its credentials.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use access::ask::Question;
+use access::{Forwarding, Network, Page, Peer, Verb};
+use axum::extract::{ConnectInfo, FromRequestParts};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use node::health::ClientAddr;
+use tracing::info;
+
+use super::refusal::{deny, refuse};
+use crate::access::{Caller, Details, Refusal};
+use crate::config::Limits;
+use crate::limits::{HTTP_QUERY_MAX, HTTP_REQUESTS_PER_CONNECTION};
+use crate::runtime::rates::AddressRate;
+use crate::transport::permits::{Permit, Permits};
+
+/// Identifies and counts the senders of requests. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Senders(Arc<Inner>);
+
+struct Inner {
+    trusted_proxies: Vec<Network>,
+    /// The web origins of `http.pages`; `None` for all.
+    pages: Option<Vec<Page>>,
+    /// Requests that are being answered. One connection of HTTP/2, or of a proxy, carries many.
+    requests: Permits,
+    /// Endless responses to clients behind a trusted proxy, which count as their connections.
+    forwarded: Permits,
+    /// How often the log says that an address was refused.
+    logged: AddressRate,
+}
+
+/// The sender of a request. It counts against the limits of its address until it is dropped.
+pub(super) struct Sender {
+    pub(super) peer: Peer,
+    pub(super) headers: HeaderMap,
+    uri: Uri,
+    /// Whether a trusted proxy has named the address.
+    is_forwarded: bool,
+    /// Whether a browser asks for a web origin that is neither ours nor in `http.pages`.
+    pub(super) is_cross_origin: bool,
+    senders: Senders,
+    request: Arc<Permit>,
+}
+
+/// The credentials of `Authorization`.
+enum Authorization<'a> {
+    Bearer(&'a str),
+    Basic(String, String),
+}
+
+/// The first number of a client for the webhook. Clients of other protocols have lower ones.
+pub(super) const FIRST_NUMBER: u64 = 1 << 63;
+
+impl Senders {
+    pub(crate) fn new(
+        trusted_proxies: Vec<Network>,
+        pages: Option<Vec<Page>>,
+        limits: &Limits,
+    ) -> Self {
+        let permits = |factor: usize, per_second| {
+            let per_address = limits.connections_per_address.saturating_mul(factor);
+            let total = limits.connections.saturating_mul(factor);
+            Permits::new(
+                total,
+                (per_address, AddressRate::new(per_second)),
+                usize::MAX,
+            )
+        };
+        Self(Arc::new(Inner {
+            trusted_proxies,
+            pages,
+            requests: permits(HTTP_REQUESTS_PER_CONNECTION, 0),
+            forwarded: permits(1, limits.connections_per_second),
+            logged: AddressRate::new(2),
+        }))
+    }
+
+    /// The client at the other end of a socket, and whether a trusted proxy has named it.
+    fn locate(
+        &self,
+        socket: SocketAddr,
+        uri: &Uri,
+        headers: &HeaderMap,
+    ) -> Result<(Peer, bool), &'static str> {
+        let trusted = &self.0.trusted_proxies;
+        if !trusted.iter().any(|network| network.has(socket.ip())) {
+            let is_relayed =
+                node::http::is_forwarded(headers) || !node::http::has_local_host(uri, headers);
+            let peer = Peer {
+                address: socket,
+                is_relayed,
+            };
+            return Ok((peer, false));
+        }
+        let [forwarded_for, forwarded, real_ip] = ["x-forwarded-for", "forwarded", "x-real-ip"]
+            .map(|name| {
+                let values = headers.get_all(name).iter().map(HeaderValue::as_bytes);
+                let values: Vec<_> = values.map(String::from_utf8_lossy).collect();
+                (!values.is_empty()).then(|| values.join(","))
+            });
+        let forwarding = Forwarding {
+            forwarded_for: forwarded_for.as_deref(),
+            forwarded: forwarded.as_deref(),
+            real_ip: real_ip.as_deref(),
+        };
+        let client = forwarding.client(trusted)?;
+        Ok((Peer::relayed(client.unwrap_or(socket)), client.is_some()))
+    }
+
+    fn is_cross_origin(&self, peer: Peer, uri: &Uri, headers: &HeaderMap) -> bool {
+        let Some(origin) = headers.get(header::ORIGIN) else {
+            return false;
+        };
+        let origin = origin.to_str().unwrap_or_default();
+        let Some(pages) = &self.0.pages else {
+            return false;
+        };
+        let is_local = peer.ip().is_loopback() && !peer.is_relayed;
+        let is_near = || {
+            let origin = origin
+                .parse::<Uri>()
+                .ok()
+                .filter(|it| it.scheme().is_some());
+            origin.is_some_and(|origin| node::http::has_local_host(&origin, &HeaderMap::new()))
+        };
+        !(is_own_origin(origin, uri, headers)
+            || pages.iter().any(|page| page.has(origin))
+            || is_local && is_near())
+    }
+}
+
+impl FromRequestParts<Senders> for Sender {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, senders: &Senders) -> Result<Self, Response> {
+        let Some(&ConnectInfo(ClientAddr(socket))) = parts.extensions.get() else {
+            return Err(refuse(
+                StatusCode::FORBIDDEN,
+                "the client's address is unknown",
+            ));
+        };
+        let (uri, headers) = (parts.uri.clone(), parts.headers.clone());
+        if uri
+            .query()
+            .is_some_and(|query| query.len() > HTTP_QUERY_MAX)
+        {
+            let why = format!(
+                "the query is longer than {HTTP_QUERY_MAX} bytes: send long tokens in Authorization"
+            );
+            return Err(refuse(StatusCode::URI_TOO_LONG, &why));
+        }
+        let (peer, is_forwarded) = senders.locate(socket, &uri, &headers).map_err(|why| {
+            if senders.0.logged.take(socket.ip(), Instant::now()) {
+                info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
+            }
+            refuse(StatusCode::BAD_REQUEST, why)
+        })?;
+        let request = senders.0.requests.take(peer.ip()).map_err(|_| too_many())?;
+        Ok(Self {
+            is_cross_origin: senders.is_cross_origin(peer, &uri, &headers),
+            peer,
+            headers,
+            uri,
+            is_forwarded,
+            senders: senders.clone(),
+            request: Arc::new(request),
+        })
+    }
+}
+
+impl Sender {
+    pub(super) fn query(&self) -> &str {
+        self.uri.query().unwrap_or_default()
+    }
+
+    /// Keeps the request counted while the body of its response is sent.
+    pub(super) fn request(&self) -> Arc<Permit> {
+        self.request.clone()
+    }
+
+    /// The page that a browser names.
+    pub(super) fn page(&self) -> &str {
+        let origin = self.header(header::ORIGIN);
+        origin
+            .or_else(|| self.header(header::REFERER))
+            .unwrap_or_default()
+    }
+
+    /// Whether it is a page of this edge, in a browser on this machine.
+    pub(super) fn is_own_page(&self) -> bool {
+        let origin = self.header(header::ORIGIN);
+        let is_own = origin.is_some_and(|origin| is_own_origin(origin, &self.uri, &self.headers));
+        is_own && self.peer.ip().is_loopback() && !self.peer.is_relayed
+    }
+
+    /// The client for the gate. `query` is its query without what changes from request to request.
+    pub(super) fn caller(&self, query: &str) -> Caller {
+        let mut caller = Caller::over_http(self.peer, self.page(), self.is_cross_origin);
+        caller.present_query(query);
+        match self.authorization() {
+            Some(Authorization::Bearer(credentials)) => caller.present_bearer(credentials),
+            Some(Authorization::Basic(user, password)) => caller.present_login(&user, &password),
+            None => {}
+        }
+        caller
+    }
+
+    /// What the webhook and the script are told about a viewer of the application `app`. `file` is the file of HLS
+    /// that it asks for, or empty.
+    pub(super) fn details(&self, number: u64, app: &str, query: &str, file: &str) -> Details {
+        let text = |name| self.header(name).unwrap_or_default().to_owned();
+        let host = host(&self.uri, &self.headers).unwrap_or_default();
+        let mut question = Question {
+            client: number,
+            port: self.peer.address.port(),
+            query: query.to_owned(),
+            protocol: "http",
+            tc_url: format!("http://{host}/{app}"),
+            page_url: self.page().to_owned(),
+            flash_ver: text(header::USER_AGENT),
+            file: file.to_owned(),
+            is_hls: !file.is_empty(),
+            ..Question::new(Verb::Play, self.peer.ip())
+        };
+        match self.authorization() {
+            Some(Authorization::Bearer(credentials)) => {
+                credentials.clone_into(&mut question.bearer);
+            }
+            Some(Authorization::Basic(user, password)) => question.login = Some((user, password)),
+            None => {}
+        }
+        let (scheme, path) = (self.uri.scheme_str().unwrap_or("http"), self.uri.path());
+        let mark = if query.is_empty() { "" } else { "?" };
+        Details {
+            question,
+            uri: format!("{scheme}://{host}{path}{mark}{query}"),
+            slot: None,
+        }
+    }
+
+    /// Counts an endless response as a connection of its client, if the socket is that of a proxy.
+    ///
+    /// # Errors
+    /// The address has too many.
+    pub(super) fn connect(&self) -> Result<Option<Permit>, Box<Response>> {
+        let permit = self
+            .is_forwarded
+            .then(|| self.senders.0.forwarded.take(self.peer.ip()));
+        permit.transpose().map_err(|_| Box::new(too_many()))
+    }
+
+    /// Refuses to open a tunnel for a foreign web origin, which could use the rights of its visitor's address.
+    pub(super) fn refuse_cross_origin(&self) -> Option<Response> {
+        self.is_cross_origin.then(|| {
+            let origin: String = self.page().chars().take(200).collect();
+            let why = format!("pages of {origin} may not connect here: add it to http.pages");
+            refuse(StatusCode::FORBIDDEN, &why)
+        })
+    }
+
+    /// The response for a refusal of the gate.
+    pub(super) fn deny(&self, verb: &str, refusal: &Refusal) -> Response {
+        if self.senders.0.logged.take(self.peer.ip(), Instant::now()) {
+            info!(peer = %self.peer, verb = %verb, why = refusal.text, "access refused");
+        }
+        deny(refusal)
+    }
+
+    fn authorization(&self) -> Option<Authorization<'_>> {
+        let (scheme, credentials) = self.header(header::AUTHORIZATION)?.trim().split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Authorization::Bearer(credentials.trim()));
+        }
+        let login = STANDARD.decode(credentials.trim()).ok();
+        let login = login.filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let login = String::from_utf8_lossy(&login);
+        let (user, password) = login.split_once(':')?;
+        Some(Authorization::Basic(user.to_owned(), password.to_owned()))
+    }
+
+    fn header(&self, name: HeaderName) -> Option<&str> {
+        self.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+}
+
+/// HTTP/2 has the host in the URL.
+fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
+    let authority = uri.authority().map(axum::http::uri::Authority::as_str);
+    authority.or_else(|| headers.get(header::HOST)?.to_str().ok())
+}
+
+fn is_own_origin(origin: &str, uri: &Uri, headers: &HeaderMap) -> bool {
+    let origin = origin
+        .parse::<Uri>()
+        .ok()
+        .filter(|it| it.scheme().is_some());
+    let authority = origin.as_ref().and_then(Uri::authority);
+    authority
+        .zip(host(uri, headers))
+        .is_some_and(|(authority, host)| authority == host)
+}
+
+fn too_many() -> Response {
+    let why = "too many requests or connections: see limits.connections_per_address";
+    refuse(StatusCode::TOO_MANY_REQUESTS, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const HERE: &str = "127.0.0.1:5000";
+    const FAR: &str = "192.0.2.7:5000";
+    const PROXY: &str = "10.0.0.2:5000";
+
+    fn sender(
+        pages: Option<&[&str]>,
+        socket: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Sender, StatusCode> {
+        let pages = pages.map(|pages| pages.iter().map(|page| page.parse().unwrap()).collect());
+        let senders = Senders::new(
+            vec!["10.0.0.0/8".parse().unwrap()],
+            pages,
+            &Limits::default(),
+        );
+        let mut request = axum::http::Request::get("/live/a.flv");
+        for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {
+            request = request.header(*name, *value);
+        }
+        let request = request.extension(ConnectInfo(ClientAddr(socket.parse().unwrap())));
+        let (mut parts, ()) = request.body(()).unwrap().into_parts();
+        let sender = Sender::from_request_parts(&mut parts, &senders).now_or_never();
+        sender.unwrap().map_err(|response| response.status())
+    }
+
+    #[test]
+    fn pages_of_others_may_connect_only_if_they_are_named() {
+        let check = |pages: Option<&[&str]>, socket, origin: &str| {
+            let host = if socket == HERE {
+                "localhost:1935"
+            } else {
+                "tv.example.com:1935"
+            };
+            let sender = sender(pages, socket, &[("host", host), ("origin", origin)]);
+            sender.unwrap().refuse_cross_origin().is_none()
+        };
+        let named: &[&str] = &["https://www.example.com"];
+        assert!(check(Some(&[]), FAR, ""), "no browser");
+        assert!(check(Some(&[]), FAR, "http://tv.example.com:1935"));
+        assert!(!check(Some(&[]), HERE, "https://evil.example"));
+        assert!(!check(Some(&[]), HERE, "null"));
+        assert!(check(Some(&[]), HERE, "http://localhost:8000"));
+        assert!(!check(Some(&[]), FAR, "http://localhost:8000"));
+        assert!(check(Some(named), FAR, "https://www.example.com"));
+        assert!(!check(
+            Some(named),
+            FAR,
+            "https://www.example.com.evil.example"
+        ));
+        assert!(check(None, FAR, "https://evil.example"));
+    }
+
+    #[test]
+    fn only_the_console_can_kill() {
+        let check = |host, origin| {
+            let sender = sender(None, HERE, &[("host", host), ("origin", origin)]);
+            sender.unwrap().is_own_page()
+        };
+        assert!(check("127.0.0.1:1935", "http://127.0.0.1:1935"));
+        assert!(check("localhost:1935", "http://localhost:1935"));
+        assert!(check("[::1]:1935", "http://[::1]:1935"));
+        assert!(!check("127.0.0.1:1935", ""), "no page");
+        assert!(!check("127.0.0.1:1935", "null"));
+        assert!(!check("127.0.0.1:1935", "https://evil.example"));
+        assert!(!check("127.0.0.1:1935", "http://127.0.0.1:8000"));
+        assert!(!check("evil.example:1935", "http://evil.example:1935"));
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_names_the_client() {
+        let peer = |socket, headers: &[(&str, &str)]| {
+            let peer = sender(None, socket, headers)?.peer;
+            Ok((peer.to_string(), peer.is_relayed))
+        };
+        let named = [
+            ("x-forwarded-for", "198.51.100.1"),
+            ("x-forwarded-for", "203.0.113.9"),
+        ];
+        assert_eq!(peer(PROXY, &named), Ok(("203.0.113.9".to_owned(), true)));
+        assert_eq!(peer(HERE, &named), Ok((HERE.to_owned(), true)));
+        assert_eq!(peer(HERE, &[]), Ok((HERE.to_owned(), false)));
+        assert_eq!(peer(PROXY, &[]), Ok((PROXY.to_owned(), true)));
+        let both = [named[0], ("x-real-ip", "203.0.113.9")];
+        assert_eq!(peer(PROXY, &both), Err(StatusCode::BAD_REQUEST));
+    }
+}

@@ -1,0 +1,53 @@
+//! Who else may have a response: caches, and pages of other hosts.
+
+use access::gate::Sharing;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+
+use super::sender::Sender;
+use crate::access::{Grant, Play};
+
+/// Sets the headers for caches and web origins on a response that a grant has opened.
+pub(super) fn share(mut response: Response, grant: &Grant<Play>, sender: &Sender) -> Response {
+    let (sharing, headers) = (grant.sharing(), response.headers_mut());
+    if sharing != Sharing::Public {
+        let cached = headers
+            .get(header::CACHE_CONTROL)
+            .and_then(|value| value.to_str().ok());
+        let private = match cached {
+            Some(cached) if cached == "no-store" || cached.starts_with("private") => {
+                cached.to_owned()
+            }
+            Some(cached) => format!("private, {cached}"),
+            None => "private".to_owned(),
+        };
+        let private =
+            HeaderValue::try_from(private).unwrap_or(HeaderValue::from_static("no-store"));
+        headers.insert(header::CACHE_CONTROL, private);
+    }
+    let readers = match sharing {
+        Sharing::Public | Sharing::Private => Some(HeaderValue::from_static("*")),
+        Sharing::Ambient => {
+            // A browser must not give a page what it has cached for a request without `Origin`.
+            headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+            sender.headers.get(header::ORIGIN).cloned()
+        }
+    };
+    match readers {
+        Some(readers) => headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, readers),
+        None => headers.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN),
+    };
+    response
+}
+
+/// Answers `OPTIONS`: pages of other hosts may read with `Authorization` and `Range`, but never delete. The request
+/// that follows passes the gate.
+pub(super) async fn preflight() -> Response {
+    let headers = [
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, "Authorization, Range"),
+        (header::ACCESS_CONTROL_MAX_AGE, "86400"),
+    ];
+    (StatusCode::NO_CONTENT, headers).into_response()
+}

@@ -1,0 +1,413 @@
+//! The one way of a stream into the cluster.
+//!
+//! An [`Ingest`] is opened with a grant, takes frames, and reports [`Event`]s. It owns the claim of the name, the numbers
+//! of frames and segments, the bit rate limit, the traces and the recording events. It knows no protocol.
+//!
+//! An RTMP session drives its ingests on its shard. Other sources use [`Ingests`], which runs each in a task.
+
+mod meter;
+mod tasks;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use fabric::v1::recorded::State as Recorded;
+use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
+use node::telemetry::frames::wall_micros;
+use node::telemetry::{Kind, Phase, SpanPlace};
+use relay::publisher::{Action, Cause, Input, Notice, Publisher};
+use relay::{Parting, PublicationId, Reason, ToPublisher};
+use segment::{Cut, Cutter};
+use tracing::{debug, info};
+
+use self::meter::Meter;
+pub(crate) use self::tasks::{Ingests, Over, Source};
+use crate::access::{Grant, Publish};
+use crate::cluster::link::{PublishEvent, Uplink, reason_name};
+use crate::cluster::streams;
+use crate::observe::trace::{self, PublishedFrame, Sampler};
+
+/// What all ingests of an edge have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    pub(crate) streams: streams::Handle,
+    /// How long publishers wait, and are waited for.
+    pub(crate) publisher: relay::publisher::Settings,
+    /// Which frames are traced.
+    pub(crate) trace: trace::Settings,
+}
+
+/// What a source asks for besides the stream.
+#[derive(Default)]
+pub(crate) struct Options {
+    /// A publisher with the same token stands by instead of being refused.
+    pub(crate) token: Bytes,
+    pub(crate) record: Option<RecordMode>,
+}
+
+/// One publish, from its request to its end.
+pub(crate) struct Ingest {
+    id: PublicationId,
+    grant: Grant<Publish>,
+    streams: streams::Handle,
+    publisher: Publisher<Uplink>,
+    /// The span of the request, until it is answered.
+    request: Option<Phase>,
+    span: Option<SpanPlace>,
+    /// What origins have said about the recording, and the source does not know yet.
+    recorded: VecDeque<Recorded>,
+    sampler: Sampler,
+    /// The time of the last frame.
+    time: MediaTime,
+    /// Where HLS segments begin.
+    cutter: Cutter,
+    /// Set if the source may send only so much.
+    meter: Option<Meter>,
+    /// The log has a hint about the interval of key frames.
+    is_hinted: bool,
+}
+
+/// What the source of an ingest must know.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event {
+    /// It may send frames.
+    Accepted,
+    /// The request is refused. Drop the ingest.
+    Refused(Cause),
+    /// The publish is over. Drop the ingest.
+    Ended(Cause),
+    /// Another publisher wants the name. Call [`Ingest::handle_traffic`] if this one is alive.
+    Challenged,
+    /// Whether the origin records the publish.
+    Recording(Recorded),
+}
+
+/// The longest interval between key frames without a hint in the log, in milliseconds.
+const KEY_FRAMES_APART_MS: u64 = 5_000;
+
+impl Ingest {
+    /// Claims the stream of a grant. The [`PublishEvent`]s of `id` must be passed to [`Self::handle`]. `request` is the
+    /// span of the source's request.
+    pub(crate) fn open(
+        setup: &Setup,
+        id: PublicationId,
+        grant: Grant<Publish>,
+        options: Options,
+        request: Phase,
+        now: Instant,
+    ) -> Self {
+        let (stream, span) = (grant.stream().clone(), request.place());
+        let source = (grant.address(), options.record);
+        setup
+            .streams
+            .publish(id, stream, options.token, source, span);
+        Self {
+            id,
+            streams: setup.streams.clone(),
+            publisher: Publisher::new(setup.publisher, now),
+            request: Some(request),
+            span,
+            recorded: VecDeque::new(),
+            sampler: Sampler::new(setup.trace.clone(), id.0),
+            time: MediaTime::default(),
+            cutter: Cutter::default(),
+            meter: grant.bitrate().map(Meter::new),
+            is_hinted: false,
+            grant,
+        }
+    }
+
+    // ----- from the source
+
+    /// Takes a frame. Call [`Self::send`] after the last one that is ready. `read_micros` returns when the frame was
+    /// read, or 0; it is asked only for frames that may be traced.
+    ///
+    /// # Errors
+    /// The source sends more than it may. The text is for people.
+    pub(crate) fn push(
+        &mut self,
+        frame: Frame,
+        read_micros: impl FnOnce() -> u64,
+    ) -> Result<(), String> {
+        let (class, bytes) = (frame.class, frame.payload.len());
+        self.time = frame.time;
+        let now_micros = wall_micros();
+        if let Some(meter) = &mut self.meter {
+            meter.count(bytes, now_micros)?;
+        }
+        if let Some(cut) = self.cutter.note(&frame, now_micros / 1000) {
+            self.publisher.push(cut.frame(frame.time), now_micros);
+        }
+        if let Some(at) = self.publisher.push(frame, now_micros)
+            && class == Class::Key
+        {
+            self.trace_frame(at, bytes, read_micros());
+        }
+        if !self.is_hinted {
+            self.hint_at_key_frames();
+        }
+        Ok(())
+    }
+
+    /// Sends the frames that were pushed. They may wait a moment for others.
+    pub(crate) fn send(&mut self, now: Instant) {
+        self.publisher.send(now);
+    }
+
+    /// As [`Self::send`], but nothing waits.
+    pub(crate) fn flush(&mut self) {
+        self.publisher.pump();
+    }
+
+    /// The source has given a sign of life.
+    pub(crate) fn handle_traffic(&mut self, now: Instant) {
+        self.publisher.handle_traffic(now);
+    }
+
+    /// See [`Publisher::pause_reading`].
+    pub(crate) fn pause_reading(&mut self, is_busy: bool, now: Instant) -> Option<Instant> {
+        self.publisher.pause_reading(is_busy, now)
+    }
+
+    /// The source ends the publish, or is lost. `word` is the reason in the span.
+    pub(crate) fn end(mut self, how: Parting, word: &'static str) {
+        self.publisher.end(how);
+        while let Some(action) = self.publisher.poll_output() {
+            if let Action::ToPlacement(message) = action {
+                self.streams.tell(self.id, message);
+            }
+        }
+        match self.request.take() {
+            Some(mut phase) => {
+                phase.set("error.type", "cancelled");
+                phase.fail("the client left before the response");
+            }
+            None => self.end_span(word),
+        }
+    }
+
+    // ----- from the cluster, the clock and operators
+
+    /// Takes an event of the links or the placement.
+    pub(crate) fn handle(&mut self, event: PublishEvent, now: Instant) {
+        match event {
+            PublishEvent::Granted(uplink, grant, last_cut) => {
+                self.cutter.begin(grant.epoch, Cut::read(&last_cut));
+                if !self.is_requested() {
+                    self.sampler.change_origin();
+                }
+                self.publisher.handle_grant(uplink, grant, now);
+            }
+            PublishEvent::Credit { link, bytes } => self.publisher.handle_credit(link, bytes),
+            PublishEvent::Recorded(recorded) => {
+                if recorded == Recorded::Recording {
+                    self.publisher.handle_recording();
+                    self.grant.note_recording();
+                }
+                if self.is_requested() {
+                    self.recorded.clear();
+                }
+                self.recorded.push_back(recorded);
+            }
+            PublishEvent::Placement(message) => {
+                if let ToPublisher::Restart { .. } = message {
+                    self.sampler.change_origin();
+                    self.cutter.pause();
+                }
+                self.publisher.handle_placement(message, now);
+            }
+        }
+    }
+
+    /// See [`Publisher::handle_timeout`].
+    pub(crate) fn handle_timeout(&mut self, input: Input, now: Instant) {
+        self.publisher.handle_timeout(input, now);
+    }
+
+    /// Traces the next key frames, if this is the stream that an operator names. Returns whether it does.
+    pub(crate) fn trace(&mut self, stream: &str, request: &trace::Request) -> bool {
+        // Frames of a publisher that stands by are not sent.
+        self.stream().is_called(stream)
+            && !self.is_standing_by()
+            && self.sampler.request(request.clone())
+    }
+
+    // ----- output
+
+    /// The next event. Drain them after every other call.
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        while let Some(action) = self.publisher.poll_output() {
+            let stream = self.grant.stream();
+            match action {
+                Action::Accept => return Some(self.accept()),
+                Action::Refuse(cause) => return Some(self.refuse(cause)),
+                Action::End(cause) => {
+                    self.end_span(match cause {
+                        Cause::Decided(reason) => reason_name(reason),
+                        Cause::NoOrigin => "lost",
+                        Cause::Silent => "silent",
+                    });
+                    return Some(Event::Ended(cause));
+                }
+                Action::Ping => return Some(Event::Challenged),
+                Action::ToPlacement(message) => self.streams.tell(self.id, message),
+                Action::Notice(Notice::Resumed { pause }) => {
+                    info!(%stream, pause_ms = pause.as_millis(), "publish resumed at an origin");
+                }
+                Action::Notice(Notice::Skipped { frames }) => {
+                    debug!(%stream, frames, "the replay did not reach back far enough");
+                }
+            }
+        }
+        match self.is_requested() {
+            true => None,
+            false => self.recorded.pop_front().map(Event::Recording),
+        }
+    }
+
+    // ----- state
+
+    pub(crate) const fn id(&self) -> PublicationId {
+        self.id
+    }
+
+    /// The public name.
+    pub(crate) fn stream(&self) -> &StreamKey {
+        self.grant.stream()
+    }
+
+    /// The epoch of the publish; 0 while it stands by.
+    pub(crate) fn epoch(&self) -> model::Epoch {
+        self.publisher.position().epoch
+    }
+
+    /// Whether another publisher with the same token has the name.
+    pub(crate) fn is_standing_by(&self) -> bool {
+        self.epoch().0 == 0
+    }
+
+    /// Whether the request has no answer yet.
+    pub(crate) const fn is_requested(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Whether more frames may be pushed.
+    pub(crate) const fn wants_frames(&self) -> bool {
+        self.publisher.wants_frames()
+    }
+
+    /// Whether frames may be traced, so that the source should note when it reads them.
+    pub(crate) fn is_traced(&self) -> bool {
+        self.sampler.is_active()
+    }
+
+    /// The time of the last frame, in milliseconds.
+    pub(crate) const fn media_time(&self) -> u32 {
+        self.time.wire()
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.publisher.deadline()
+    }
+
+    fn accept(&mut self) -> Event {
+        if let Some(mut phase) = self.request.take() {
+            match self.is_standing_by() {
+                true => phase.set("selvage.standby", true),
+                false => phase.count("selvage.epoch", self.epoch().0),
+            }
+        }
+        Event::Accepted
+    }
+
+    fn refuse(&mut self, cause: Cause) -> Event {
+        if let Some(mut phase) = self.request.take() {
+            let (kind, why) = match cause {
+                Cause::Decided(reason) => (reason_name(reason), "the publish was refused"),
+                Cause::NoOrigin | Cause::Silent => ("timeout", why_refused(cause)),
+            };
+            phase.set("error.type", kind);
+            phase.fail(why);
+        }
+        Event::Refused(cause)
+    }
+
+    /// Begins the trace of a frame, if it is sampled.
+    fn trace_frame(&mut self, at: Position, bytes: usize, read_micros: u64) {
+        if !self.sampler.sample() {
+            return;
+        }
+        let accepted_micros = wall_micros();
+        let frame = PublishedFrame {
+            key: self.grant.stream(),
+            at,
+            bytes,
+            read_micros: if read_micros == 0 {
+                accepted_micros
+            } else {
+                read_micros
+            },
+            accepted_micros,
+        };
+        if let Some(sample) = self.sampler.begin(&frame, self.span) {
+            self.publisher.trace(at, Arc::new(sample));
+        }
+    }
+
+    fn hint_at_key_frames(&mut self) {
+        self.is_hinted = self.publisher.key_frames_apart() > Some(KEY_FRAMES_APART_MS);
+        if self.is_hinted {
+            info!(
+                stream = %self.stream(),
+                "key frames are more than {} s apart: viewers who join wait for their first picture; \
+                 set the encoder's keyframe interval to 2 s",
+                KEY_FRAMES_APART_MS / 1000
+            );
+        }
+    }
+
+    /// The span of the whole publish.
+    fn end_span(&self, word: &'static str) {
+        let totals = self.publisher.totals();
+        let mut phase = Phase::child("unpublish", Kind::Server, self.span);
+        phase.show("selvage.stream.key", self.stream());
+        phase.count("selvage.epoch", self.epoch().0);
+        phase.count("selvage.frames", totals.frames);
+        phase.count("selvage.bytes", totals.bytes);
+        phase.set("selvage.duration", totals.since.elapsed().as_secs_f64());
+        phase.set("selvage.reason", word);
+    }
+}
+
+/// Explains [`Event::Refused`].
+pub(crate) const fn why_refused(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Decided(reason) => explain(reason),
+        Cause::NoOrigin | Cause::Silent => {
+            "no origin answered, or the edge of the current publisher does not"
+        }
+    }
+}
+
+/// Explains [`Event::Ended`].
+pub(crate) const fn why_ended(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Decided(reason) => explain(reason),
+        Cause::NoOrigin => "no origin has taken it for publish.keep",
+        Cause::Silent => "another client wants the name, and the publisher does not answer",
+    }
+}
+
+const fn explain(reason: Reason) -> &'static str {
+    match reason {
+        Reason::InUse => "another publisher holds the name, and is alive",
+        Reason::Superseded => "another publisher has taken the name",
+        Reason::Limit => "the cluster holds as many streams as it may",
+        Reason::Draining => "the origin is shutting down",
+        Reason::Invalid => "the origin cannot take it",
+        Reason::Unspecified => "the origin gave no reason",
+    }
+}

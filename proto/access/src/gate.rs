@@ -1,0 +1,426 @@
+//! The one access decision for every protocol.
+//!
+//! ```text
+//!  Request ─▶ ban ▶ rate limit ▶ rules, keys, tokens ▶ webhook ▶ script ▶ quota ─▶ Grant
+//! ```
+//!
+//! [`Gate::admit`] returns a [`Step`]. If only another party can answer, the step holds the request as [`Pending`].
+//! The driver asks that party, records the answer there, and calls [`Gate::resume`]. Each call decides from the
+//! beginning, so a key that is revoked meanwhile does not pass, and no step can be left out.
+//!
+//! The holder of a [`Grant`] calls [`Gate::review`] at [`Grant::review_at`], and whenever rules, keys or bans have
+//! changed. The gate fails closed: what it cannot decide yet waits, and is refused after [`Settings::wait`].
+
+mod bans;
+mod grant;
+mod guesses;
+mod pending;
+mod refusal;
+mod request;
+mod rules;
+mod script;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{AppName, StreamKey};
+
+use self::bans::Bans;
+use self::grant::{Basis, Granted};
+pub use self::grant::{Grant, Sharing};
+use self::guesses::{Guesses, Turn};
+use self::pending::{Case, Need};
+pub use self::pending::{Pending, Step};
+pub use self::refusal::{Cause, Refusal};
+use self::request::{Asked, Wanted};
+pub use self::request::{Caller, Connect, Connecting, Delete, Play, Publish, Request};
+pub use self::script::{ScriptAccess, is_in_folders};
+use crate::issued::IssuedKeys;
+use crate::{Network, Policy, Rates};
+
+/// The two clocks of the gate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// The time since any fixed moment. It never decreases. All deadlines are on this clock.
+    pub uptime: Duration,
+    /// The time since 1970, for the ends of tokens and keys.
+    pub unix: Duration,
+}
+
+/// The limits of a gate.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// How long a request waits until the scripts and keys of the cluster are known.
+    pub wait: Duration,
+    /// Requests to publish per address and second; 0 is any number.
+    pub publishes_per_second: u32,
+    /// Wrong keys and passwords per address and second; 0 is any number.
+    pub guesses_per_second: u32,
+}
+
+/// How well the issued keys are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Knowledge {
+    /// No origin has reported them.
+    None,
+    /// Only an origin without a majority has. It may have missed a revocation, so no issued key is valid.
+    Unconfirmed,
+    /// An origin that was up to date has reported them.
+    Confirmed,
+}
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Gate {
+    policy: Arc<Policy>,
+    wait: Duration,
+    issued: IssuedKeys,
+    knowledge: Knowledge,
+    /// The applications with a script; `None` until an origin has reported them.
+    scripts: Option<BTreeSet<String>>,
+    bans: Bans,
+    publishes: Option<Rates<IpAddr, Duration>>,
+    guesses: Guesses,
+}
+
+/// Addresses that each rate limit counts at a time: more than ask within some seconds.
+const ADDRESSES_MAX: usize = 100_000;
+
+impl Gate {
+    /// A gate that knows nothing of the cluster yet.
+    #[must_use]
+    pub fn new(policy: Arc<Policy>, settings: Settings) -> Self {
+        let publishes = settings.publishes_per_second;
+        Self {
+            policy,
+            wait: settings.wait,
+            issued: IssuedKeys::default(),
+            knowledge: Knowledge::None,
+            scripts: None,
+            bans: Bans::default(),
+            publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
+            guesses: Guesses::new(settings.guesses_per_second),
+        }
+    }
+
+    // ----- requests
+
+    /// Decides about a request.
+    pub fn admit<A>(&mut self, request: Request<A>, now: Now) -> Step<A> {
+        let case = Case::new(request.asked, self.bans.kicks(), now.uptime + self.wait);
+        self.resume(Pending::new(case), now)
+    }
+
+    /// Goes on with a request after its answer was recorded, its time has come, or the gate has changed.
+    pub fn resume<A>(&mut self, mut pending: Pending<A>, now: Now) -> Step<A> {
+        match self.advance(&mut pending.case, now) {
+            Ok(need) => pending.into_step(need),
+            Err(refusal) => Step::Refused(refusal),
+        }
+    }
+
+    /// Checks whether a grant still holds, and updates its terms.
+    ///
+    /// # Errors
+    /// The grant has ended. Its holder must stop what it opened with it.
+    pub fn review<A>(&self, grant: &mut Grant<A>, now: Now) -> Result<(), Refusal> {
+        self.review_granted(&mut grant.granted, now)
+    }
+
+    /// The grants that a caller has at once for some streams, for listings. Streams that the webhook or a script
+    /// decides are left out, and no quota is taken. The keys count as one guess.
+    pub fn playable<'a>(
+        &mut self,
+        caller: &Caller,
+        streams: impl IntoIterator<Item = &'a StreamKey>,
+        now: Now,
+    ) -> Vec<Grant<Play>> {
+        let address = caller.peer.ip();
+        if self.policy.refuses(address) || self.bans.refuses(address, now.uptime) {
+            return Vec::new();
+        }
+        let caller = match self.policy.is_open(crate::Verb::Play) {
+            true => caller.clone(),
+            false => self.without_excess_guesses(caller, now),
+        };
+        let grant = |key: &StreamKey| {
+            let asked = Request::play(caller.clone(), key.clone()).asked;
+            if self.scripts.is_none() || self.needs_script(&asked.caller, &key.at.app) {
+                return None;
+            }
+            let mut terms = self.by_rules(&asked, now).ok()?;
+            check_script(&asked, &mut terms).ok()?;
+            let kicks = self.bans.kicks();
+            Some(Grant::new(Granted {
+                asked,
+                terms,
+                kicks,
+            }))
+        };
+        streams.into_iter().filter_map(grant).collect()
+    }
+
+    // ----- what operators and the cluster decide
+
+    /// The rules in force.
+    #[must_use]
+    pub const fn policy(&self) -> &Arc<Policy> {
+        &self.policy
+    }
+
+    /// Puts other rules in force.
+    pub fn set_policy(&mut self, policy: Arc<Policy>) {
+        self.policy = policy;
+    }
+
+    /// The issued keys, to change them.
+    pub const fn issued(&mut self) -> &mut IssuedKeys {
+        &mut self.issued
+    }
+
+    /// An origin has reported the issued keys. Returns whether they are known better than before.
+    pub fn learn_keys(&mut self, knowledge: Knowledge) -> bool {
+        let is_better = knowledge > self.knowledge;
+        self.knowledge = self.knowledge.max(knowledge);
+        is_better
+    }
+
+    /// An origin has reported the applications with a script. Returns whether it is the first report.
+    pub fn learn_scripts(&mut self, applications: BTreeSet<String>) -> bool {
+        self.scripts.replace(applications).is_none()
+    }
+
+    /// Refuses new requests from a network until then.
+    pub fn ban(&mut self, network: Network, until: Duration, now: Now) {
+        self.bans.ban(network, until, now.uptime);
+    }
+
+    /// Ends the grants that clients in a network have now.
+    pub fn kick(&mut self, network: Network) {
+        self.bans.kick(network);
+    }
+
+    /// Makes an issued key invalid until then.
+    pub fn suspend(&mut self, name: &str, until: Duration, now: Now) {
+        self.bans.suspend(name, until, now.uptime);
+    }
+
+    // ----- the steps
+
+    fn advance(&mut self, case: &mut Case, now: Now) -> Result<Need, Refusal> {
+        if !case.asked.caller.is_server {
+            self.check_bans(case, now)?;
+            if let Some(until) = self.limit_rate(case, now)? {
+                return Ok(Need::Time(until));
+            }
+            if self.lacks_knowledge(case, now)? {
+                return Ok(Need::Time(case.deadline));
+            }
+        }
+        let mut terms = match self.by_rules(&case.asked, now) {
+            Ok(terms) => terms,
+            Err(refusal) if !self.has_webhook(&case.asked.wanted) => {
+                self.count_guess(case, refusal.cause.may_be_guess(), now);
+                return Err(refusal);
+            }
+            Err(_) => match case.webhook.clone() {
+                None => return Ok(Need::Webhook),
+                Some(Ok(stream)) => grant::Terms::of_webhook(stream),
+                Some(Err(refusal)) => {
+                    // A webhook that is down says nothing about its secrets, but the rules have refused the keys.
+                    let has_keys = !case.asked.caller.keys.is_empty()
+                        && !self.has_only_webhook(&case.asked.wanted);
+                    if refusal.cause.may_be_guess() || has_keys {
+                        self.count_guess(case, true, now);
+                    }
+                    return Err(refusal);
+                }
+            },
+        };
+        self.count_guess(case, false, now);
+        if let Wanted::Connect(connecting) = &mut case.asked.wanted {
+            // The answer to a challenge is valid only for a minute. The user stays.
+            connecting.login.clear();
+            connecting.is_encoder = false;
+            case.asked.caller.user = terms.user.take().or(case.asked.caller.user.take());
+        }
+        if self.awaits_script(case, &mut terms)? {
+            return Ok(Need::Script);
+        }
+        if let Some(wanted) = &terms.at_once {
+            match &case.slot {
+                Some(Ok(taken)) if taken == wanted => {}
+                Some(Err(refusal)) => return Err(refusal.clone()),
+                Some(Ok(_)) | None => return Ok(Need::Slot(wanted.clone())),
+            }
+        }
+        Ok(Need::Nothing(Box::new(terms)))
+    }
+
+    fn check_bans(&self, case: &Case, now: Now) -> Result<(), Refusal> {
+        let address = case.asked.caller.peer.ip();
+        if self.policy.refuses(address) || self.bans.refuses(address, now.uptime) {
+            return Err(Refusal::banned());
+        }
+        match self.bans.has_kicked(address, case.kicks) {
+            true => Err(Refusal::kicked()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the time that the request must wait for.
+    ///
+    /// A guess is limited before it is compared. If only refusals were delayed, a quick answer would still tell the
+    /// right key, and nobody would have to wait for a refusal.
+    fn limit_rate(&mut self, case: &mut Case, now: Now) -> Result<Option<Duration>, Refusal> {
+        if case.turn.is_none() {
+            let address = case.asked.caller.peer.ip();
+            if let (Wanted::Publish(_), Some(rates)) = (&case.asked.wanted, &mut self.publishes)
+                && !rates.take(address, now.uptime)
+            {
+                let why = "This address asks to publish too often: try again in a second.";
+                return Err(Refusal::new(Cause::TooOften, why));
+            }
+            case.turn = Some(match self.guesses_in(&case.asked) {
+                0 => Turn::NoGuess,
+                _ if self.guesses.is_limited(address, now.uptime)
+                    && self.needs_no_guess(&case.asked, now) =>
+                {
+                    Turn::NoGuess
+                }
+                count => self
+                    .guesses
+                    .take_turn(address, case.asked.digest(), count, now.uptime)?,
+            });
+        }
+        let at = case.turn.as_ref().and_then(Turn::begins);
+        Ok(at.filter(|at| now.uptime < *at))
+    }
+
+    /// Notes the outcome of a guess, once.
+    fn count_guess(&mut self, case: &mut Case, is_wrong: bool, now: Now) {
+        let Some(turn) = case.turn.replace(Turn::NoGuess) else {
+            return;
+        };
+        // A connection is accepted with any key, but its objects tell whether one was right.
+        let is_wrong = is_wrong || self.has_unknown_connection_key(&case.asked);
+        let address = case.asked.caller.peer.ip();
+        self.guesses.note(address, &turn, is_wrong, now.uptime);
+    }
+
+    /// Whether the request waits for the first reports of an origin.
+    fn lacks_knowledge(&self, case: &Case, now: Now) -> Result<bool, Refusal> {
+        let (caller, wanted) = (&case.asked.caller, &case.asked.wanted);
+        let has_issued_key = || {
+            caller
+                .keys
+                .iter()
+                .any(|key| self.issued.find(key).is_some())
+        };
+        let lacks_keys = match (self.knowledge, wanted) {
+            (Knowledge::Confirmed, _) | (_, Wanted::Delete(_)) => false,
+            // The name of the stream may be a key, which must not become public.
+            (_, Wanted::Publish(_)) => true,
+            (_, Wanted::Play(_)) if self.policy.is_open(crate::Verb::Play) => false,
+            (Knowledge::None, _) => !caller.keys.is_empty(),
+            (Knowledge::Unconfirmed, _) => has_issued_key(),
+        };
+        let lacks_scripts = self.scripts.is_none() && !matches!(wanted, Wanted::Delete(_));
+        if !lacks_keys && !lacks_scripts {
+            return Ok(false);
+        }
+        if now.uptime < case.deadline {
+            return Ok(true);
+        }
+        let why = match wanted {
+            _ if lacks_scripts => "The server has not reached an origin yet. Try again later.",
+            // It has the rights of a client without that key until the keys are confirmed.
+            Wanted::Connect(_) => return Ok(false),
+            Wanted::Play(_) if self.by_rules(&case.asked, now).is_ok() => return Ok(false),
+            Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {
+                "The server cannot check keys, because no origin with a majority has answered yet. Try again later."
+            }
+        };
+        Err(Refusal::new(Cause::Unavailable, why))
+    }
+
+    /// Whether the script of the application has yet to answer.
+    fn awaits_script(&self, case: &mut Case, terms: &mut grant::Terms) -> Result<bool, Refusal> {
+        let (caller, wanted) = (&mut case.asked.caller, &case.asked.wanted);
+        let is_needed = match wanted {
+            Wanted::Connect(connecting) => self.needs_script(caller, &connecting.at.app),
+            Wanted::Publish(key) | Wanted::Play(key) => {
+                !caller.is_server && self.needs_script(caller, &key.at.app)
+            }
+            Wanted::Delete(_) => false,
+        };
+        if is_needed {
+            match case.script.take() {
+                None => return Ok(true),
+                Some(answer) => caller.script = Some(answer?),
+            }
+        }
+        check_script(&case.asked, terms).map(|()| false)
+    }
+
+    fn needs_script(&self, caller: &Caller, app: &AppName) -> bool {
+        let has_script = self.scripts.iter().any(|all| all.contains(app.as_str()));
+        let has_answered = caller.script.as_ref().is_some_and(|it| it.at.app == *app);
+        let mut open = self.policy.http_without_script.iter();
+        let is_open = caller.is_http && open.any(|name| name == "*" || name == app.as_str());
+        has_script && !has_answered && !is_open && !caller.skips_scripts
+    }
+
+    fn review_granted(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
+        let caller = &granted.asked.caller;
+        if caller.is_server {
+            return Ok(());
+        }
+        if self.policy.refuses(caller.peer.ip()) {
+            return Err(Refusal::banned());
+        }
+        if self.bans.has_kicked(caller.peer.ip(), granted.kicks) {
+            return Err(Refusal::kicked());
+        }
+        let before = &mut granted.terms;
+        if before.basis == Basis::Webhook {
+            return Ok(());
+        }
+        match self.by_rules(&granted.asked, now) {
+            Ok(terms) if terms.stream != before.stream => {
+                let why = "The key is not valid: it stands for another stream now.";
+                Err(Refusal::new(Cause::Denied, why))
+            }
+            Ok(terms) => {
+                before.renew(terms, now);
+                Ok(())
+            }
+            // A webhook that is added to an open server decides only about new requests.
+            Err(_)
+                if before.basis == Basis::Open && self.has_only_webhook(&granted.asked.wanted) =>
+            {
+                before.sharing = before.sharing.max(Sharing::Private);
+                Ok(())
+            }
+            Err(refusal) => Err(refusal),
+        }
+    }
+}
+
+/// Compares a stream with the folders of a script that has accepted the client.
+fn check_script(asked: &Asked, terms: &mut grant::Terms) -> Result<(), Refusal> {
+    let caller = &asked.caller;
+    let Some(script) = caller.script.as_ref().filter(|_| !caller.is_server) else {
+        return Ok(());
+    };
+    terms.sharing = terms.sharing.max(Sharing::Private);
+    match (&asked.wanted, &terms.stream) {
+        (Wanted::Publish(_), Some(stream)) => script.may_publish(stream),
+        (Wanted::Play(_), Some(stream)) => script.may_play(stream),
+        _ => Ok(()),
+    }
+}

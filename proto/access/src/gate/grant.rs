@@ -1,0 +1,215 @@
+//! Grants: the proof that the gate has allowed something.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use model::StreamKey;
+
+use super::request::{Asked, Wanted};
+use super::{Caller, Connect, Now, Play, Publish, ScriptAccess};
+use crate::{AtOnce, Key, Refused, Verb};
+
+/// The right to do the action `A`. Only the gate makes one, and everything that opens a stream, a recording or shared
+/// objects takes one.
+pub struct Grant<A> {
+    pub(super) granted: Box<Granted>,
+    action: PhantomData<fn() -> A>,
+}
+
+pub(super) struct Granted {
+    pub(super) asked: Asked,
+    pub(super) terms: Terms,
+    /// How many kicks there were before the request.
+    pub(super) kicks: u64,
+}
+
+/// What is granted.
+#[derive(Default)]
+pub(super) struct Terms {
+    pub(super) basis: Basis,
+    /// The public name of the stream; `None` for a connection.
+    pub(super) stream: Option<StreamKey>,
+    /// The uptime at which a token or key ends.
+    pub(super) until: Option<Duration>,
+    pub(super) at_once: Option<AtOnce>,
+    pub(super) bitrate: Option<u64>,
+    pub(super) sharing: Sharing,
+    /// The user that has logged in with this request.
+    pub(super) user: Option<(String, Key)>,
+    /// The folders of shared objects; `None` if no rule limits them.
+    pub(super) read: Option<Vec<String>>,
+    pub(super) write: Option<Vec<String>>,
+    /// Why the client is not introduced to RTMFP peers.
+    pub(super) not_introduced: Option<Refused>,
+}
+
+/// What has allowed a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// Nothing limits the action.
+    #[default]
+    Open,
+    /// A rule, a key or a token.
+    Rules,
+    Webhook,
+}
+
+/// Who else may have an HTTP response that a grant has opened, from the most to the least.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sharing {
+    /// Everybody may play the stream, so shared caches may keep the response.
+    #[default]
+    Public,
+    /// Only this client. Any web origin may read the response: it knows the credentials that it has sent.
+    Private,
+    /// The client's address or page has allowed it, so only the web origin that has asked may read the response.
+    Ambient,
+}
+
+/// The least time between two reviews of a token's end, in case the system's clock is set back.
+const REVIEW_AFTER: Duration = Duration::from_millis(100);
+
+impl Terms {
+    pub(super) fn of_webhook(stream: StreamKey) -> Self {
+        Self {
+            basis: Basis::Webhook,
+            stream: Some(stream),
+            sharing: Sharing::Private,
+            ..Self::default()
+        }
+    }
+
+    /// Takes over the result of a review. The quota stays as it was granted.
+    pub(super) fn renew(&mut self, terms: Self, now: Now) {
+        *self = Self {
+            until: terms.until.map(|at| at.max(now.uptime + REVIEW_AFTER)),
+            at_once: self.at_once.take(),
+            sharing: self.sharing.max(terms.sharing),
+            ..terms
+        };
+    }
+}
+
+impl<A> Grant<A> {
+    pub(super) fn new(granted: Granted) -> Self {
+        Self {
+            granted: Box::new(granted),
+            action: PhantomData,
+        }
+    }
+
+    /// A grant for a part of the server.
+    fn for_server(stream: StreamKey, wanted: fn(StreamKey) -> Wanted) -> Self {
+        let (caller, wanted) = (Caller::server(), wanted(stream.clone()));
+        let terms = Terms {
+            stream: Some(stream),
+            ..Terms::default()
+        };
+        let asked = Asked { caller, wanted };
+        Self::new(Granted {
+            asked,
+            terms,
+            kicks: 0,
+        })
+    }
+
+    /// The client. Its further requests begin with a copy.
+    #[must_use]
+    pub fn caller(&self) -> &Caller {
+        &self.granted.asked.caller
+    }
+
+    /// The client, to verify its tokens again.
+    pub fn caller_mut(&mut self) -> &mut Caller {
+        &mut self.granted.asked.caller
+    }
+
+    /// The [uptime](Now::uptime) at which a token or key ends, and the grant must be reviewed.
+    #[must_use]
+    pub fn review_at(&self) -> Option<Duration> {
+        self.granted.terms.until
+    }
+
+    /// The stream, under its public name; `None` for a connection.
+    #[must_use]
+    pub fn resource(&self) -> Option<&StreamKey> {
+        self.granted.terms.stream.as_ref()
+    }
+}
+
+impl Grant<Connect> {
+    /// The folders of shared objects that the client may read or write. `unruled` applies if no rule names the action.
+    #[must_use]
+    pub fn folders(&self, verb: Verb, unruled: &[String]) -> Vec<String> {
+        let folders = self.ruled_folders(verb).unwrap_or(unruled);
+        match &self.caller().script {
+            Some(script) => script.narrow(verb, folders),
+            None => folders.to_vec(),
+        }
+    }
+
+    /// The folders that rules, keys and tokens allow, whatever the script says; `None` if no rule names the action.
+    #[must_use]
+    pub fn ruled_folders(&self, verb: Verb) -> Option<&[String]> {
+        let terms = &self.granted.terms;
+        let folders = if verb == Verb::Write {
+            &terms.write
+        } else {
+            &terms.read
+        };
+        folders.as_deref()
+    }
+
+    /// Whether the client may be introduced to other RTMFP clients.
+    ///
+    /// # Errors
+    /// No rule allows it.
+    pub fn may_peer(&self) -> Result<(), Refused> {
+        self.granted.terms.not_introduced.map_or(Ok(()), Err)
+    }
+
+    /// The script has changed `readAccess` or `writeAccess`. They apply to what the client opens from now on.
+    pub fn handle_script(&mut self, read: String, write: String) {
+        if let Some(script) = &mut self.caller_mut().script {
+            let at = script.at.clone();
+            *script = ScriptAccess { at, read, write };
+        }
+    }
+}
+
+impl Grant<Publish> {
+    /// The grant with which a part of the server publishes.
+    #[must_use]
+    pub fn publish_as_server(stream: StreamKey) -> Self {
+        Self::for_server(stream, Wanted::Publish)
+    }
+
+    /// The bits per second that the publisher may send.
+    #[must_use]
+    pub fn bitrate(&self) -> Option<u64> {
+        self.granted.terms.bitrate
+    }
+}
+
+impl Grant<Play> {
+    /// The grant with which a part of the server reads a stream.
+    #[must_use]
+    pub fn play_as_server(stream: StreamKey) -> Self {
+        Self::for_server(stream, Wanted::Play)
+    }
+
+    /// Who else may have a response.
+    #[must_use]
+    pub fn sharing(&self) -> Sharing {
+        self.granted.terms.sharing
+    }
+}
+
+impl<A> fmt::Debug for Grant<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("Grant");
+        shown.field("stream", &self.granted.terms.stream);
+        shown.finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,60 @@
+//! Why a request is refused, or a grant has ended.
+
+use std::fmt;
+
+/// A refusal. Its text is for the client and the log, and has no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// The kind, which protocols map to their status codes.
+    pub cause: Cause,
+    /// The reason, for people.
+    pub text: String,
+}
+
+/// The kinds of refusals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The address is refused, or an operator has disconnected it.
+    Banned,
+    /// The address has asked too often, or has tried too many wrong keys.
+    TooOften,
+    /// No rule, key, token, webhook or script allows it.
+    Denied,
+    /// It needs a user and a password.
+    NoLogin,
+    /// The text is the next step of an encoder's login, which goes on in a new connection.
+    Challenge,
+    /// All slots of a quota are taken.
+    Quota,
+    /// Something that must be asked does not answer.
+    Unavailable,
+}
+
+impl Refusal {
+    /// A refusal with this text.
+    pub fn new(cause: Cause, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self { cause, text }
+    }
+
+    pub(super) fn banned() -> Self {
+        Self::new(Cause::Banned, "Clients from this address are refused.")
+    }
+
+    pub(super) fn kicked() -> Self {
+        Self::new(Cause::Banned, "An operator has closed this connection.")
+    }
+}
+
+impl Cause {
+    /// Whether such a refusal tells the client that its secrets are wrong.
+    pub(super) const fn may_be_guess(self) -> bool {
+        matches!(self, Self::Denied | Self::NoLogin)
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}

@@ -1,0 +1,150 @@
+//! What the script of an application lets a client use: `Client.readAccess` and `Client.writeAccess`.
+
+use model::{AppInstance, StreamKey};
+
+use super::{Cause, Refusal};
+use crate::Verb;
+
+/// The answer of a script that has accepted a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScriptAccess {
+    /// The instance that has answered.
+    pub at: AppInstance,
+    /// Folders of streams and shared objects, separated by semicolons. `/` is all of them.
+    pub read: String,
+    /// The same for publishing and writing.
+    pub write: String,
+}
+
+impl ScriptAccess {
+    pub(super) fn may_play(&self, stream: &StreamKey) -> Result<(), Refusal> {
+        let why = "The application does not let you play this stream.";
+        self.check(&self.read, stream, why)
+    }
+
+    pub(super) fn may_publish(&self, stream: &StreamKey) -> Result<(), Refusal> {
+        let why = "The application does not let you publish this stream.";
+        self.check(&self.write, stream, why)
+    }
+
+    /// Clients split a path into instance and name at different places, so a folder may begin below the instance or
+    /// below the application.
+    fn check(&self, list: &str, stream: &StreamKey, why: &str) -> Result<(), Refusal> {
+        let (whole, path) = (stream.to_string(), stream.path());
+        let names = [
+            whole.strip_prefix(&format!("{}/", self.at)),
+            path.strip_prefix(&format!("{}/", self.at.app)),
+        ];
+        let is_allowed = match stream.at.app == self.at.app {
+            true => names
+                .iter()
+                .flatten()
+                .any(|name| is_in_folders(name, folders(list))),
+            // A stream key or the webhook has named a stream in another application.
+            false => folders(list).next().is_some(),
+        };
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| Refusal::new(Cause::Denied, why))
+    }
+
+    /// The folders that both the rules and the script allow.
+    pub(super) fn narrow(&self, verb: Verb, ruled: &[String]) -> Vec<String> {
+        let list = if verb == Verb::Write {
+            &self.write
+        } else {
+            &self.read
+        };
+        if folders(list).any(|folder| folder == "/") {
+            return ruled.to_vec();
+        }
+        let mut both = Vec::new();
+        for folder in ruled.iter().filter(|folder| !folder.is_empty()) {
+            for other in folders(list) {
+                if is_within(other, folder) {
+                    both.push(other.to_owned());
+                } else if is_within(folder, other) {
+                    both.push(folder.clone());
+                }
+            }
+        }
+        both
+    }
+}
+
+/// Whether a name is one of these folders, or below one. An empty text is no folder.
+pub fn is_in_folders<'a>(name: &str, mut folders: impl Iterator<Item = &'a str>) -> bool {
+    folders.any(|folder| !folder.is_empty() && is_within(name, folder))
+}
+
+fn folders(list: &str) -> impl Iterator<Item = &str> {
+    let folders = list.split([';', ',']).map(str::trim);
+    folders.filter(|folder| !folder.is_empty())
+}
+
+fn is_within(inner: &str, outer: &str) -> bool {
+    let (inner, outer) = (inner.trim_matches('/'), outer.trim_matches('/'));
+    let rest = inner.strip_prefix(outer);
+    outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::VhostName;
+
+    use super::*;
+
+    fn access(instance: &str, read: &str) -> ScriptAccess {
+        ScriptAccess {
+            at: AppInstance::at_path(VhostName::default_vhost(), instance).unwrap(),
+            read: read.to_owned(),
+            write: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_script_can_only_take_access_away() {
+        let list = |text: &str| {
+            text.split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
+        for (allowed, by, both) in [
+            ("/", "/", "/"),
+            ("rooms private", "/", "rooms private"),
+            ("/", "rooms/1; lobby", "rooms/1 lobby"),
+            ("rooms", "rooms/1;private", "rooms/1"),
+            ("rooms/1", "/rooms", "rooms/1"),
+            ("roomservice", "rooms", ""),
+            ("/", "", ""),
+            ("", "/", ""),
+        ] {
+            let narrowed = access("chat", by).narrow(Verb::Read, &list(allowed));
+            assert_eq!(narrowed, list(both), "{allowed} by {by}");
+        }
+    }
+
+    #[test]
+    fn folders_are_about_streams_wherever_the_client_splits_the_path() {
+        for (instance, read, path, is_allowed) in [
+            ("tv", "open", "tv/open/a", true),
+            ("tv/open", "open", "tv/open/a", true),
+            ("tv/room", "open", "tv/room/open/a", true),
+            ("tv", "open", "tv/closed/a", false),
+            ("tv", "open", "tv/opened/a", false),
+            ("tv", "open; a", "tv/a", true),
+            ("tv", "", "tv/a", false),
+            ("tv", "", "other/a", false),
+            ("tv", "/", "tv/a", true),
+        ] {
+            let stream = StreamKey::at_path(VhostName::default_vhost(), path).unwrap();
+            let access = access(instance, read);
+            assert_eq!(
+                access.may_play(&stream).is_ok(),
+                is_allowed,
+                "{instance} {read} {path}"
+            );
+            assert!(access.may_publish(&stream).is_err());
+        }
+    }
+}
