@@ -1,6 +1,7 @@
 //! A cluster of real processes on the loopback interface, and third-party programs that use it.
 
 pub mod arena;
+pub mod bridge;
 pub mod browser;
 pub mod cadence;
 pub mod caller;

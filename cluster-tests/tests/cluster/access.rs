@@ -1,6 +1,11 @@
 //! Who may publish, play, read and write.
 
+mod exhaustion;
 mod keys;
+mod matrix;
+mod proxies;
 mod quotas;
 mod rules;
+mod sessions;
+mod stage;
 mod webhooks;

@@ -117,6 +117,18 @@ pub fn dial(addr: SocketAddr) -> io::Result<TcpStream> {
     with_timeouts(TcpStream::connect_timeout(&addr, SOON)?)
 }
 
+/// As [`dial`], from the test's own loopback address instead of 127.0.0.1.
+///
+/// # Errors
+/// It is refused.
+pub fn dial_from_elsewhere(addr: SocketAddr) -> io::Result<TcpStream> {
+    let flags = SocketFlags::CLOEXEC;
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)?;
+    bind(&socket, &SocketAddr::from((ports::host(), 0)))?;
+    connect(&socket, &addr)?;
+    with_timeouts(socket.into())
+}
+
 fn with_timeouts(socket: TcpStream) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(SOON))?;
@@ -182,11 +194,7 @@ impl Raw {
     /// # Errors
     /// The connection breaks, or the application is refused.
     pub fn connect_from_elsewhere(addr: SocketAddr, app: &str) -> io::Result<Self> {
-        let flags = SocketFlags::CLOEXEC;
-        let socket = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)?;
-        bind(&socket, &SocketAddr::from((ports::host(), 0)))?;
-        connect(&socket, &addr)?;
-        let mut raw = Self::shake_hands(with_timeouts(socket.into())?)?;
+        let mut raw = Self::shake_hands(dial_from_elsewhere(addr)?)?;
         raw.connect_app(addr, app)?;
         Ok(raw)
     }

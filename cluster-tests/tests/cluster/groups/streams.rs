@@ -182,12 +182,16 @@ fn rtmp_and_hls_play_what_a_member_publishes() {
     let words = ["publish", "--loop"];
     let _publisher = stage.member(1, &words, &Fixture::H264.path(), "home");
     let source = source();
-    let hls = format!(
-        "http://{}/live/home/index.m3u8",
-        stage.cluster.edges[1].addr
-    );
     let witness = Viewer::play(stage.cluster.edges[0].addr, "live", "home");
     until("the stream is on air", PLAYER, || witness.count() > 0);
+    // The witness is the only client over RTMP: the edge publishes without a session.
+    let sessions = |edge| stage.metric(edge, "selvage_connections{protocol=\"rtmp\"}");
+    assert_eq!([sessions(0), sessions(1)], [1, 0]);
+    let other = 1 - stage.edge_for("live/home");
+    let hls = format!(
+        "http://{}/live/home/index.m3u8",
+        stage.cluster.edges[other].addr
+    );
     let players = [stage.cluster.url(0, "live", "home"), hls]
         .map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 8)));
     for player in players {

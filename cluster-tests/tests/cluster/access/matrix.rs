@@ -1,0 +1,385 @@
+//! Every route against every mechanism of access. Each mechanism is one test, which tries all routes.
+
+mod routes;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use selvage_cluster_tests::lab::{PLAYER, until_costly};
+
+use self::routes::{Carrier, Route, Session, Visitor};
+use super::stage::{Edge, Stage, secret, token, webhook};
+
+/// Declares the mechanisms and their tests together, so that none is left out.
+macro_rules! mechanisms {
+    ($($mechanism:ident => $test:ident),* $(,)?) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        enum Mechanism { $($mechanism),* }
+
+        mod on_every_route {
+            $(#[test]
+            fn $test() {
+                super::$test(&super::Column::of(super::Mechanism::$mechanism));
+            })*
+        }
+    };
+}
+
+mechanisms! {
+    Key => key,
+    Password => password,
+    Token => signed_token,
+    Network => network,
+    WebOrigin => web_origin,
+    Webhook => authorization_webhook,
+    Script => script,
+    Ban => ban,
+    Revocation => revocation,
+    Expiry => expiry,
+    Quota => quota,
+    Guessing => guessing,
+}
+
+/// Why a cell is not applicable.
+const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static str> {
+    use Mechanism as M;
+    Some(match (route, mechanism) {
+        (Route::Deletion, M::Password) => {
+            "the configuration refuses a rule with `user` for deleting"
+        }
+        (Route::Deletion, M::Webhook | M::Script) => "only rules and tokens allow to delete",
+        (Route::Deletion, M::Revocation | M::Expiry) => {
+            "issued keys never allow to delete; a deletion is one request"
+        }
+        (Route::Objects(_), M::Webhook) => "the webhook decides about publishing and playing",
+        (Route::Deletion | Route::Objects(_) | Route::Thumbnail | Route::ConsoleData, M::Quota) => {
+            "a quota counts streams that are published or played"
+        }
+        _ => return None,
+    })
+}
+
+/// The console asks neither the webhook nor a script, so it shows their streams to nobody.
+const fn is_closed(route: Route, mechanism: Mechanism) -> bool {
+    matches!(route, Route::Thumbnail | Route::ConsoleData)
+        && matches!(mechanism, Mechanism::Webhook | Mechanism::Script)
+}
+
+/// Routes and protocols of an edge that are no row, and why.
+const NO_ROW: &[(&str, &str)] = &[
+    (
+        "path",
+        "pages and scripts are the same for everybody, and contain no data",
+    ),
+    ("&path", "the player libraries are public"),
+    (
+        "/selvage/origins/{name}/kill",
+        "only `selvage dev` has it, for its own page; see `http::sender`",
+    ),
+    ("rtmpe", "it only decrypts the bytes of an RTMP connection"),
+    ("https", "it only decrypts the bytes of an HTTP connection"),
+];
+
+#[test]
+fn every_route_and_protocol_of_the_edge_is_in_the_matrix() {
+    fn sources(folder: &Path) -> Vec<String> {
+        let entries = std::fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        let read = |path: std::path::PathBuf| match path.is_dir() {
+            true => sources(&path),
+            false => vec![std::fs::read_to_string(path).unwrap()],
+        };
+        entries.flat_map(read).collect()
+    }
+    let mut found = BTreeSet::new();
+    for source in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../edge/src")) {
+        let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+        for call in [".route(", ".nest(", ".fallback(", ".route_service("] {
+            let first = |rest: &str| {
+                rest.split(',')
+                    .next()
+                    .unwrap()
+                    .trim()
+                    .trim_matches('"')
+                    .to_owned()
+            };
+            found.extend(code.split(call).skip(1).map(first));
+        }
+        if let Some((_, protocols)) = code.split_once("enum Protocol {") {
+            let variants = protocols.split('}').next().unwrap().lines().map(str::trim);
+            let variants = variants
+                .filter(|line| !line.starts_with("//"))
+                .filter_map(|line| line.strip_suffix(','));
+            found.extend(variants.map(str::to_lowercase));
+        }
+    }
+    let paths = Route::all()
+        .into_iter()
+        .flat_map(Route::paths)
+        .map(|path| (*path).to_owned());
+    let protocols = Carrier::ALL.map(|carrier| format!("{carrier:?}").to_lowercase());
+    let others = NO_ROW
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(["http"])
+        .map(str::to_owned);
+    assert_eq!(found, paths.chain(protocols).chain(others).collect());
+}
+
+/// The routes that a mechanism applies to.
+struct Column {
+    mechanism: Mechanism,
+    routes: Vec<Route>,
+}
+
+const ALL: &str = "may = ['publish', 'play', 'read', 'write', 'delete']";
+
+/// The clients of all routes share one address, so their wrong keys add up.
+const ANY_GUESSES: &str = "limits.guesses_per_second = 0\n";
+
+fn rule(conditions: &str) -> String {
+    format!("{ANY_GUESSES}[[access.allow]]\n{conditions}\n")
+}
+
+impl Column {
+    fn of(mechanism: Mechanism) -> Self {
+        let mut routes = Route::all();
+        routes.retain(|route| not_applicable(*route, mechanism).is_none());
+        Self { mechanism, routes }
+    }
+
+    /// Does something for all routes at once.
+    fn each<T: Send>(&self, cell: impl Fn(usize, Route) -> T + Sync) -> Vec<T> {
+        std::thread::scope(|scope| {
+            let (cell, routes) = (&cell, self.routes.iter().copied().enumerate());
+            let threads: Vec<_> = routes
+                .map(|(index, route)| scope.spawn(move || cell(index, route)))
+                .collect();
+            threads
+                .into_iter()
+                .map(|thread| thread.join().unwrap())
+                .collect()
+        })
+    }
+
+    fn allows(&self, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Vec<Session> {
+        self.each(|_, route| match is_closed(route, self.mechanism) {
+            true => {
+                refuse(route, stage, edge, visitor);
+                Session::Requests
+            }
+            false => allow(route, stage, edge, visitor),
+        })
+    }
+
+    fn refuses(&self, stage: &Stage, edge: &Edge, visitor: &Visitor) {
+        self.each(|_, route| refuse(route, stage, edge, visitor));
+    }
+
+    /// Running sessions end after `end`, and new ones are refused.
+    fn ends(&self, stage: &Stage, edge: &Edge, visitor: &Visitor, end: impl FnOnce()) {
+        let sessions = self.allows(stage, edge, visitor);
+        end();
+        for (route, session) in self.routes.iter().zip(sessions) {
+            session.until_ended(*route, || route.open(stage, edge, visitor).is_err());
+        }
+        self.refuses(stage, edge, visitor);
+    }
+
+    /// Only the first visitor is allowed.
+    fn tells_apart(&self, stage: &Stage, settings: &str, right: &Visitor, wrong: &Visitor) {
+        let edge = stage.edge(1, settings);
+        // While the sessions of the right one last, so that nobody rides on them.
+        let _sessions = self.allows(stage, &edge, right);
+        self.refuses(stage, &edge, wrong);
+        if !matches!(self.mechanism, Mechanism::WebOrigin) {
+            self.refuses(stage, &edge, &Visitor::default());
+        }
+    }
+}
+
+/// Opens a route. A slow machine may need another try, but a refusal by the gate fails the test.
+fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session {
+    until_costly(&format!("{route:?} delivers"), PLAYER, || {
+        let opened = route.open(stage, edge, visitor);
+        let is_early = |why: &str| why.contains("status 404") || route == Route::ConsoleData;
+        opened
+            .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
+            .ok()
+    })
+}
+
+/// Returns what the client is told.
+fn refuse(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> String {
+    let Err(why) = route.open(stage, edge, visitor) else {
+        panic!("{route:?} allows {visitor:?}");
+    };
+    let words = [
+        "status 401",
+        "status 403",
+        "status 429",
+        "not listed",
+        "Rejected",
+        "Refused",
+        "NoReadAccess",
+    ];
+    assert!(
+        words.iter().any(|word| why.contains(word)),
+        "{route:?} fails in another way: {why}"
+    );
+    why
+}
+
+fn key(column: &Column) {
+    let (right, wrong) = (Visitor::with("key=right"), Visitor::with("key=wrong"));
+    column.tells_apart(
+        &Stage::start(""),
+        &rule(&format!("{ALL}\nkey = 'right'")),
+        &right,
+        &wrong,
+    );
+}
+
+fn password(column: &Column) {
+    let [right, wrong] = ["right", "wrong"].map(|password| Visitor {
+        password: Some(password),
+        ..Visitor::default()
+    });
+    let settings =
+        rule("may = ['publish', 'play', 'read', 'write']\nuser = 'amy'\npassword = 'right'");
+    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+}
+
+fn signed_token(column: &Column) {
+    let may = r#""may":["publish","play","read","write","delete"]"#;
+    let [right, wrong] = [
+        r#""on":["live","vod"]"#,
+        r#""on":["live","vod"],"exp":1000"#,
+    ]
+    .map(|claims| Visitor::with(format!("token={}", token(&format!("{{{may},{claims}}}")))));
+    let about = ALL.replace("may", "about");
+    let settings = format!("[access.tokens]\n{about}\nkey_file = 'FOLDER/tokens.key'");
+    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+}
+
+fn network(column: &Column) {
+    let (stage, from) = (Stage::start(""), |network| {
+        rule(&format!("{ALL}\nfrom = ['{network}']"))
+    });
+    let edge = stage.edge(1, &from("127.0.0.0/8"));
+    column.ends(&stage, &edge, &Visitor::default(), || {
+        edge.replace(&from("10.0.0.0/8"))
+    });
+}
+
+fn web_origin(column: &Column) {
+    let [right, wrong] = ["https://www.example.com", "https://evil.example"].map(|page| Visitor {
+        page: page.to_owned(),
+        ..Visitor::default()
+    });
+    let settings = rule(&format!("{ALL}\npage = ['https://www.example.com']"));
+    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+}
+
+fn authorization_webhook(column: &Column) {
+    let (url, _) = webhook();
+    let ask = format!(
+        "url = '{url}'\nstyle = 'nginx-rtmp'\nabout = ['publish', 'play']\ntimeout = '60s'"
+    );
+    let (right, wrong) = (Visitor::with("pass=right"), Visitor::with("pass=wrong"));
+    column.tells_apart(
+        &Stage::start(""),
+        &format!("{ANY_GUESSES}[access.ask]\n{ask}"),
+        &right,
+        &wrong,
+    );
+}
+
+fn script(column: &Column) {
+    let stage = Stage::start(
+        "application.onConnect = function (client) { return client.uri.indexOf('ok=1') > 0; };",
+    );
+    column.tells_apart(&stage, "", &Visitor::with("ok=1"), &Visitor::with("ok=0"));
+}
+
+fn ban(column: &Column) {
+    let stage = Stage::start("");
+    let edge = stage.edge(1, &rule(ALL));
+    column.ends(&stage, &edge, &Visitor::default(), || {
+        drop(stage.tell("kick 127.0.0.1 --for 1h"))
+    });
+}
+
+/// Ends the sessions of an issued key with a command.
+fn ends_with(column: &Column, command: &str) {
+    let stage = Stage::start("");
+    let edge = stage.edge(1, &rule(&format!("{ALL}\nkey = 'other'")));
+    stage.issue(&edge, "amy", "");
+    let visitor = Visitor::with(format!("key={}", secret("amy")));
+    column.ends(&stage, &edge, &visitor, || drop(stage.tell(command)));
+}
+
+fn revocation(column: &Column) {
+    ends_with(column, "key revoke amy");
+}
+
+fn expiry(column: &Column) {
+    // The old secret stays valid for two seconds, after which only the clock ends it.
+    ends_with(column, "key rotate amy --grace 2s");
+}
+
+fn quota(column: &Column) {
+    let stage = Stage::start("");
+    let keys = (0..column.routes.len())
+        .map(|index| format!("[[access.allow]]\n{ALL}\nat_once = 1\nkey = 'k{index}'\n"));
+    let settings = format!("publish.timeout = '60s'\n{}", keys.collect::<String>());
+    let (here, there) = (stage.edge(1, &settings), stage.edge(2, &settings));
+    column.each(|index, route| {
+        let visitor = Visitor::with(format!("key=k{index}"));
+        let holder = allow(Route::Play(Carrier::Rtmp), &stage, &there, &visitor).keep_reading();
+        let why = refuse(route, &stage, &here, &visitor);
+        assert!(
+            why.contains("streams already") || why.contains("count in time"),
+            "{route:?}: {why}"
+        );
+        holder.abort();
+        until_costly("the slot is free", PLAYER, || {
+            route.open(&stage, &here, &visitor).ok()
+        });
+    });
+}
+
+fn guessing(column: &Column) {
+    let stage = Stage::start("");
+    let rules = ["first", "second"].map(|key| format!("[[access.allow]]\n{ALL}\nkey = '{key}'\n"));
+    let settings = format!(
+        "shards = 1\nlimits.guesses_per_second = 1\n{}",
+        rules.concat()
+    );
+    column.each(|index, route| {
+        // An edge of its own shows that the guesses of this route count, and that they limit it.
+        let edge = stage.edge(1 + index, &settings);
+        drop(allow(route, &stage, &edge, &Visitor::with("key=first")));
+        let mut round = 0;
+        let why = until_costly("the right key is not compared", PLAYER, || {
+            round += 1;
+            let wrong: String = (0..30)
+                .map(|number| format!("key={round}-{number}&"))
+                .collect();
+            refuse(route, &stage, &edge, &Visitor::with(wrong));
+            route
+                .open(
+                    &stage,
+                    &edge,
+                    &Visitor::with(format!("key=second&round={round}")),
+                )
+                .err()
+        });
+        let is_console = matches!(route, Route::Thumbnail | Route::ConsoleData);
+        assert!(
+            is_console || why.contains("too many wrong keys"),
+            "{route:?}: {why}"
+        );
+    });
+}

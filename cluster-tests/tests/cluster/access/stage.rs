@@ -1,0 +1,235 @@
+//! A cluster with a live stream, a recording and a VOD file, and a further edge with the rules of a test.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::http::{self, Request};
+use selvage_cluster_tests::lab::peer::{program, publish};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::raw::dial_from_elsewhere;
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, Settings, bridge, ports, until, until_some,
+};
+use tempfile::TempDir;
+
+/// The stream `live/a`, the recording `live/rec` and the file `vod/film`. The edge of the cluster is open.
+pub(crate) struct Stage {
+    pub cluster: Cluster,
+    admin: SocketAddr,
+    pub publisher: Process,
+    folder: TempDir,
+    /// The origin reads its file again when it is restarted.
+    _settings: [Settings; 2],
+}
+
+/// An edge under test.
+pub(crate) struct Edge {
+    pub node: Node,
+    pub rtmps: SocketAddr,
+    pub rtmfp: SocketAddr,
+    config: Settings,
+    folder: PathBuf,
+}
+
+/// The shared secret of tokens, in the file `FOLDER/tokens.key`.
+const SIGNING_SECRET: &str = "a-secret-of-more-than-thirty-two-characters";
+
+impl Stage {
+    /// `script` is that of the applications `live` and `vod`, if it is not empty. It must accept `ok=1` in the URL.
+    pub(crate) fn start(script: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        for app in ["apps/live", "apps/vod", "films"] {
+            std::fs::create_dir_all(path(app)).unwrap();
+            if !script.is_empty() && app != "films" {
+                std::fs::write(path(app).join("main.asc"), script).unwrap();
+            }
+        }
+        std::fs::copy(Fixture::H264.path(), path("films/film.flv")).unwrap();
+        std::fs::write(path("tokens.key"), SIGNING_SECRET).unwrap();
+        let origin = format!(
+            "apps.folder = {:?}\nvod.folder = {:?}",
+            path("apps"),
+            path("films")
+        );
+        let (origin, edge) = (
+            Settings::new(&origin),
+            Settings::new("access.http_without_script = ['*']"),
+        );
+        let admin = ports::any();
+        let args = [&edge.args()[..], &["--admin", &admin]].concat();
+        let mut cluster = Cluster::start_configured(1, &origin.args(), 1, &args);
+        let admin = cluster.edges[0].process.listening("edge-0", "admin");
+        // The publisher has another address than the clients, so that their ban does not end the stream.
+        let bridge = bridge::from_elsewhere(cluster.edges[0].addr);
+        let publisher = publish(Fixture::H264, &format!("rtmp://{bridge}/live?ok=1/a"));
+        let stage = Self {
+            cluster,
+            admin,
+            publisher,
+            folder,
+            _settings: [origin, edge],
+        };
+        stage.tell(&format!(
+            "record import {} live/rec",
+            Fixture::H264.path().display()
+        ));
+        for path in ["/live/a/live.m3u8", "/recordings/vod/film.flv"] {
+            until(path, PLAYER, || stage.get(path).is_some());
+        }
+        stage
+    }
+
+    /// Starts an edge with these settings, in which `FOLDER` is the stage's folder.
+    pub(crate) fn edge(&self, number: usize, settings: &str) -> Edge {
+        let folder = self.folder.path().to_owned();
+        let config = Settings::new("");
+        Edge::write(&config, &folder, settings);
+        let any = ports::any();
+        let more = [&config.args()[..], &["--rtmps", &any, "--tls-self-signed"]].concat();
+        let mut node = Node::edge(number, &[self.cluster.origins[0].addr], &more);
+        let [rtmps, rtmfp] = ["rtmps", "rtmfp"].map(|what| node.process.listening(&node.id, what));
+        until("the edge has a link", SOON, || node.links() == 1);
+        Edge {
+            node,
+            rtmps,
+            rtmfp,
+            config,
+            folder,
+        }
+    }
+
+    /// Runs an operator's command, and returns its output.
+    pub(crate) fn tell(&self, words: &str) -> String {
+        let mut command = selvage();
+        command
+            .args(words.split(' '))
+            .args(["--admin", &self.admin.to_string()]);
+        Process::spawn(words, &command)
+            .wait(PLAYER)
+            .well(words)
+            .stdout
+    }
+
+    /// Issues a key with this secret, and waits until an edge knows it.
+    pub(crate) fn issue(&self, edge: &Edge, name: &str, query: &str) {
+        let path = format!("/keys/{name}?may=publish,play,read,write&{query}");
+        let issued = Request::new("POST", &path)
+            .body(secret(name).as_bytes())
+            .send(self.admin);
+        issued.unwrap().into_success().unwrap();
+        let path = format!("/selvage/cluster?key={}", secret(name));
+        until("the edge knows the key", SOON, || {
+            http::get(edge.node.addr, &path)
+                .unwrap()
+                .1
+                .contains("live/a")
+        });
+    }
+
+    /// The path of the last file in a playlist, or of the last complete part.
+    pub(crate) fn newest(&self, playlist: &str) -> String {
+        let (folder, _) = playlist.rsplit_once('/').unwrap();
+        until_some(playlist, PLAYER, || {
+            let text = self.get(playlist)?;
+            let name = text
+                .lines()
+                .rev()
+                .find_map(|line| match playlist.ends_with("low.m3u8") {
+                    true => line.strip_prefix("#EXT-X-PART:")?.split('"').nth(1),
+                    false => line.ends_with(".m4s").then_some(line),
+                });
+            Some(format!("{folder}/{}", name?))
+        })
+    }
+
+    fn get(&self, path: &str) -> Option<String> {
+        // A ban of the clients is not about this address.
+        let socket = dial_from_elsewhere(self.cluster.edges[0].addr).ok()?;
+        let (head, socket) = Request::new("GET", path).begin(socket, "1.0").ok()?;
+        let body = head.finish(socket).ok()?.into_success().ok()?;
+        Some(String::from_utf8_lossy(&body).into_owned())
+    }
+}
+
+impl Edge {
+    /// Puts other access rules in force.
+    pub(crate) fn replace(&self, settings: &str) {
+        let reads = || {
+            self.node
+                .process
+                .stderr()
+                .matches("access rules were read again")
+                .count()
+        };
+        let before = reads();
+        Self::write(&self.config, &self.folder, settings);
+        until("the rules are read again", SOON, || reads() > before);
+    }
+
+    fn write(config: &Settings, folder: &std::path::Path, settings: &str) {
+        let settings = settings.replace("FOLDER", folder.to_str().unwrap());
+        std::fs::write(config.args()[1], format!("http.console = true\n{settings}")).unwrap();
+    }
+}
+
+/// The secret that [`Stage::issue`] gives a key.
+pub(crate) fn secret(name: &str) -> String {
+    format!("the-secret-of-{name}")
+}
+
+/// A token with these claims, signed by Python.
+pub(crate) fn token(claims: &str) -> String {
+    let script = "import base64, hashlib, hmac, sys
+pack = lambda data: base64.urlsafe_b64encode(data).rstrip(b'=')
+text = pack(b'{\"alg\":\"HS256\"}') + b'.' + pack(sys.argv[1].encode())
+print((text + b'.' + pack(hmac.new(sys.argv[2].encode(), text, hashlib.sha256).digest())).decode())";
+    python(script, &[claims, SIGNING_SECRET])
+}
+
+/// The output of a Python script.
+pub(crate) fn python(script: &str, args: &[&str]) -> String {
+    let mut python = program("python3", "python3");
+    python.args(["-c", script]).args(args);
+    let said = Process::spawn("python3", &python)
+        .wait(PLAYER)
+        .well("python3");
+    said.stdout.trim().to_owned()
+}
+
+/// A webhook in the nginx-rtmp style that allows the forms with `pass=right`. Returns its URL and the forms.
+pub(crate) fn webhook() -> (String, Arc<Mutex<Vec<String>>>) {
+    let listener = TcpListener::bind(ports::any()).unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let forms = Arc::<Mutex<Vec<String>>>::default();
+    let kept = forms.clone();
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().map_while(Result::ok) {
+            let head = http::read_head(&mut socket)
+                .unwrap_or_default()
+                .to_lowercase();
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let mut form = String::new();
+            let _ = (&socket)
+                .take(length.unwrap_or(0))
+                .read_to_string(&mut form);
+            let status = if form.contains("pass=right") {
+                "200 OK"
+            } else {
+                "403 Forbidden"
+            };
+            kept.lock().unwrap().push(form);
+            let _ = write!(
+                socket,
+                "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
+            );
+        }
+    });
+    (url, forms)
+}
