@@ -249,6 +249,17 @@ access:
   # Secret with the key, in its entry "key". Default: the chart creates one, see "Who may publish".
   # Edges mount it at /etc/selvage/access, also for rules in edge.config.access.
   existingSecret: ""
+  # Whether clients on an edge's loopback, such as sidecars and `kubectl port-forward`, need no key. auto:
+  # false in a new installation, unchanged in an upgrade, true if rendered without a cluster.
+  trustLoopback: auto
+
+# The secret by which edges and origins authenticate each other; see "Who may reach what".
+linkSecret:
+  # required, optional (also links without it, while it is introduced) or disabled. auto: required in a
+  # new installation, unchanged in an upgrade, disabled if rendered without a cluster.
+  mode: auto
+  # Secret with it, in its entry "secret". Default: the chart creates one.
+  existingSecret: ""
 
 # Mutual TLS between edges and origins, and between origins.
 linkTLS:

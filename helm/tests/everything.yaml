@@ -33,6 +33,7 @@ edge:
     egressBytes: 100000000
     extraMetrics: [{type: Resource, resource: {name: memory, target: {type: Utilization, averageUtilization: 80}}}]
   antiAffinity: required
+linkSecret: {mode: optional, existingSecret: links}
 linkTLS: {enabled: true, certManager: {enabled: true, issuerRef: {name: ca}}}
 probes: {kind: exec}
 admin: {existingSecret: admin-token}

@@ -226,11 +226,9 @@ def test_4_changes_that_kubernetes_cannot_apply_to_a_service_are_refused():
 
 
 class cluster:
-    """An API server with one object, as far as `lookup` needs it."""
+    """An API server with these objects, as far as `lookup` needs it."""
 
-    def __init__(self, found):
-        name = found["metadata"]["name"]
-        kind = found["kind"].lower()
+    def __init__(self, *objects):
         core, apps = (
             [
                 {"name": f"{each.lower()}s", "singularName": each.lower(), "namespaced": True, "kind": each, "verbs": ["get"]}
@@ -244,8 +242,11 @@ class cluster:
             "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": []},
             "/apis/apps/v1": {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": "apps/v1", "resources": apps},
             "/api/v1": {"kind": "APIResourceList", "groupVersion": "v1", "resources": core},
-            f"/{'api' if kind in ('service', 'secret') else 'apis/apps'}/v1/namespaces/media/{kind}s/{name}": found,
+            "/apis/apps/v1/namespaces/media/statefulsets": {"kind": "StatefulSetList", "apiVersion": "apps/v1", "items": []},
         }
+        for found in objects:
+            kind, name = found["kind"].lower(), found["metadata"]["name"]
+            answers[f"/{'api' if kind in ('service', 'secret') else 'apis/apps'}/v1/namespaces/media/{kind}s/{name}"] = found
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):

@@ -124,6 +124,23 @@ def test_the_program_accepts_configurations_for_more_origins_and_load_balancers(
         assert lines, said
 
 
+@pytest.mark.parametrize("mode", ["optional", "required"])
+def test_the_program_accepts_the_link_secret_in_all_pods(mode, tmp_path):
+    values = {"linkSecret": {"mode": mode, "existingSecret": "x"}, "access": {"trustLoopback": False}}
+    rendered = render(chart.merged(values_of("single"), values))
+    (tmp_path / "secret").write_text("known to all pods of the release")
+    secret = {"SELVAGE_LINK__SECRET_FILE": str(tmp_path / "secret")}
+    (origin,), (edge,) = (made["spec"]["template"]["spec"]["containers"] for made in (rendered.origins(), rendered.edges()))
+    (job,) = rendered.one("Pod")["spec"]["initContainers"]
+    with running("origin", origin, rendered.config("origin"), tmp_path, secret) as (_, lines):
+        changed = {job["args"][-1]: addresses(lines)["grpc"]}
+        for variables, accepted in ((environment(job, "test", secret), True), ({}, mode == "optional")):
+            said = called(["/selvage", *job["args"]], variables, changed)[1]
+            assert ("link secret" not in said and "no connection" not in said) == accepted, said
+    lines, said = started("edge", edge, rendered.config("edge"), tmp_path, secret)
+    assert lines, said
+
+
 def test_unknown_keys_are_refused_by_name(tmp_path):
     rendered = render({"edge": {"config": {"play": {"coalsece": "40ms"}}}})
     (container,) = rendered.edges()["spec"]["template"]["spec"]["containers"]

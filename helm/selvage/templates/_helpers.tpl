@@ -258,8 +258,15 @@ true
 - name: SELVAGE_CLUSTER__ADVERTISE
   value: "$(SELVAGE_ID).{{ include "selvage.originsHost" $root }}:{{ $root.Values.origin.port }}"
 {{- end }}
-{{- if $root.Values.linkTLS.enabled }}
-{{ include "selvage.linkEnv" $root }}
+{{- with include "selvage.linkEnv" $root | trim }}
+{{ . }}
+{{- end }}
+{{- /* The addresses of pods may be public ones, as with IPv6. */}}
+{{- if and (eq $role "origin") (not $root.Values.linkTLS.enabled) (ne (include "selvage.secretMode" $root) "required") }}
+- {name: SELVAGE_LINK__OPEN, value: "true"}
+{{- end }}
+{{- if and (eq $role "edge") (eq (include "selvage.trustLoopback" $root) "false") }}
+- {name: SELVAGE_ACCESS__TRUST_LOOPBACK, value: "false"}
 {{- end }}
 {{- if include "selvage.admin" . }}
 - {name: SELVAGE_ADMIN__LISTEN, value: "127.0.0.1:{{ $root.Values.admin.port }}"}
@@ -279,13 +286,46 @@ true
 {{- end }}
 
 {{/*
-The certificates of links, as variables, so that `selvage cluster` finds them in the containers, too.
+The secret and the certificates of links, as variables, so that `selvage cluster` finds them in the containers,
+too.
 */}}
 {{- define "selvage.linkEnv" -}}
+{{- $mode := include "selvage.secretMode" . -}}
+{{- if ne $mode "disabled" }}
+- {name: SELVAGE_LINK__SECRET_FILE, value: /etc/selvage/link-secret/secret}
+{{- end }}
+{{- if eq $mode "optional" }}
+- {name: SELVAGE_LINK__SECRET_OPTIONAL, value: "true"}
+{{- end }}
+{{- if .Values.linkTLS.enabled }}
 - {name: SELVAGE_LINK__TLS__CERT, value: /etc/selvage/link/tls.crt}
 - {name: SELVAGE_LINK__TLS__KEY, value: /etc/selvage/link/tls.key}
 - {name: SELVAGE_LINK__TLS__CA, value: /etc/selvage/link/ca.crt}
 - {name: SELVAGE_LINK__TLS__NAME, value: {{ include "selvage.linkName" . }}}
+{{- end }}
+{{- end }}
+
+{{/* The mounts of these files. */}}
+{{- define "selvage.linkMounts" -}}
+{{- if include "selvage.sharedSecret" . }}
+- {name: link-secret, mountPath: /etc/selvage/link-secret, readOnly: true}
+{{- end }}
+{{- if .Values.linkTLS.enabled }}
+- {name: link, mountPath: /etc/selvage/link, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* Their volumes. Takes (list $ "edge"). */}}
+{{- define "selvage.linkVolumes" -}}
+{{- $root := index . 0 -}}
+{{- with include "selvage.sharedSecret" $root }}
+- name: link-secret
+  secret: {secretName: {{ . }}, defaultMode: 0440, items: [{key: secret, path: secret}]}
+{{- end }}
+{{- if $root.Values.linkTLS.enabled }}
+- name: link
+  secret: {secretName: {{ include "selvage.linkSecret" . }}, defaultMode: 0440}
+{{- end }}
 {{- end }}
 
 {{/* The three probes. Takes (list $ "edge"). */}}
@@ -329,9 +369,7 @@ readinessProbe:
 {{- define "selvage.mounts" -}}
 {{- $root := index . 0 -}}
 - {name: config, mountPath: /etc/selvage/config, readOnly: true}
-{{- if $root.Values.linkTLS.enabled }}
-- {name: link, mountPath: /etc/selvage/link, readOnly: true}
-{{- end }}
+{{- include "selvage.linkMounts" $root }}
 {{- if and $root.Values.admin.enabled $root.Values.admin.existingSecret }}
 - {name: admin, mountPath: /etc/selvage/admin, readOnly: true}
 {{- end }}
@@ -343,10 +381,7 @@ readinessProbe:
 {{- $role := index . 1 -}}
 - name: config
   configMap: {name: "{{ include "selvage.fullname" $root }}-{{ $role }}"}
-{{- if $root.Values.linkTLS.enabled }}
-- name: link
-  secret: {secretName: {{ include "selvage.linkSecret" . }}, defaultMode: 0440}
-{{- end }}
+{{- include "selvage.linkVolumes" . }}
 {{- if and $root.Values.admin.enabled $root.Values.admin.existingSecret }}
 - name: admin
   secret:

@@ -30,6 +30,18 @@ combination renders nothing.
 {{- fail "linkTLS.enabled needs linkTLS.origin.existingSecret and linkTLS.edge.existingSecret, or linkTLS.certManager.enabled." -}}
 {{- end -}}
 {{- end -}}
+{{- $installed := include "selvage.installed" . | fromYaml -}}
+{{- $mode := include "selvage.secretMode" . -}}
+{{- $secret := $v.linkSecret | default dict -}}
+{{- if and (eq $installed.state "running") (eq (list $installed.linkSecret $mode | sortAlpha | join " ") "disabled required") -}}
+{{- fail (printf "linkSecret.mode cannot change from %s to %s in one upgrade: old and new pods could not connect. Upgrade with linkSecret.mode=optional first, and wait until all pods are replaced." $installed.linkSecret $mode) -}}
+{{- end -}}
+{{- if and (eq $installed.state "unknown") (ne $mode "disabled") (not $secret.existingSecret) -}}
+{{- fail "linkSecret.mode needs linkSecret.existingSecret if the chart is rendered without a cluster: each rendering would create another secret." -}}
+{{- end -}}
+{{- if and $secret.existingSecret (eq $mode "disabled") (ne ($secret.mode | default "auto") "disabled") -}}
+{{- fail "linkSecret.existingSecret needs linkSecret.mode here: required for a new installation, optional for a running release without a secret." -}}
+{{- end -}}
 {{- if and (eq $v.edge.drain.preStop "command") (not (include "selvage.admin" (list . "edge"))) -}}
 {{- fail "edge.drain.preStop command needs admin.enabled, and with edge.hostNetwork also admin.existingSecret: a Secret whose key admin.secretKey is the token of operators." -}}
 {{- end -}}

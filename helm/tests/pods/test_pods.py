@@ -47,8 +47,10 @@ SMALL = {
 }
 
 
-# With mutual TLS on links and an admin token, both in existing Secrets.
+# With a secret and mutual TLS on links and an admin token, all in existing Secrets.
 SECURE = {
+    "access": {"trustLoopback": False},
+    "linkSecret": {"mode": "required", "existingSecret": "link-secret"},
     "linkTLS": {"enabled": True, "origin": {"existingSecret": "link-origin"}, "edge": {"existingSecret": "link-edge"}},
     "admin": {"existingSecret": "operators"},
 }
@@ -63,7 +65,7 @@ def secrets(folder):
     folder.mkdir(exist_ok=True)
     key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
     openssl(f"req -x509 {key} -days 2 -subj /CN=fabric -keyout ca.key -out ca.crt")
-    found = {"operators": {"token": b"let me in\n"}}
+    found = {"operators": {"token": b"let me in\n"}, "link-secret": {"secret": b"known to all pods of the release"}}
     for role, usage, name in (("origin", "serverAuth,clientAuth", "link.demo-selvage"), ("edge", "clientAuth", "an-edge")):
         (folder / "extensions").write_text(f"subjectAltName=DNS:{name}\nextendedKeyUsage={usage}\n")
         openssl(f"req {key} -subj /CN={role} -keyout tls.key -out request")
@@ -188,7 +190,7 @@ def has_no_rights(engine, pod):
     assert {int(status[each], 16) for each in ("CapEff", "CapPrm", "CapBnd")} == {0}
     assert status["NoNewPrivs"] == "1" and status["Seccomp"] == "2"
     assert "ro" in mounts["/"]
-    for path in ("config", "link", "admin"):
+    for path in ("config", "link", "link-secret", "admin"):
         assert "ro" in mounts[f"/etc/selvage/{path}"]
     writable = {path for path, how in mounts.items() if "rw" in how and not path.startswith(("/dev", "/proc", "/sys"))}
     assert writable == ({"/var/lib/selvage"} if "origin" in pod.name else set()), writable

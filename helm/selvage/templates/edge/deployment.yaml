@@ -8,6 +8,7 @@ metadata:
   name: {{ include "selvage.fullname" . }}-edge
   namespace: {{ .Release.Namespace }}
   labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  annotations: {{- include "selvage.recorded" . | nindent 4 }}
 spec:
   {{- if not $edge.autoscaling.enabled }}
   replicas: {{ $edge.replicas }}

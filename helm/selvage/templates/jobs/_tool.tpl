@@ -10,19 +10,19 @@ Secret with the publish key, which is $(PUBLISH_KEY) in the arguments.
   image: {{ include "selvage.image" $root | quote }}
   imagePullPolicy: {{ $root.Values.image.pullPolicy }}
   args: {{ toJson (index . 2) }}
-  {{- if or $root.Values.linkTLS.enabled $secret }}
+  {{- $link := include "selvage.linkEnv" $root | trim }}
+  {{- if or $link $secret }}
   env:
   {{- if $secret }}
   - name: PUBLISH_KEY
     valueFrom: {secretKeyRef: {name: {{ $secret }}, key: key}}
   {{- end }}
-  {{- if $root.Values.linkTLS.enabled }}
-  {{- include "selvage.linkEnv" $root | nindent 2 }}
+  {{- with $link }}
+  {{- . | nindent 2 }}
   {{- end }}
   {{- end }}
-  {{- if $root.Values.linkTLS.enabled }}
-  volumeMounts:
-  - {name: link, mountPath: /etc/selvage/link, readOnly: true}
+  {{- with include "selvage.linkMounts" $root | trim }}
+  volumeMounts: {{- . | nindent 2 }}
   {{- end }}
   resources:
     requests: {cpu: 20m, memory: 32Mi}
@@ -31,9 +31,7 @@ Secret with the publish key, which is $(PUBLISH_KEY) in the arguments.
 {{- end }}
 
 {{- define "selvage.toolVolumes" -}}
-{{- if .Values.linkTLS.enabled }}
-volumes:
-- name: link
-  secret: {secretName: {{ include "selvage.linkSecret" (list . "origin") }}, defaultMode: 0440}
+{{- with include "selvage.linkVolumes" (list . "origin") }}
+volumes: {{- . }}
 {{- end }}
 {{- end }}

@@ -6,6 +6,7 @@ metadata:
   name: {{ include "selvage.originName" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "selvage.labels" (list . "origin") | nindent 4 }}
+  annotations: {{- include "selvage.recorded" . | nindent 4 }}
 spec:
   replicas: {{ $origin.replicas }}
   serviceName: {{ include "selvage.originName" . }}
