@@ -1,9 +1,10 @@
 //! Cheap requests that must not make an edge hold much.
 
 use std::io::Write as _;
+use std::net::TcpStream;
 
 use selvage_cluster_tests::lab::bridge::WebSocket;
-use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::http::{Request, read_head};
 use selvage_cluster_tests::lab::process::allow_many_files;
 use selvage_cluster_tests::lab::raw::{Raw, dial, header, kind};
 use selvage_cluster_tests::lab::{PLAYER, Viewer, until};
@@ -22,13 +23,7 @@ fn beside_a_viewer<T>(act: impl FnOnce(&Stage, &Edge) -> T) -> T {
     let seen = viewer.count();
     until("the viewer goes on", PLAYER, || viewer.count() > seen + 20);
     assert!(viewer.ended().is_none() && stage.publisher.ended().is_none());
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", edge.node.process.id())).unwrap();
-    let peak = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))
-        .unwrap();
-    let peak = peak.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10;
+    let peak = edge.node.process.peak_resident();
     assert!(peak < PEAK_MAX, "the edge had {} MB", peak >> 20);
     result
 }
@@ -94,30 +89,35 @@ fn strangers_cannot_make_an_edge_hold_their_unfinished_messages() {
     });
 }
 
+/// Begins more requests for absent streams than an edge keeps.
+fn ask_for_absent_streams(edge: &Edge) -> Vec<TcpStream> {
+    allow_many_files();
+    let ask = |number| {
+        let mut socket = dial(edge.node.addr).unwrap();
+        let request = format!("GET /live/absent-{number}/index.m3u8 HTTP/1.0\r\n\r\n");
+        socket.write_all(request.as_bytes()).unwrap();
+        socket
+    };
+    (0..1100).map(ask).collect()
+}
+
+/// The oldest request gets its refusal, and a publisher gets in.
+fn makes_room(edge: &Edge, waiting: &mut [TcpStream]) {
+    let answer = read_head(&mut waiting[0]).unwrap();
+    assert!(answer.contains(" 404 "), "{answer}");
+    let mut publisher = Raw::connect(edge.node.addr, "live").unwrap();
+    let stream = publisher.create_stream().unwrap();
+    let said = publisher.publish(stream, "new").unwrap();
+    assert_eq!(said, "NetStream.Publish.Start");
+}
+
 #[test]
 fn requests_for_absent_streams_make_room_for_newer_ones() {
-    allow_many_files();
     beside_a_viewer(|stage, edge| {
-        let ask = |number| {
-            let mut socket = dial(edge.node.addr).unwrap();
-            write!(
-                socket,
-                "GET /live/absent-{number}/index.m3u8 HTTP/1.0\r\n\r\n"
-            )
-            .unwrap();
-            socket
-        };
-        let mut waiting: Vec<_> = (0..1100).map(ask).collect();
-        let answer = selvage_cluster_tests::lab::http::read_head(&mut waiting[0]).unwrap();
-        assert!(answer.contains(" 404 "), "{answer}");
+        let mut waiting = ask_for_absent_streams(edge);
+        makes_room(edge, &mut waiting);
         let segment = Request::new("GET", &stage.newest("/live/a/live.m3u8"));
         assert_eq!(segment.send(edge.node.addr).unwrap().status, 200);
-        let mut publisher = Raw::connect(edge.node.addr, "live").unwrap();
-        let stream = publisher.create_stream().unwrap();
-        assert_eq!(
-            publisher.publish(stream, "new").unwrap(),
-            "NetStream.Publish.Start"
-        );
     });
 }
 
@@ -139,6 +139,10 @@ mod timed {
                 case(edge);
                 tier::within(what, Duration::from_secs(1), began.elapsed() / 8);
             }
+            let mut waiting = ask_for_absent_streams(edge);
+            let began = Instant::now();
+            makes_room(edge, &mut waiting);
+            tier::within("absent streams", Duration::from_secs(1), began.elapsed());
         });
     }
 }

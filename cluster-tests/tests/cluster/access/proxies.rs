@@ -180,7 +180,7 @@ fn only_open_streams_are_for_shared_caches_and_all_web_origins() {
 mod needs_system {
     use selvage_cluster_tests::fixture::Fixture;
     use selvage_cluster_tests::lab::field::network;
-    use selvage_cluster_tests::lab::peer::{self, Nginx, program};
+    use selvage_cluster_tests::lab::peer::{Nginx, program};
     use selvage_cluster_tests::lab::{PLAYER, Process, ports, until_some};
 
     use super::*;
@@ -250,8 +250,21 @@ mod needs_system {
         );
         until_some("HAProxy listens", SOON, || dial(to_untrusting).ok());
 
-        // Programs and threads that are started inside are on the client's host.
-        let encoder = |url: String| far.inside(|| peer::publish(Fixture::H264, &url)).unwrap();
+        let encoder = |url: String| {
+            let mut ffmpeg = Fixture::H264.ffmpeg().command();
+            ffmpeg.args([
+                "-v",
+                "warning",
+                "-nostdin",
+                "-re",
+                "-stream_loop",
+                "-1",
+                "-i",
+            ]);
+            ffmpeg.arg(Fixture::H264.repeatable());
+            ffmpeg.args(["-c", "copy", "-f", "flv", &url]);
+            Process::spawn("ffmpeg", &far.place(&ffmpeg))
+        };
         let spoofed = [
             "X-Forwarded-For: 127.0.0.1".to_owned(),
             "Host: localhost".to_owned(),

@@ -15,6 +15,8 @@ use selvage_cluster_tests::lab::{
 };
 use tempfile::TempDir;
 
+use super::stage::{SIGNING_SECRET, token};
+
 /// Two edges with these rules.
 struct Guarded {
     cluster: Cluster,
@@ -252,26 +254,11 @@ fn an_operator_disconnects_a_publisher_and_keeps_it_out() {
     assert!(again.stderr().contains("refused"), "{}", again.stderr());
 }
 
-/// A token for HS256, made by another program than ours.
-#[track_caller]
-fn token(claims: &str) -> String {
-    let script = "import hashlib, hmac, sys
-from base64 import urlsafe_b64encode as b64
-pack = lambda data: b64(data).rstrip(b'=')
-text = pack(b'{\"alg\":\"HS256\",\"typ\":\"JWT\"}') + b'.' + pack(sys.argv[1].encode())
-print((text + b'.' + pack(hmac.new(b'shared', text, hashlib.sha256).digest())).decode())";
-    let mut python = program("python3", "python3");
-    python.args(["-c", script, claims]);
-    let said = Process::spawn("python3", &python).wait(SOON);
-    assert!(said.status.success(), "{}", said.stderr);
-    said.stdout.trim().to_owned()
-}
-
 #[test]
 fn a_viewer_with_a_token_watches_until_it_ends() {
     let guarded = Guarded::start(
         "[access.tokens]\nabout = ['play']\nkey_file = 'FOLDER/tokens.key'\n",
-        &[("tokens.key", "shared\n")],
+        &[("tokens.key", &format!("{SIGNING_SECRET}\n"))],
     );
     let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
     let ask = |name: &str| {
@@ -300,7 +287,7 @@ fn a_viewer_with_a_token_watches_until_it_ends() {
 }
 
 /// A key set in a file and a token, signed by OpenSSL.
-fn identity_provider(folder: &Path, claims: &str) -> String {
+fn identity_provider(folder: &Path, kid: &str, claims: &str) -> String {
     let script = "import json, subprocess, sys
 from base64 import urlsafe_b64encode as b64
 pack = lambda data: b64(data).rstrip(b'=').decode()
@@ -308,12 +295,12 @@ run = lambda words, given=b'': subprocess.run(
     ['openssl', *words.split()], input=given, capture_output=True, check=True).stdout
 run('genrsa -out signer.key 2048')
 modulus = bytes.fromhex(run('rsa -in signer.key -modulus -noout').decode().split('=')[1])
-key = {'kty': 'RSA', 'kid': '1', 'use': 'sig', 'n': pack(modulus), 'e': 'AQAB'}
+key = {'kty': 'RSA', 'kid': sys.argv[2], 'use': 'sig', 'n': pack(modulus), 'e': 'AQAB'}
 json.dump({'keys': [key]}, open('jwks.json', 'w'))
-text = pack(b'{\"alg\":\"RS256\",\"kid\":\"1\"}') + '.' + pack(sys.argv[1].encode())
+text = pack(json.dumps({'alg': 'RS256', 'kid': key['kid']}).encode()) + '.' + pack(sys.argv[1].encode())
 print(text + '.' + pack(run('dgst -sha256 -sign signer.key', text.encode())))";
     let mut python = program("python3", "python3");
-    python.args(["-c", script, claims]).current_dir(folder);
+    python.args(["-c", script, claims, kid]).current_dir(folder);
     let said = Process::spawn("python3", &python).wait(SOON);
     assert!(said.status.success(), "{}", said.stderr);
     said.stdout.trim().to_owned()
@@ -322,7 +309,8 @@ print(text + '.' + pack(run('dgst -sha256 -sign signer.key', text.encode())))";
 #[test]
 fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
     let folder = tempfile::tempdir().unwrap();
-    let token = identity_provider(folder.path(), "{\"on\":\"live\"}");
+    let sign = |kid| identity_provider(folder.path(), kid, "{\"on\":\"live\"}");
+    sign("1");
     let addr = ports::free(1)[0];
     let mut python = program("python3", "python3");
     python.args(["-m", "http.server", "--bind", &addr.ip().to_string()]);
@@ -339,9 +327,15 @@ fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
         let said = guarded.cluster.edges[0].process.stderr();
         said.contains("access rules were read again")
     });
-    // They stay when the signer is gone.
-    drop(provider);
     let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", guarded.edge()));
+    // The first token of a new key is accepted.
+    let token = sign("2");
+    let mut raw = Raw::connect(guarded.edge(), "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    let said = raw.play(stream, &format!("a?token={token}")).unwrap();
+    assert_eq!(said, "NetStream.Play.Start");
+    // Keys stay when the signer is gone.
+    drop(provider);
     let viewer = Viewer::play(guarded.edge(), "live", &format!("a?token={token}"));
     until("the viewer has pictures", PLAYER, || viewer.count() > 50);
     let mut raw = Raw::connect(guarded.edge(), "live").unwrap();

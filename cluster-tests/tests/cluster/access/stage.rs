@@ -36,7 +36,7 @@ pub(crate) struct Edge {
 }
 
 /// The shared secret of tokens, in the file `FOLDER/tokens.key`.
-const SIGNING_SECRET: &str = "a-secret-of-more-than-thirty-two-characters";
+pub(crate) const SIGNING_SECRET: &str = "a-secret-of-more-than-thirty-two-characters";
 
 impl Stage {
     /// `script` is that of the applications `live` and `vod`, if it is not empty. It must accept `ok=1` in the URL.

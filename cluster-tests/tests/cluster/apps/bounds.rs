@@ -197,3 +197,24 @@ fn rejected_clients_leave_few_instances_and_push_out_no_others() {
     });
     runs(&served.connect("a/room"), "kept", "7");
 }
+
+mod timed {
+    use std::time::{Duration, Instant};
+
+    use selvage_cluster_tests::lab::tier;
+
+    use super::*;
+
+    #[test]
+    fn a_handler_that_sends_in_a_loop_is_stopped_within_a_second() {
+        beside_a_stream("", |served| {
+            let (caller, began) = (served.connect("a"), Instant::now());
+            runs(
+                &caller,
+                "for (;;) client.call('f', null, big)",
+                "RangeError",
+            );
+            tier::within("the error", Duration::from_secs(1), began.elapsed());
+        });
+    }
+}
