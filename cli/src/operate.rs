@@ -442,7 +442,7 @@ fn ask_for(
         };
         let url = reqwest::Url::parse(&format!("http://{near}{path}")).map_err(|e| lost(&e))?;
         // The parser resolves dot segments, which would turn a name into another route.
-        if path.split('?').next() != Some(url.path()) {
+        if model::url::without_query(&path) != url.path() {
             let why = "a name must not have . or .. as a segment";
             return Err(Failure::Usage(why.to_owned()));
         }

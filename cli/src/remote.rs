@@ -70,7 +70,7 @@ impl Remote {
 
 /// The name of a stream without its query, which may contain secrets: `live/a`.
 pub(crate) fn name(target: &Target) -> String {
-    let plain = |text: &str| text.split('?').next().unwrap_or_default().to_owned();
+    let plain = |text: &str| model::url::without_query(text).to_owned();
     let stream = plain(&target.stream);
     if target.is_without_server() {
         return stream;

@@ -49,7 +49,7 @@ impl Tracer for Spans {
         };
         // The query of a stream's name may contain secrets.
         let shown = match request.what {
-            What::Publish | What::Play => request.name.split('?').next().unwrap_or_default(),
+            What::Publish | What::Play => model::url::without_query(request.name),
             What::Write | What::Call => request.name,
         };
         let mut phase = Phase::root(name, Kind::Client, None);

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use model::url::without_query;
+
 /// The address of a stream: `rtmp://host[:port]/app[/instance]/stream[?query]`, or the same with
 /// `rtmps`, `rtmfp` or `rtmfps`.
 ///
@@ -293,11 +295,6 @@ impl fmt::Display for Target {
     }
 }
 
-/// Removes the query, which may contain secrets.
-fn without_query(text: &str) -> &str {
-    text.split('?').next().unwrap_or_default()
-}
-
 /// An invalid address for an error message, without its query and credentials.
 fn repeatable(text: &str) -> String {
     let text = without_query(text);
@@ -346,7 +343,7 @@ fn app_and_stream(path: &str) -> (&str, &str) {
     if let Some((app, stream)) = path.split_once('#') {
         return (app.trim_end_matches('/'), stream);
     }
-    let names = path.split_once('?').map_or(path, |(names, _)| names);
+    let names = without_query(path);
     let Some(first) = names.find('/') else {
         return (path, "");
     };

@@ -39,7 +39,7 @@ impl GroupStream {
         let (group, events) = NetGroup::join(&nc, spec).await?;
         let settings = StreamSettings::default();
         let (stream, stream_events) = NetStream::open_in_group(&group, settings).await?;
-        let name = target.stream.split('?').next().unwrap_or_default();
+        let name = model::url::without_query(&target.stream);
         Ok(Self {
             nc,
             group,

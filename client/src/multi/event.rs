@@ -108,7 +108,7 @@ impl std::fmt::Display for SetupStatus {
             };
             let separator = if missing > 0 { "; " } else { "" };
             // A query may hold a secret.
-            let url = url.split('?').next().unwrap_or_default();
+            let url = model::url::without_query(url);
             write!(f, "{separator}{url}: {why}")?;
             missing += 1;
         }

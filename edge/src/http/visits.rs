@@ -163,10 +163,8 @@ impl Visits {
         stream: StreamKey,
         wanted: Wanted<'_>,
     ) -> Result<Stay, Refusal> {
-        let pairs = sender
-            .query()
-            .split('&')
-            .filter(|pair| !pair.is_empty() && !pair.starts_with("_HLS_"));
+        let pairs =
+            model::url::parameters(sender.query()).filter(|pair| !pair.starts_with("_HLS_"));
         let query = &pairs.collect::<Vec<_>>().join("&");
         let page = origin_of(sender.page());
         let player = Player::of(sender, query, stream.clone());

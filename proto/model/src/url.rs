@@ -1,5 +1,5 @@
-//! Queries and percent-encoding. Every part of the server reads them with these functions, so that two parts
-//! never disagree about what a client has sent.
+//! RTMP URLs, queries and percent-encoding. Every part of the server reads them with these functions, so that two
+//! parts never disagree about what a client has sent.
 
 use std::borrow::Cow;
 
@@ -26,6 +26,50 @@ const UNSAFE_IN_QUERY: &AsciiSet = &CONTROLS
     .add(b'<')
     .add(b'>')
     .add(b'\\');
+
+/// The parts of `rtmp://user@host:port/path?query`, as they are written. Encoders do not follow RFC 3986: they send
+/// spaces, `#` and `%` as they were typed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RtmpUrl<'a> {
+    /// Without the brackets of an IPv6 address.
+    pub host: &'a str,
+    /// Without the first slash.
+    pub path: &'a str,
+    /// Without the question mark.
+    pub query: &'a str,
+}
+
+impl<'a> RtmpUrl<'a> {
+    /// Parts that cannot be parsed are empty.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        let (address, query) = split_query(text);
+        let (_, rest) = address.split_once("://").unwrap_or_default();
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let authority = authority
+            .rsplit_once('@')
+            .map_or(authority, |(_, host)| host);
+        let host = match authority.strip_prefix('[') {
+            Some(v6) => v6.split_once(']').map_or("", |(host, _)| host),
+            None => authority
+                .split_once(':')
+                .map_or(authority, |(host, _)| host),
+        };
+        Self { host, path, query }
+    }
+}
+
+/// Splits a URL or a name at its first `?`.
+#[must_use]
+pub fn split_query(text: &str) -> (&str, &str) {
+    text.split_once('?').unwrap_or((text, ""))
+}
+
+/// Removes the query, which may contain secrets.
+#[must_use]
+pub fn without_query(text: &str) -> &str {
+    split_query(text).0
+}
 
 /// The parameters of a query, as they are written: `name=value`, or `name`.
 pub fn parameters(query: &str) -> impl Iterator<Item = &str> + Clone {
@@ -89,6 +133,20 @@ pub fn sanitize_query(query: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_rtmp_url_is_split_without_decoding() {
+        let parts = |text| {
+            let url = RtmpUrl::parse(text);
+            [url.host, url.path, url.query]
+        };
+        assert_eq!(
+            parts("rtmp://a:b@[::1]:1/c d/%?e?f"),
+            ["::1", "c d/%", "e?f"]
+        );
+        assert_eq!(parts("rtmp://host?a=b://c/d"), ["host", "", "a=b://c/d"]);
+        assert_eq!(parts("live?key=k"), ["", "", "key=k"]);
+    }
 
     #[test]
     fn a_parameter_is_found_however_its_name_is_encoded() {

@@ -1,6 +1,7 @@
 //! `connect`: its arguments and its response.
 
 use amf::Value;
+use model::url::{RtmpUrl, split_query};
 use model::{AppInstance, NameError, SessionId, VhostName};
 
 use crate::command::{Command, whole};
@@ -25,7 +26,7 @@ const CAPABILITIES: f64 = 31.0;
 pub(crate) fn parse(command: Command) -> Result<Connect, NameError> {
     let object = &command.object;
     let tc_url = text(object, "tcUrl");
-    let url = Url::parse(&tc_url);
+    let url = RtmpUrl::parse(&tc_url);
     // Clients may omit `app`; `tcUrl` contains it, too.
     let app = text(object, "app");
     let (path, query) = split_query(if app.is_empty() { url.path } else { &app });
@@ -87,48 +88,12 @@ pub(crate) fn accepted(
     (Value::object(properties), status)
 }
 
-/// The relevant parts of `rtmp://user@host:port/path?query`.
-struct Url<'a> {
-    host: &'a str,
-    path: &'a str,
-    query: &'a str,
-}
-
-impl<'a> Url<'a> {
-    /// Parts that cannot be parsed are empty.
-    fn parse(text: &'a str) -> Self {
-        let (address, query) = split_query(text);
-        let Some((_, rest)) = address.split_once("://") else {
-            return Self {
-                host: "",
-                path: "",
-                query,
-            };
-        };
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let authority = authority
-            .rsplit_once('@')
-            .map_or(authority, |(_, host)| host);
-        let host = match authority.strip_prefix('[') {
-            Some(v6) => v6.split_once(']').map_or("", |(host, _)| host),
-            None => authority
-                .split_once(':')
-                .map_or(authority, |(host, _)| host),
-        };
-        Self { host, path, query }
-    }
-}
-
 /// Parses a session id: 32 hexadecimal digits.
 pub(crate) fn session_id(text: &str) -> Option<SessionId> {
     // `from_str_radix` would accept a sign.
     let digits = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let number = digits.then(|| u128::from_str_radix(text, 16).ok())??;
     Some(SessionId(number))
-}
-
-fn split_query(text: &str) -> (&str, &str) {
-    text.split_once('?').unwrap_or((text, ""))
 }
 
 fn text(object: &Value, key: &str) -> String {

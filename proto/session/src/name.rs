@@ -89,7 +89,7 @@ pub(crate) fn shown(text: &str) -> &str {
 /// Splits path and query string. Surrounding white space is removed, because keys are pasted by
 /// hand.
 fn split(text: &str) -> (&str, &str) {
-    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    let (path, query) = model::url::split_query(text);
     (path.trim(), query.trim())
 }
 

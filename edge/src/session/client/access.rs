@@ -132,7 +132,7 @@ impl Client {
             false => Caller::new(self.peer, &connect.page_url),
         };
         caller.present_query(&connect.query);
-        caller.present_query(connect.tc_url.split_once('?').unwrap_or_default().1);
+        caller.present_query(model::url::split_query(&connect.tc_url).1);
         for argument in connect.args.iter().filter_map(Value::as_str) {
             caller.present_key(argument);
         }

@@ -1,19 +1,17 @@
 //! The developer key that RTMFP clients may have to present.
 
 use amf::Value;
+use model::url::RtmpUrl;
 use node::config::Secret;
 use session::Connect;
 
 /// Whether a client presents the key: as a string argument of `connect`, as a segment of its URL's path, or
 /// as `developerKey` in a query.
 pub(super) fn has_key(connect: &Connect, key: &Secret) -> bool {
-    let url = connect.tc_url.as_str();
-    let (address, query) = url.split_once('?').unwrap_or((url, ""));
-    let (_, path) = address.split_once("://").unwrap_or(("", address));
-    // The host ends at the first slash.
-    let segments = path.split('/').skip(1);
+    let url = RtmpUrl::parse(&connect.tc_url);
+    let segments = url.path.split('/');
     let arguments = connect.args.iter().filter_map(Value::as_str);
-    let values = [query, &connect.query].map(|query| model::url::values(query, "developerKey"));
+    let values = [url.query, &connect.query].map(|query| model::url::values(query, "developerKey"));
     // All candidates are compared, so that the time reveals nothing.
     arguments
         .chain(segments)
