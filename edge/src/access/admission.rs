@@ -235,6 +235,7 @@ impl Gate {
                 Ok((ScriptAccess { at, read, write }, visitor))
             }
             Ok(Verdict::Dismissed(why)) => Err(Refusal::new(Cause::Denied, why)),
+            Ok(Verdict::Unreachable(why)) => Err(Refusal::new(Cause::Unavailable, why)),
             Err(_) => {
                 let why = "The application has neither accepted nor rejected this client.";
                 Err(Refusal::new(Cause::Unavailable, why))

@@ -3,7 +3,6 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
@@ -296,14 +295,13 @@ impl Recordings {
             Format::Flv => "video/x-flv",
             Format::Mp4 => SEGMENT,
         };
-        let (held, alive) = ((guest.clone(), sender.request()), guest.sign_of_life());
+        let held = (guest.clone(), sender.request());
         // A body that is shorter than its `Content-Length` ends the connection, so the client notices.
         let parts = self
             .parts(grant.clone(), file, range.clone())
             .take_until(guest.ended());
         let body = Body::from_stream(parts.inspect(move |_| {
             let _until_the_end = &held;
-            alive.store(true, Ordering::Relaxed);
         }));
         let mut response = respond((kind, "no-cache"), body);
         *response.status_mut() = status;

@@ -85,6 +85,8 @@ enum State {
 struct Usage {
     requests: usize,
     last: Instant,
+    /// How long the player may be silent without losing its slot to another one.
+    pause: Duration,
     /// Whether the visit waits for the next request.
     is_kept: bool,
     is_over: bool,
@@ -106,6 +108,10 @@ const IDLE: Duration = Duration::from_secs(20);
 
 /// How long a player has to take something if another one wants its slot.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(2);
+
+/// How long a player is refused after the webhook or the script has ended its visit. Its next request would
+/// otherwise begin a new visit, and it would notice nothing.
+const DISMISSED: Duration = Duration::from_secs(10);
 
 /// Pages at one address with one link.
 const PAGES_MAX: usize = 32;
@@ -231,7 +237,12 @@ impl Visits {
                     .state
                     .send_replace(decided.map_or_else(State::Over, State::Granted));
             }
-            let refusal = visit.until_over(gate).await;
+            let (refusal, is_dismissed) = visit.until_over(gate).await;
+            if is_dismissed && listing.is_some() {
+                visit.state.send_replace(State::Over(refusal.clone()));
+                tokio::time::sleep(DISMISSED).await;
+            }
+            lock(&visit.usage).is_over = true;
             if let Some((player, bytes)) = listing {
                 lock(&visits.0.listed).remove(&player, &visit, bytes);
             }
@@ -311,6 +322,7 @@ impl Visit {
             usage: Mutex::new(Usage {
                 requests: 1,
                 last: Instant::now(),
+                pause: Duration::ZERO,
                 is_kept: false,
                 is_over: false,
             }),
@@ -320,23 +332,28 @@ impl Visit {
         }
     }
 
-    /// Resolves when the grant has ended or the player is gone.
-    async fn until_over(&self, gate: &Gate) -> Refusal {
+    /// Resolves when the grant has ended or the player is gone, with whether the webhook or the script has ended it.
+    async fn until_over(&self, gate: &Gate) -> (Refusal, bool) {
         let state = self.state.borrow().clone();
         let gone = || Refusal::new(Cause::Unavailable, "The session has ended. Try again.");
-        let refusal = match state {
+        match state {
             State::Granted(grant) => tokio::select! {
-                refusal = grant.ended(gate, || self.is_alive()) => refusal,
-                () = self.until_idle() => gone(),
+                refusal = grant.ended(gate, || self.is_alive()) => {
+                    let is_dismissed =
+                        refusal.cause == Cause::Denied && grant.watch().review(gate).is_ok();
+                    (refusal, is_dismissed)
+                }
+                () = self.until_idle() => (gone(), false),
             },
-            State::Over(refusal) => refusal,
-            State::Undecided => gone(),
-        };
-        lock(&self.usage).is_over = true;
-        refusal
+            State::Over(refusal) => (refusal, false),
+            State::Undecided => (gone(), false),
+        }
     }
 
     async fn is_alive(&self) -> bool {
+        if lock(&self.usage).is_between_requests() {
+            return true;
+        }
         self.is_alive.store(false, Ordering::Relaxed);
         tokio::time::sleep(SIGN_OF_LIFE).await;
         self.is_alive.load(Ordering::Relaxed)
@@ -366,11 +383,22 @@ impl Visit {
     }
 }
 
+impl Usage {
+    /// Whether it is too early to expect the next request.
+    fn is_between_requests(&self) -> bool {
+        self.is_kept && (self.requests > 0 || self.last.elapsed() < self.pause)
+    }
+}
+
 impl Stay {
     fn join(visit: &Arc<Visit>) -> Option<Self> {
         let mut usage = lock(&visit.usage);
         if usage.is_over {
             return None;
+        }
+        if usage.requests == 0 {
+            // A live player asks once per segment, and the encoder decides how long those are.
+            usage.pause = usage.pause.max(usage.last.elapsed() * 3 / 2);
         }
         usage.requests += 1;
         visit.is_alive.store(true, Ordering::Relaxed);
@@ -393,15 +421,17 @@ impl Drop for Stay {
 }
 
 impl Guest {
-    /// The player has got something, so its visit waits for the next request. Requests for streams that do not exist
-    /// leave nothing behind.
+    /// The player has got a part of a recording, so its visit waits for the next request. Requests for streams that do
+    /// not exist leave nothing behind. Such players fetch ahead and then pause, so they keep their slot to the end.
     pub(super) fn keep(&self) {
-        lock(&self.stay.visit.usage).is_kept = self.stay.is_listed;
+        let mut usage = lock(&self.stay.visit.usage);
+        usage.is_kept = self.stay.is_listed;
+        usage.pause = IDLE;
     }
 
-    /// As [`Self::keep`], for a viewer of the live stream, who counts in its audience.
+    /// As [`Self::keep`], for a viewer of the live stream, who counts in its audience and asks regularly.
     pub(super) fn keep_live(&self) {
-        self.keep();
+        lock(&self.stay.visit.usage).is_kept = self.stay.is_listed;
         self.stay.visit.is_live.store(true, Ordering::Relaxed);
     }
 

@@ -91,6 +91,61 @@ fn a_script_sees_an_http_viewer_once_and_can_disconnect_it() {
     );
     assert_eq!(seen.last().and_then(Amf::as_text), Some(expected.as_str()));
     until_closed(&mut socket, SOON);
+    until("the HLS player is refused", SOON, || {
+        http::get(edge.addr, "/live/a/live.m3u8?user=amy")
+            .unwrap()
+            .0
+            == 403
+    });
+}
+
+#[test]
+fn an_http_viewer_is_told_to_come_back_while_the_script_is_away() {
+    let mut stage = Stage::start("application.onConnect = function () { return true; };");
+    let edge = stage.edge(1, "").node;
+    http::get_bytes(edge.addr, "/live/a/live.m3u8").unwrap();
+    stage.cluster.origins[0].process.kill();
+    let (status, why) = http::get(edge.addr, "/live/a.flv").unwrap();
+    assert_eq!(status, 503, "{why}");
+}
+
+#[test]
+fn a_player_of_a_recording_keeps_its_slot_between_requests() {
+    let stage = Stage::start("");
+    let edge = stage.edge(
+        1,
+        "publish.timeout = '60s'\n[[access.allow]]\nmay = ['play']\nkey = 'k'\nat_once = 1",
+    );
+    let ask = |player: &str| {
+        let path = format!("/recordings/live/rec/index.m3u8?key=k&player={player}");
+        http::get(edge.node.addr, &path).unwrap()
+    };
+    assert_eq!(ask("first").0, 200);
+    let (status, why) = ask("second");
+    assert!(status == 403 && why.contains("already"), "{status} {why}");
+    assert_eq!(ask("first").0, 200);
+}
+
+#[test]
+fn the_default_instance_can_keep_its_clients_out_of_rooms() {
+    // As in docs/applications.md.
+    let stage = Stage::start(
+        "application.onConnect = function (client) {
+             if (/\\/_definst_$/.test(application.name) && client.uri.indexOf('guest') > 0)
+                 client.readAccess = client.writeAccess = 'lobby';
+             return application.name != 'live/vip';
+         };",
+    );
+    let edge = stage.edge(1, "").node;
+    assert!(Raw::connect(edge.addr, "live/vip").is_err());
+    for app in ["live?guest", "live/_definst_?guest"] {
+        let mut raw = Raw::connect(edge.addr, app).unwrap();
+        let stream = raw.create_stream().unwrap();
+        assert_eq!(raw.play(stream, "vip/a").unwrap(), "NetStream.Play.Failed");
+        let said = raw.publish(stream, "vip/a").unwrap();
+        assert_eq!(said, "NetStream.Publish.BadName");
+        assert_eq!(raw.play(stream, "lobby/a").unwrap(), "NetStream.Play.Start");
+    }
 }
 
 #[test]

@@ -449,7 +449,7 @@ impl Table {
 }
 
 /// What clients are told when there is no origin for their application.
-const AWAY: &str = "The application cannot be reached now.";
+pub(super) const AWAY: &str = "The application cannot be reached now.";
 
 /// What clients are told when the edge holds too much for applications.
 const OVERLOADED: &str = "The application is overloaded. Try again later.";

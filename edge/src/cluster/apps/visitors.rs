@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fabric::v1::{Answer, to_app};
 use tokio::sync::watch;
 
+use super::table::AWAY;
 use super::{Apps, ClientEvent, Entering, Folders, Request, Wish};
 
 /// The visitors of all applications. Clones are the same.
@@ -33,6 +34,8 @@ pub(crate) enum Verdict {
     Accepted(Folders),
     /// It is rejected or disconnected, for this reason.
     Dismissed(String),
+    /// No origin runs the script.
+    Unreachable(String),
 }
 
 /// The first number of a visitor, which no shard draws.
@@ -62,6 +65,9 @@ impl Visitors {
     pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
         let verdict = match event.wish {
             Wish::Accept(folders) => Verdict::Accepted(folders),
+            Wish::Reject { description, .. } if description == AWAY => {
+                Verdict::Unreachable(description)
+            }
             Wish::Reject { description, .. } | Wish::Close(description) => {
                 Verdict::Dismissed(description)
             }
@@ -112,7 +118,7 @@ impl Visitor {
     /// Resolves when the script has disconnected the visitor, with the reason.
     pub(crate) async fn dismissed(mut self) -> String {
         loop {
-            if let Verdict::Dismissed(why) = self.verdict().await {
+            if let Verdict::Dismissed(why) | Verdict::Unreachable(why) = self.verdict().await {
                 return why;
             }
             let _ = self.verdict.changed().await;
