@@ -269,7 +269,7 @@ fn network(column: &Column) {
     });
     let edge = stage.edge(1, &from("127.0.0.0/8"));
     column.ends(&stage, &edge, &Visitor::default(), || {
-        edge.replace(&from("10.0.0.0/8"))
+        edge.replace(&from("10.0.0.0/8"));
     });
 }
 
@@ -307,7 +307,7 @@ fn ban(column: &Column) {
     let stage = Stage::start("");
     let edge = stage.edge(1, &rule(ALL));
     column.ends(&stage, &edge, &Visitor::default(), || {
-        drop(stage.tell("kick 127.0.0.1 --for 1h"))
+        drop(stage.tell("kick 127.0.0.1 --for 1h"));
     });
 }
 

@@ -200,7 +200,19 @@ impl Route {
         let own = format!("own-{}", NAMES.fetch_add(1, Ordering::Relaxed));
         let carrier = match self {
             Self::Publish(carrier) | Self::Play(carrier) | Self::Objects(carrier) => carrier,
-            _ => Carrier::Rtmp,
+            Self::RtmpRecording
+            | Self::HttpFlv
+            | Self::WebSocketFlv
+            | Self::HlsPlaylist
+            | Self::HlsSegment
+            | Self::HlsPart
+            | Self::Thumbnail
+            | Self::ConsoleData
+            | Self::RecordingPlaylist
+            | Self::RecordingSegment
+            | Self::RecordingFile
+            | Self::VodFile
+            | Self::Deletion => Carrier::Rtmp,
         };
         let mut options = Options::player()
             .insecure()
@@ -277,12 +289,12 @@ impl Session {
         let goes_on = || assert!(std::time::Instant::now() < limit, "{route:?} goes on");
         match self {
             Self::Publisher(mut publisher) => {
-                within(Box::pin(async move { drop(publisher.idle().await) }))
+                within(Box::pin(async move { drop(publisher.idle().await) }));
             }
             Self::Player(mut player) => {
                 within(Box::pin(
                     async move { while player.next().await.is_ok() {} },
-                ))
+                ));
             }
             Self::Objects(connection, object, mut events) => within(Box::pin(async move {
                 while events.next().await.is_ok() {}
