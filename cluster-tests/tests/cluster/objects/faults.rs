@@ -363,9 +363,10 @@ async fn an_edge_that_never_reached_an_origin_refuses_a_use_in_time() {
     let took = asked.elapsed();
     let text = refused.map(|error| error.to_string());
     println!("a use without any origin: {text:?} after {took:?}");
+    // The edge cannot know whether the application has a script, so it refuses the connection.
     assert!(
         text.as_deref()
-            .is_some_and(|text| text.contains("SharedObject.")),
+            .is_some_and(|text| text.contains("has not reached an origin")),
         "{text:?}"
     );
 }
