@@ -13,6 +13,9 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit}
 use super::until::{SOON, until, until_some};
 use crate::target::profile_dir;
 
+/// How long the pipes of an ended process may stay open: its own children can hold them.
+const LAST_OUTPUT: Duration = Duration::from_secs(5);
+
 /// A running process, with its output. It is killed when this value is dropped or the thread
 /// that started it ends, so that it never outlives the test. If the test fails, the end of its
 /// output is printed.
@@ -23,6 +26,8 @@ pub struct Process {
     input: Option<ChildStdin>,
     output: Arc<Output>,
     ended: Option<ExitStatus>,
+    /// After its end: until when its last output is waited for.
+    read_by: Option<Instant>,
     /// Whether it is ours, so that it must keep secrets.
     is_ours: bool,
 }
@@ -91,6 +96,7 @@ impl Process {
             child,
             output,
             ended: None,
+            read_by: None,
             is_ours: [command.get_program()]
                 .into_iter()
                 .chain(command.get_args())
@@ -158,9 +164,20 @@ impl Process {
         self.child.id()
     }
 
+    /// Once the process is known to have ended, this includes what was still in its pipes.
+    fn output(&self) -> &Output {
+        // The reading threads end with the output.
+        while Arc::strong_count(&self.output) > 1
+            && self.read_by.is_some_and(|end| Instant::now() < end)
+        {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        &self.output
+    }
+
     /// Its standard output so far.
     pub fn stdout(&self) -> String {
-        self.output
+        self.output()
             .stdout
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -169,7 +186,7 @@ impl Process {
 
     /// Its standard error so far.
     pub fn stderr(&self) -> String {
-        self.output
+        self.output()
             .stderr
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -183,6 +200,7 @@ impl Process {
     pub fn ended(&mut self) -> Option<ExitStatus> {
         if self.ended.is_none() {
             self.ended = self.child.try_wait().expect("a child can be waited for");
+            self.read_by = self.ended.map(|_| Instant::now() + LAST_OUTPUT);
         }
         self.ended
     }

@@ -84,7 +84,9 @@ fn strangers_cannot_make_an_edge_hold_their_unfinished_messages() {
             stranger
         };
         let strangers: Vec<Raw> = (0..60).map(begin).collect();
-        assert!(edge.node.process.stderr().contains("unfinished messages"));
+        until("the log has the reason", PLAYER, || {
+            edge.node.process.stderr().contains("unfinished messages")
+        });
         strangers
     });
 }

@@ -280,6 +280,9 @@ mod needs_system {
             assert!(said.contains("A key is needed to publish"), "{said}");
         }
         let log = || cluster.edges[0].process.stderr();
+        until("the refusals are logged", SOON, || {
+            log().matches("access refused").count() >= 4
+        });
         let refusals = log()
             .lines()
             .filter(|line| line.contains("access refused"))

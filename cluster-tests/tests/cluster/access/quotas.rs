@@ -81,8 +81,12 @@ fn a_publisher_that_sends_more_than_it_may_is_closed_with_the_reason() {
     until("the publisher is closed", PLAYER, || {
         publisher.ended().is_some()
     });
-    let said = cluster.edges[0].process.stderr();
-    assert!(said.contains("more than 10 kbit/s"), "{said}");
+    until("the log has the reason", PLAYER, || {
+        cluster.edges[0]
+            .process
+            .stderr()
+            .contains("more than 10 kbit/s")
+    });
 }
 
 mod timed {

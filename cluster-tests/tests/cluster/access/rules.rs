@@ -59,8 +59,10 @@ impl Guarded {
     #[track_caller]
     fn keeps_secret(&self, secrets: &[&str]) {
         for edge in &self.cluster.edges {
+            until("the refusal is logged", SOON, || {
+                edge.process.stderr().contains("access refused")
+            });
             let said = edge.process.stdout() + &edge.process.stderr();
-            assert!(said.contains("access refused"), "{said}");
             for secret in secrets {
                 assert!(!said.contains(secret), "{secret}: {said}");
             }
@@ -210,8 +212,13 @@ fn an_encoder_logs_in_with_user_and_password() {
     }
     let said = guarded.refusal("live/b");
     assert!(said.contains("No credentials set"), "{said}");
-    let log = guarded.cluster.edges[0].process.stderr();
-    assert!(log.contains("wrong user or password") && !log.contains("s3cret"));
+    until("the log has the reason", PLAYER, || {
+        guarded.cluster.edges[0]
+            .process
+            .stderr()
+            .contains("wrong user or password")
+    });
+    assert!(!guarded.cluster.edges[0].process.stderr().contains("s3cret"));
 }
 
 #[test]

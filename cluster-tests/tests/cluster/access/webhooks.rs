@@ -498,8 +498,9 @@ fn a_back_end_over_https_decides_if_its_certificate_is_trusted() {
     until("the next one is refused", PLAYER, || {
         refused.ended().is_some()
     });
-    let said = cluster.edges[0].process.stderr();
-    assert!(said.contains("UnknownIssuer"), "{said}");
+    until("the log has the reason", PLAYER, || {
+        cluster.edges[0].process.stderr().contains("UnknownIssuer")
+    });
 }
 
 #[test]
