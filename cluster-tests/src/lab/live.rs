@@ -159,12 +159,15 @@ impl Live {
         assert!(self.count() >= goal, "the publisher was closed");
     }
 
-    /// The last message sent so far.
+    /// The last message sent so far. Waits for the first one.
     ///
     /// # Panics
-    /// None was sent.
+    /// None is sent.
     #[track_caller]
     pub fn newest(&self) -> Message {
+        until("the publisher has sent something", SOON, || {
+            self.count() > 0
+        });
         let sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
         sent.last().expect("something was sent").1.clone()
     }
