@@ -14,7 +14,7 @@ mod tokens;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use access::gate::{self, Knowledge, Now, Settings};
 pub(crate) use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
@@ -238,8 +238,7 @@ impl Gate {
 
 /// The time since 1970.
 fn unix_time() -> Duration {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default()
+    node::clock::since_1970()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -80,6 +80,7 @@
 pub mod admin;
 pub mod announce;
 pub mod certificate;
+pub mod clock;
 pub mod config;
 pub mod descriptors;
 pub mod failure;

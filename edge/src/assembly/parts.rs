@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::Router;
 use model::EdgeId;
@@ -418,18 +418,13 @@ async fn watch_origins(mut reachable: watch::Receiver<Reachable>, condition: Con
 
 /// When this process began, in seconds since 1970.
 fn born() -> u32 {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH);
-    time.map_or(0, |since| {
-        u32::try_from(since.as_secs()).unwrap_or(u32::MAX)
-    })
+    u32::try_from(node::clock::since_1970().as_secs()).unwrap_or(u32::MAX)
 }
 
 /// Differs between processes. It seeds handshakes and session IDs, which are not secret.
 fn seed() -> u64 {
     use std::hash::{BuildHasher, Hasher};
-    let time = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |d| d.as_nanos());
+    let time = node::clock::since_1970().as_nanos();
     let mut hasher = std::collections::hash_map::RandomState::new().build_hasher();
     hasher.write_u128(time);
     hasher.write_u32(std::process::id());

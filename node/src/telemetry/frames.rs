@@ -29,9 +29,7 @@ pub const ROOT: &str = "frame";
 
 /// Microseconds since 1970, as this machine's clock has it.
 pub fn wall_micros() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| u64::try_from(since.as_micros()).unwrap_or(0))
+    u64::try_from(crate::clock::since_1970().as_micros()).unwrap_or(0)
 }
 
 /// A count as an attribute.

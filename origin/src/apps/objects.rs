@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ledger::Replica;
@@ -167,10 +167,7 @@ impl Task {
             return;
         };
         let mut setup = Setup::new(name, crate::chance());
-        let since = SystemTime::now().duration_since(UNIX_EPOCH);
-        setup.born = since.map_or(0, |since| {
-            u32::try_from(since.as_secs()).unwrap_or(u32::MAX)
-        });
+        setup.born = u32::try_from(node::clock::since_1970().as_secs()).unwrap_or(u32::MAX);
         let mut task = Self {
             replica: Replica::new(setup, now()),
             sinks: HashMap::new(),

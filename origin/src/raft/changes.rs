@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use consensus::{Membership, Role};
 use fabric::v1;
@@ -208,8 +207,7 @@ impl Changes {
 
 /// Seconds since 1970.
 pub(crate) fn unix_seconds() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default().as_secs()
+    node::clock::since_1970().as_secs()
 }
 
 impl From<consensus::Error> for Refused {
