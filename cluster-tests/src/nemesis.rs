@@ -268,7 +268,7 @@ impl Nemesis {
             }
             Fault::Split(side) => {
                 let side = all_names(field, side);
-                let (one, other) = sides(field, &side);
+                let (one, other) = field.hosts(&side);
                 let groups = [one.iter().collect::<Vec<_>>(), other.iter().collect()];
                 field.lab.partition(&[&groups[0], &groups[1]]);
                 side
@@ -276,7 +276,7 @@ impl Nemesis {
             Fault::Bridge(origin, side) => {
                 let bridge = field.origins[*origin].host.clone();
                 let side = all_names(field, side);
-                let (mut one, mut other) = sides(field, &side);
+                let (mut one, mut other) = field.hosts(&side);
                 for group in [&mut one, &mut other] {
                     group.retain(|host| host.name() != bridge.name());
                     group.push(bridge.clone());
@@ -406,16 +406,9 @@ fn all_names(field: &Field, side: &[Who]) -> Vec<String> {
     side.iter().flat_map(|who| names(field, who)).collect()
 }
 
-/// The named hosts, and all others. Clients belong to neither side.
-fn sides(field: &Field, ids: &[String]) -> (Vec<Host>, Vec<Host>) {
-    let hosts = field.origins.iter().chain(&field.edges);
-    let hosts = hosts.map(|post| post.host.clone());
-    hosts.partition(|host| ids.iter().any(|id| id == host.name()))
-}
-
 /// Pairs of a named host and another one, without clients.
 fn pairs(field: &Field, ids: &[String]) -> Vec<(Host, Host)> {
-    let (named, others) = sides(field, ids);
+    let (named, others) = field.hosts(ids);
     let all: Vec<Host> = named.iter().chain(&others).cloned().collect();
     let of = |one: &Host| {
         let others = all.iter().filter(|other| other.name() != one.name());

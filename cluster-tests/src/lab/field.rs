@@ -7,22 +7,26 @@
 //! ```
 //!
 //! Each host has its own ports, so fixed ones can be used.
+//!
+//! [`Field::start`] starts a cluster with the default configuration. For another configuration, program or clock, call
+//! [`Field::prepare`], change the nodes, and then call [`Field::launch`].
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use netlab::{Host, Netlab};
-use tempfile::TempDir;
 
 use super::cadence::Cadence;
 use super::disk::Disk;
 use super::http;
-use super::process::{Process, selvage};
-use super::until::SOON;
+use super::process::{CLOCK_OFFSET, Finished, Process, selvage, selvage_at};
+use super::settings::Settings;
+use super::until::{SOON, until_some};
 
 /// The port for gRPC.
 const GRPC: u16 = 9350;
@@ -32,6 +36,9 @@ const RTMP: u16 = 1935;
 
 /// The port for health checks.
 const HTTP: u16 = 8080;
+
+/// The admin port. It is on the loopback of each host, where it needs no token.
+const ADMIN: &str = "127.0.0.1:9000";
 
 /// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -57,7 +64,6 @@ pub struct Field {
     pub lab: Netlab,
     /// The host of the clients.
     pub here: Host,
-    _config: TempDir,
 }
 
 /// A host and its process.
@@ -74,7 +80,13 @@ pub struct Post {
     process: Option<Process>,
     /// The disk with an origin's data.
     pub disk: Option<Disk>,
+    /// The program of its next start; the server under test if there is none.
+    pub program: Option<PathBuf>,
+    /// Seconds that are added to its wall clock from its next start on.
+    pub clock_offset: i64,
     args: Vec<String>,
+    variables: BTreeMap<String, String>,
+    settings: Option<Settings>,
     frozen: bool,
     /// The output of earlier processes.
     past: String,
@@ -119,29 +131,27 @@ impl Field {
     /// Something for a netlab is missing, or a process does not start.
     #[track_caller]
     pub fn start(origins: usize, edges: usize, seed: u64, saved_often: bool) -> Self {
-        let lab = network(seed);
-        let config = tempfile::tempdir().expect("a temporary folder");
-        let write = |name: &str, text: &str| {
-            let path = config.path().join(name);
-            std::fs::write(&path, text).expect("a configuration");
-            path
-        };
+        let mut field = Self::prepare(origins, edges, seed);
         let entries = if saved_often {
             SAVED_OFTEN
         } else {
             SAVED_NEVER
         };
-        let origin_text = format!("[cluster]\nsnapshot_entries = {entries}\n");
-        // Clients connect from other hosts.
-        let edge_text = format!(
-            "[access]\nopen = true\n[objects]\nwrite_wait = '{}ms'\n",
-            WRITE_WAIT.as_millis()
-        );
-        let (origin_config, edge_config) = (
-            write("origin.toml", &origin_text),
-            write("edge.toml", &edge_text),
-        );
+        for origin in &mut field.origins {
+            origin.set("cluster.snapshot_entries", &entries.to_string());
+        }
+        field.launch();
+        field
+    }
 
+    /// Creates the hosts and their disks, and starts no process.
+    ///
+    /// # Panics
+    /// Something for a netlab is missing.
+    #[must_use]
+    #[track_caller]
+    pub fn prepare(origins: usize, edges: usize, seed: u64) -> Self {
+        let lab = network(seed);
         let named = |what: &str, count: usize| -> Vec<Host> {
             let hosts = (0..count).map(|number| lab.host(&format!("{what}-{number}")));
             hosts
@@ -167,7 +177,6 @@ impl Field {
             edges: Vec::new(),
             lab,
             here,
-            _config: config,
         };
         for (number, host) in origin_hosts.into_iter().enumerate() {
             let disk = if number % 2 == 0 {
@@ -181,7 +190,9 @@ impl Field {
                 ("--listen", at(&host, GRPC).to_string()),
                 ("--peers", peers.join(",")),
             ];
-            let mut post = Post::new("origin", host, GRPC, &origin_config, &more);
+            let mut post = Post::new("origin", host, GRPC, &more);
+            // The default is more than a disk in memory has.
+            post.set("record.keep_free", "1MiB");
             post.disk = Some(disk);
             field.origins.push(post);
         }
@@ -190,16 +201,73 @@ impl Field {
                 ("--rtmp", at(&host, RTMP).to_string()),
                 ("--origins", known.join(",")),
             ];
-            let post = Post::new("edge", host, RTMP, &edge_config, &more);
+            let mut post = Post::new("edge", host, RTMP, &more);
+            // Clients connect from other hosts.
+            post.set("access.open", "true");
+            let write_wait = format!("{}ms", WRITE_WAIT.as_millis());
+            post.set("objects.write_wait", &write_wait);
             field.edges.push(post);
         }
-        for post in field.origins.iter_mut().chain(&mut field.edges) {
+        field
+    }
+
+    /// Starts all nodes of a prepared field, and waits until they are ready.
+    ///
+    /// # Panics
+    /// A process does not start.
+    #[track_caller]
+    pub fn launch(&mut self) {
+        for post in self.posts() {
             post.start();
         }
-        if let Err(who) = field.until_ready() {
+        if let Err(who) = self.until_ready() {
             panic!("no cluster: {who}");
         }
-        field
+    }
+
+    /// Cuts the named nodes off from all other nodes, in both directions. Clients still reach every node.
+    pub fn partition(&self, side: &[&str]) {
+        let (named, others) = self.hosts(side);
+        for one in &named {
+            for other in &others {
+                self.lab.cut_between(one, other);
+            }
+        }
+    }
+
+    /// Drops all packets that the nodes in `from` send to the nodes in `to`. The other direction still works.
+    pub fn cut_one_way(&self, from: &[&str], to: &[&str]) {
+        for sender in &self.hosts(from).0 {
+            for receiver in &self.hosts(to).0 {
+                self.lab.cut(sender, receiver);
+            }
+        }
+    }
+
+    /// Cuts the link between two nodes, in both directions.
+    pub fn cut_link(&self, one: &str, other: &str) {
+        self.cut_one_way(&[one], &[other]);
+        self.cut_one_way(&[other], &[one]);
+    }
+
+    /// Restores all links.
+    pub fn heal(&self) {
+        self.lab.heal();
+    }
+
+    /// The hosts of the named nodes, and those of all other nodes.
+    ///
+    /// # Panics
+    /// A name is unknown.
+    #[must_use]
+    #[track_caller]
+    pub fn hosts(&self, ids: &[impl AsRef<str>]) -> (Vec<Host>, Vec<Host>) {
+        let posts = || self.origins.iter().chain(&self.edges);
+        for id in ids.iter().map(AsRef::as_ref) {
+            assert!(posts().any(|post| post.id == id), "there is no node {id}");
+        }
+        let hosts = posts().map(|post| post.host.clone());
+        hosts.partition(|host| ids.iter().any(|id| id.as_ref() == host.name()))
     }
 
     /// Waits until every origin has a leader and every edge an origin.
@@ -269,7 +337,7 @@ impl Field {
 }
 
 impl Post {
-    fn new(role: &str, host: Host, port: u16, config: &Path, more: &[(&str, String)]) -> Self {
+    fn new(role: &str, host: Host, port: u16, more: &[(&str, String)]) -> Self {
         let id = host.name().to_owned();
         let addr = SocketAddr::from((host.addr(), port));
         let http = SocketAddr::from((host.addr(), HTTP));
@@ -277,7 +345,7 @@ impl Post {
         let pairs = [
             ("--id", id.clone()),
             ("--http", http.to_string()),
-            ("--config", text(config)),
+            ("--admin", ADMIN.to_owned()),
         ];
         for (flag, value) in pairs.iter().chain(more) {
             args.extend([(*flag).to_owned(), value.clone()]);
@@ -289,10 +357,62 @@ impl Post {
             http,
             process: None,
             disk: None,
+            program: None,
+            clock_offset: 0,
             args,
+            variables: BTreeMap::new(),
+            settings: None,
             frozen: false,
             past: String::new(),
         }
+    }
+
+    /// Sets a configuration key, such as `cluster.edge_lease`, from its next start on.
+    pub fn set(&mut self, key: &str, value: &str) {
+        let name = format!("SELVAGE_{}", key.replace('.', "__").to_uppercase());
+        self.variables.insert(name, value.to_owned());
+    }
+
+    /// Gives it a configuration file from its next start on. Keys of [`Self::set`] take precedence.
+    ///
+    /// # Panics
+    /// The temporary folder is full.
+    #[track_caller]
+    pub fn configure(&mut self, toml: &str) {
+        self.settings = Some(Settings::new(toml));
+    }
+
+    /// Runs a command such as `record list` against its admin port. The command runs on the node's own host, so
+    /// network faults have no effect.
+    ///
+    /// # Panics
+    /// The command does not end in time.
+    #[must_use]
+    #[track_caller]
+    pub fn admin(&self, words: &[&str]) -> Finished {
+        let mut command = selvage();
+        command.args(words).args(["--admin", ADMIN]);
+        Process::spawn(&words.join(" "), &self.host.place(&command)).wait(SOON)
+    }
+
+    /// The data folder of an origin.
+    ///
+    /// # Panics
+    /// It is an edge.
+    #[must_use]
+    #[track_caller]
+    pub fn data(&self) -> PathBuf {
+        self.disk.as_ref().expect("an origin").path().join("data")
+    }
+
+    /// Kills an origin and deletes its data, like a replaced disk. It does not start the origin again.
+    ///
+    /// # Panics
+    /// It is an edge, or has no data.
+    #[track_caller]
+    pub fn lose_data(&mut self) {
+        self.kill();
+        std::fs::remove_dir_all(self.data()).expect("the data");
     }
 
     /// Starts its process with the existing data.
@@ -302,8 +422,10 @@ impl Post {
     #[track_caller]
     pub fn start(&mut self) {
         assert!(self.process.is_none(), "{} runs already", self.id);
-        let mut command = selvage();
-        command.args(&self.args);
+        let mut command = self.program.as_deref().map_or_else(selvage, selvage_at);
+        command.args(&self.args).envs(&self.variables);
+        command.args(self.settings.iter().flat_map(Settings::args));
+        command.env(CLOCK_OFFSET, self.clock_offset.to_string());
         let process = Process::spawn(&self.id, &self.host.place(&command));
         if let Some(disk) = &self.disk {
             disk.serve(process.id());
@@ -317,6 +439,21 @@ impl Post {
         if let Some(mut process) = self.process.take() {
             process.kill();
             self.remember(&process, "killed");
+        }
+    }
+
+    /// Sends SIGTERM, and waits until it has drained and ended.
+    ///
+    /// # Panics
+    /// It does not end in time, or reports a failure.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            process.terminate();
+            let what = format!("{} has ended", self.id);
+            let status = until_some(&what, SOON, || process.ended());
+            assert!(status.success(), "{} ended with {status}", self.id);
+            self.remember(&process, "stopped");
         }
     }
 

@@ -36,6 +36,9 @@ pub struct Process {
 /// ends.
 pub const PLANTED: &str = "s3cret";
 
+/// The variable with the seconds that a process adds to its wall clock.
+pub const CLOCK_OFFSET: &str = "SELVAGETEST_CLOCK_OFFSET";
+
 /// The output of a process so far.
 #[derive(Debug, Default)]
 struct Output {
@@ -373,7 +376,13 @@ fn last_lines(text: &str) -> String {
 /// # Panics
 /// It has not been built.
 pub fn selvage() -> Command {
-    let mut command = Command::new(selvage_path());
+    selvage_at(&selvage_path())
+}
+
+/// Like [`selvage`], for another build of the program.
+#[must_use]
+pub fn selvage_at(program: &Path) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("SELVAGE_") {
             command.env_remove(name);
