@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use media::Backlog;
-use model::{Position, StreamKey};
+use model::StreamKey;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::Packager;
@@ -182,16 +181,17 @@ impl Output<Spans> for Packed {
         self.is_known.fetch_or(has_publisher, Ordering::Relaxed);
         let mut packager = lock(&self.packager);
         match event {
-            Event::Attached { backlog, .. } => read_past(&mut packager, &backlog),
+            Event::Attached { backlog, .. } => packager.read(&backlog),
             Event::Media { items, .. } => {
                 for item in items.iter() {
                     match item {
-                        Item::InForce(_, frame) => packager.prime(frame),
+                        Item::InForce(at, frame) => packager.prime_at(*at, frame),
                         Item::Frame(frame) => packager.push(frame.at, &frame.frame),
                     }
                 }
             }
-            Event::Concluded | Event::Unpublished => packager.end(),
+            Event::Concluded => packager.stop_waiting(),
+            Event::Unpublished => packager.end(),
             Event::Behind { next } => packager.wait_for(next),
             Event::Published | Event::Traced { .. } => {}
         }
@@ -202,22 +202,6 @@ impl Output<Spans> for Packed {
             *before = parts;
             has_new
         });
-    }
-}
-
-/// Packs what the stream has already.
-fn read_past(packager: &mut Packager, backlog: &Backlog) {
-    for frame in backlog.in_force_at_tail() {
-        packager.prime(frame);
-    }
-    let (Some(tail), Some(head)) = (backlog.tail(), backlog.head()) else {
-        return;
-    };
-    for seq in tail.seq..=head.seq {
-        let at = Position { seq, ..tail };
-        if let Some(frame) = backlog.get(at) {
-            packager.push(at, &frame.frame);
-        }
     }
 }
 

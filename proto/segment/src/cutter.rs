@@ -14,7 +14,10 @@ use crate::limits::{AUDIO_ONLY_MS, EARLY_MS, LEAP_MS, TARGET_MS};
 /// next one: players must know the length of the longest segment from the beginning (RFC 8216, 6.2.1). It also begins
 /// when a configuration has changed. Numbers
 /// go on where the last publish of the name ended. If nothing is known of that, they begin with the seconds since
-/// 1970: segments are longer than a second, so these are greater than all before.
+/// 1970: a publish uses at most one number per second, so these are greater than all before if the clocks agree.
+///
+/// Numbers are never compared with the wall clock, since they may come from an edge with another clock. Within a
+/// publish [`Cut::wall_ms`] always increases, even if the clock is set back.
 #[derive(Clone, Debug, Default)]
 pub struct Cutter {
     /// The publish, or 0 while the publisher has no name.
@@ -38,6 +41,33 @@ pub struct Cutter {
     picture: Option<MediaTime>,
     /// The first sound.
     sound: Option<MediaTime>,
+    clock: Clock,
+    /// The greatest number that a segment may have is this much more than the seconds of the clock.
+    ahead: u64,
+}
+
+/// The wall clock, without its steps back: after one, it continues from the time that it had reached.
+#[derive(Clone, Copy, Debug, Default)]
+struct Clock {
+    /// The last reading of the wall clock.
+    read_ms: u64,
+    /// By how much the wall clock was set back, less its steps forward since.
+    offset_ms: u64,
+}
+
+impl Clock {
+    /// Smaller steps than [`LEAP_MS`] remain. They delay one segment at most.
+    const fn read(&mut self, now_ms: u64) -> u64 {
+        let step = now_ms.abs_diff(self.read_ms);
+        if step >= LEAP_MS {
+            self.offset_ms = match now_ms < self.read_ms {
+                true => self.offset_ms + step,
+                false => self.offset_ms.saturating_sub(step),
+            };
+        }
+        self.read_ms = now_ms;
+        now_ms + self.offset_ms
+    }
 }
 
 /// Milliseconds by which the wall clock of a cut may be moved towards that of the machine.
@@ -71,6 +101,7 @@ impl Cutter {
     /// Looks at the next frame, published at `now_ms`: milliseconds since 1970. Returns the stamp to send before it,
     /// if it begins a segment.
     pub fn note(&mut self, frame: &Frame, now_ms: u64) -> Option<Cut> {
+        let now_ms = self.clock.read(now_ms);
         if frame.kind != Kind::Data && frame.class != Class::Config {
             let before = self.now.replace(frame.time).unwrap_or(frame.time);
             if before.0.abs_diff(frame.time.0) >= LEAP_MS {
@@ -87,9 +118,12 @@ impl Cutter {
             None => self.first(now_ms),
             Some((last, at)) => {
                 let passed = frame.time.0.checked_sub(at.0);
-                self.next(last, passed, now_ms)?
+                let cut = self.next(last, passed, now_ms)?;
+                let wall_ms = cut.wall_ms.max(last.wall_ms + 1);
+                Cut { wall_ms, ..cut }
             }
         };
+        self.ahead = self.ahead.max(cut.number.saturating_sub(now_ms / 1000));
         self.is_changed = false;
         self.last = Some((cut, frame.time));
         Some(cut)
@@ -158,13 +192,13 @@ impl Cutter {
         let apart = self.apart_ms.min(last.longest_ms);
         let is_long = passed >= TARGET_MS - EARLY_MS || passed + apart > longest;
         // A file that is sent faster than it plays must not use up numbers of the future.
-        if !is_long || number > now_ms / 1000 {
+        if !is_long || number > now_ms / 1000 + self.ahead {
             return None;
         }
         let wall_ms = last.wall_ms + passed;
         let wall_ms = match now_ms.abs_diff(wall_ms) {
             apart if apart > APART_MS => now_ms,
-            _ => now_ms.clamp(wall_ms - DRIFT_MS, wall_ms + DRIFT_MS),
+            _ => now_ms.clamp(wall_ms.saturating_sub(DRIFT_MS), wall_ms + DRIFT_MS),
         };
         Some(Cut {
             number,
@@ -261,6 +295,54 @@ mod tests {
         let keys = (0..1_800).map(|number| frame(Kind::Video, Class::Key, number * 2_000));
         let made = keys.filter_map(|key| fast.note(&key, NOW + 500)).count();
         assert_eq!(made, 1);
+    }
+
+    /// The cuts of a minute with a key frame every two seconds. `clock` maps media time to the edge's wall clock.
+    fn cuts_by_clock(cutter: &mut Cutter, clock: impl Fn(u64) -> u64) -> Vec<Cut> {
+        let times = (0..60_000).step_by(500);
+        let cuts = times.filter_map(|time| {
+            let class = match time % 2_000 {
+                0 => Class::Key,
+                _ => Class::Delta,
+            };
+            cutter.note(&frame(Kind::Video, class, time), clock(time))
+        });
+        cuts.collect()
+    }
+
+    #[test]
+    fn numbers_go_on_at_an_edge_with_a_slower_or_faster_clock() {
+        let mut before = None;
+        for (epoch, start) in [(1, NOW + 120_000), (2, NOW - 120_000), (3, NOW + 300_000)] {
+            let mut cutter = Cutter::default();
+            cutter.begin(Epoch(epoch), before);
+            let made = cuts_by_clock(&mut cutter, |time| start + time);
+            assert_eq!(made.len(), 30, "epoch {epoch}");
+            assert!(before.is_none_or(|before: Cut| before.number + 1 == made[0].number));
+            assert_eq!(made[29].wall_ms, start + 58_000);
+            before = made.last().copied();
+        }
+    }
+
+    #[test]
+    fn a_clock_that_is_set_stops_no_segment_and_dates_never_decrease() {
+        for (first, second) in [(-120_000, 0), (120_000, 0), (-120_000, -240_000)] {
+            let mut cutter = Cutter::default();
+            cutter.begin(Epoch(7), None);
+            let made = cuts_by_clock(&mut cutter, |time| {
+                let offset = match time {
+                    ..9_000 => 0,
+                    9_000..31_000 => first,
+                    _ => second,
+                };
+                (NOW + time).saturating_add_signed(offset)
+            });
+            assert_eq!(made.len(), 30, "{first}");
+            let is_later = |pair: &[Cut]| pair[0].wall_ms + 1_990 <= pair[1].wall_ms;
+            assert!(made.windows(2).all(is_later), "{made:?}");
+            let restarted = cutter.note(&frame(Kind::Video, Class::Key, 0), NOW - 200_000);
+            assert!(restarted.unwrap().wall_ms > made[29].wall_ms);
+        }
     }
 
     #[test]

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Every file depends on the frames alone, and on nothing that an edge remembers. So all edges give a player the same
-//! bytes under the same names, whenever they began to read the stream, and through the loss of an origin.
+//! bytes under the same names, whenever they began to read the stream, and through the loss of an origin. Only the
+//! end of a publish can differ between edges; the name of a segment that ends there includes its last frame.
 //!
 //! What frames do not say is how many segments there were before. So the publisher's edge numbers the segments: a
 //! [`Cutter`] decides at which frames they begin, and a [`Cut`] travels before each of these, as a frame of its own.
@@ -22,10 +23,12 @@ mod fragment;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
+mod name;
 mod packager;
 mod part;
 mod picture;
 mod playlist;
+mod request;
 mod track;
 
 pub use cut::Cut;
@@ -34,3 +37,4 @@ pub use packager::{File, Packager, Problem};
 pub use part::Whole;
 pub use picture::picture;
 pub use playlist::{Latency, suffix};
+pub use request::{Refusal, Request, Response};

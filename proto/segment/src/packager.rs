@@ -1,13 +1,15 @@
 //! Segments of a stream, made of its frames.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use media::{Backlog, Configs, Limits};
 use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Slot};
 
 use crate::cut::{Cut, target};
 use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN, WINDOW_MS};
+use crate::name::Name;
 use crate::part::{Draft, Part, Tracks};
 use crate::track::Track;
 
@@ -16,7 +18,10 @@ use crate::track::Track;
 pub struct Packager {
     /// The next frame, if none is missing.
     next: Option<Position>,
-    configs: BTreeMap<(Kind, Slot), Frame>,
+    /// Those that apply to the next frame. Backlogs follow the same rules, so an edge that joins later has the same.
+    configs: Configs,
+    /// Those that apply to this frame, if it follows a gap.
+    primed: Option<(Position, Configs)>,
     /// The next frame begins this segment.
     cut: Option<Cut>,
     open: Option<Open>,
@@ -46,6 +51,17 @@ pub(crate) struct Segment {
     pub(crate) cut: Cut,
     pub(crate) tracks: Arc<Tracks>,
     pub(crate) parts: Vec<Part>,
+    truncated: Option<Truncated>,
+}
+
+/// The end of a segment whose publish was over before the next boundary. Another edge may have received more frames, or
+/// fewer, so the names of the segment and of its last part include the last frame.
+#[derive(Clone, Copy, Debug)]
+struct Truncated {
+    /// The index of the part that was being made.
+    part: usize,
+    /// The number of the last frame.
+    last: u64,
 }
 
 #[derive(Debug)]
@@ -53,6 +69,8 @@ struct Open {
     segment: Segment,
     /// The time of the last frame.
     newest: MediaTime,
+    /// The number of the last frame.
+    last: u64,
     draft: Draft,
 }
 
@@ -83,55 +101,79 @@ impl Segment {
         self.parts.iter().map(|part| part.pictures).sum()
     }
 
-    pub(crate) fn name(&self) -> String {
-        format!("{}-{}.m4s", self.epoch.0, self.cut.number)
-    }
-
-    pub(crate) fn part_name(&self, part: usize) -> String {
-        format!("{}-{}.{part}.m4s", self.epoch.0, self.cut.number)
+    /// The name of the whole segment, or of a part.
+    pub(crate) fn name(&self, part: Option<usize>) -> Name {
+        let truncated = self
+            .truncated
+            .filter(|truncated| part.is_none_or(|part| part == truncated.part));
+        Name {
+            epoch: self.epoch,
+            number: self.cut.number,
+            part,
+            last: truncated.map(|truncated| truncated.last),
+        }
     }
 }
 
 impl Packager {
     /// Takes a configuration that is in force before the first frame.
     pub fn prime(&mut self, frame: &Frame) {
-        if frame.class == Class::Config && frame.kind != Kind::Data {
-            let config = Frame {
-                payload: Bytes::copy_from_slice(&frame.payload),
-                ..frame.clone()
-            };
-            self.configs.insert((frame.kind, frame.slot), config);
+        self.configs.note(frame, &Limits::DEFAULT);
+    }
+
+    /// Takes a configuration that is in force before the frame `at`. It is used only if that frame comes next, after a
+    /// gap: a subscription that begins again also repeats configurations that have been replaced since.
+    pub fn prime_at(&mut self, at: Position, frame: &Frame) {
+        self.primed.take_if(|(primed, _)| *primed != at);
+        let (_, configs) = self.primed.get_or_insert_with(|| (at, Configs::new()));
+        configs.note(frame, &Limits::DEFAULT);
+    }
+
+    /// Takes the frames that an edge has received already.
+    pub fn read(&mut self, backlog: &Backlog) {
+        let (Some(tail), Some(head)) = (backlog.tail(), backlog.head()) else {
+            return;
+        };
+        for frame in backlog.in_force_at_tail() {
+            self.prime_at(tail, frame);
+        }
+        for seq in tail.seq..=head.seq {
+            if let Some(item) = backlog.get(Position { seq, ..tail }) {
+                self.push(item.at, &item.frame);
+            }
         }
     }
 
-    /// Takes the next frame.
+    /// Takes the next frame. Frames that it has had are ignored.
     pub fn push(&mut self, at: Position, frame: &Frame) {
-        if let Some(next) = self.next
-            && next != at
-        {
-            match at.epoch > next.epoch && at.seq == 0 {
-                // The publish before has ended there.
-                true => self.end(),
-                false => self.open = None,
+        let primed = self.primed.take().filter(|(primed, _)| *primed == at);
+        let primed = primed.map(|(_, configs)| configs);
+        match self.next {
+            Some(next) if next == at => {}
+            Some(next) if next.epoch == at.epoch && at.seq < next.seq => return,
+            Some(next) => {
+                match next.epoch == at.epoch {
+                    // Other edges have the whole segment, and playlists must not contradict theirs.
+                    true => self.open = None,
+                    false => self.truncate(),
+                }
+                self.cut = None;
+                self.configs = primed.unwrap_or_default();
             }
-            self.cut = None;
-            if at.epoch != next.epoch {
-                self.configs.clear();
-            }
+            None => self.configs = primed.unwrap_or_else(|| self.configs.clone()),
         }
         self.next = Some(Position {
             seq: at.seq + 1,
             ..at
         });
         if self.behind.is_some_and(|behind| self.next >= Some(behind)) {
-            self.behind = None;
-            self.parts += 1;
+            self.stop_waiting();
         }
         match frame.class {
-            Class::Config => self.prime(frame),
+            Class::Config | Class::Clear => self.prime(frame),
             Class::Cut => self.cut = Cut::read(&frame.payload),
             Class::Key | Class::Delta | Class::Audio => self.pack(at, frame),
-            Class::Clear | Class::Data => {}
+            Class::Data => {}
         }
     }
 
@@ -142,10 +184,18 @@ impl Packager {
         self.behind = Some(next).filter(|next| is_new && next.seq > 0);
     }
 
-    /// The publish is over: its last segment is complete.
+    /// The origin has lost the publisher, and may not send the frames of [`Self::wait_for`]. The last segment stays
+    /// open: the same publish may continue at another origin.
+    pub const fn stop_waiting(&mut self) {
+        if self.behind.take().is_some() {
+            self.parts += 1;
+        }
+    }
+
+    /// No more frames are expected: the last segment ends with the frames that it has.
     pub fn end(&mut self) {
-        self.behind = None;
-        self.close(None);
+        self.stop_waiting();
+        self.truncate();
     }
 
     /// The first segment.
@@ -217,42 +267,31 @@ impl Packager {
             let tracks = all.find(|it| it.tracks.name == name);
             return tracks.map_or(File::Unknown, |it| File::Here(vec![it.tracks.init.clone()]));
         }
-        let parse = || {
-            let (epoch, rest) = name.strip_suffix(".m4s")?.split_once('-')?;
-            let (number, part) = match rest.split_once('.') {
-                Some((number, part)) => (number, Some(part.parse::<usize>().ok()?)),
-                None => (rest, None),
-            };
-            Some((epoch.parse().ok()?, number.parse().ok()?, part))
-        };
-        let Some((epoch, number, part)) = parse() else {
+        let Some(name) = Name::parse(name) else {
             return File::Unknown;
         };
-        let Some(segment) = all.find(|it| (it.epoch.0, it.cut.number) == (epoch, number)) else {
+        let is_named = |it: &&Segment| (it.epoch, it.cut.number) == (name.epoch, name.number);
+        let Some(segment) = all.find(is_named) else {
             // Another edge has it already.
             let is_next = self
                 .newest()
-                .is_none_or(|newest| (newest + 1..=newest + AHEAD_MAX).contains(&number));
+                .is_none_or(|newest| (newest + 1..=newest + AHEAD_MAX).contains(&name.number));
             return match is_next {
                 true => File::Soon,
                 false => File::Unknown,
             };
         };
-        let is_open = open.is_some_and(|open| open.cut.number == number);
-        match part {
-            Some(part) => match segment.parts.get(part) {
-                Some(part) => File::Here(part.data.clone()),
-                None if is_open => File::Soon,
-                None => File::Unknown,
-            },
-            None if is_open => File::Soon,
-            None => File::Here(
-                segment
-                    .parts
-                    .iter()
-                    .flat_map(|part| part.data.clone())
-                    .collect(),
-            ),
+        let is_open = open.filter(is_named).is_some();
+        if is_open && name.part.is_none_or(|part| part >= segment.parts.len()) {
+            return File::Soon;
+        }
+        let parts = match name.part {
+            Some(part) => segment.parts.get(part).map(std::slice::from_ref),
+            None => Some(&segment.parts[..]),
+        };
+        match parts.filter(|_| segment.name(name.part) == name) {
+            Some(parts) => File::Here(parts.iter().flat_map(|it| &it.data).cloned().collect()),
+            None => File::Unknown,
         }
     }
 
@@ -294,7 +333,7 @@ impl Packager {
             // What follows has its place after the next cut.
             return self.close(None);
         }
-        open.newest = frame.time;
+        (open.newest, open.last) = (frame.time, at.seq);
         if open.draft.ends_before(frame) {
             let tracks = open.segment.tracks.clone();
             let next = Draft::new(tracks, at.seq);
@@ -331,8 +370,10 @@ impl Packager {
                 cut,
                 tracks: tracks.clone(),
                 parts: Vec::new(),
+                truncated: None,
             },
             newest: frame.time,
+            last: at.seq,
             draft: Draft::new(tracks, at.seq),
         });
     }
@@ -346,16 +387,27 @@ impl Packager {
             None
         };
         let sample = sample.unwrap_or_default();
-        let mut configs = self.configs.range((kind, Slot(0))..=(kind, Slot(u32::MAX)));
-        configs.find_map(|((_, slot), config)| {
+        let configs = self.configs.frames().iter();
+        let mut configs: Vec<&Frame> = configs.filter(|config| config.kind == kind).collect();
+        configs.sort_by_key(|config| config.slot);
+        configs.into_iter().find_map(|config| {
             let data = content(config)?;
             let track = match kind {
                 Kind::Video => Track::video(config.codec, &data, &sample),
                 Kind::Audio => Track::audio(config.codec, &data, &sample),
                 Kind::Data => None,
             };
-            Some((*slot, track?))
+            Some((config.slot, track?))
         })
+    }
+
+    /// Ends the segment that is being made at a point that does not follow from the frames.
+    fn truncate(&mut self) {
+        if let Some(open) = &mut self.open {
+            let (part, last) = (open.segment.parts.len(), open.last);
+            open.segment.truncated = Some(Truncated { part, last });
+        }
+        self.close(None);
     }
 
     /// Ends the segment that is being made.

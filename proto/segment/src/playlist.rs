@@ -120,14 +120,14 @@ impl Packager {
             }
             left = left.saturating_sub(segment.duration_ms());
             let duration = seconds(segment.duration_ms());
-            let _ = writeln!(text, "#EXTINF:{duration},\n{}{suffix}", segment.name());
+            let _ = writeln!(text, "#EXTINF:{duration},\n{}{suffix}", segment.name(None));
             before = Some(segment);
         }
         if let Some(open) = open {
             begin(&mut text, open, before, suffix);
             parts(&mut text, open, suffix);
             if is_growing {
-                let hint = open.part_name(open.parts.len());
+                let hint = open.name(Some(open.parts.len()));
                 let _ = writeln!(text, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"{hint}{suffix}\"");
             }
         }
@@ -152,7 +152,7 @@ fn begin(text: &mut String, segment: &Segment, before: Option<&Segment>, suffix:
 
 fn parts(text: &mut String, segment: &Segment, suffix: &str) {
     for (index, part) in segment.parts.iter().enumerate() {
-        let (name, duration) = (segment.part_name(index), seconds(part.duration_ms));
+        let (name, duration) = (segment.name(Some(index)), seconds(part.duration_ms));
         let _ = write!(
             text,
             "#EXT-X-PART:DURATION={duration},URI=\"{name}{suffix}\""

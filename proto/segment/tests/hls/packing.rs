@@ -32,7 +32,12 @@ fn frame(kind: Kind, class: Class, time: u64, payload: Bytes) -> Frame {
 }
 
 /// A publish as its edge sends it: 25 pictures a second, a key frame every `gop` of them, and sound.
-fn publish(cutter: &mut Cutter, epoch: u64, pictures: u64, gop: u64) -> Vec<(Position, Frame)> {
+pub(crate) fn publish(
+    cutter: &mut Cutter,
+    epoch: u64,
+    pictures: u64,
+    gop: u64,
+) -> Vec<(Position, Frame)> {
     // The cutter itself remembers the publish before.
     cutter.begin(Epoch(epoch), None);
     let mut frames = vec![
@@ -97,7 +102,7 @@ fn publish(cutter: &mut Cutter, epoch: u64, pictures: u64, gop: u64) -> Vec<(Pos
 }
 
 /// All files that a playlist names.
-fn files(packager: &Packager, playlist: &str) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn files(packager: &Packager, playlist: &str) -> BTreeMap<String, Vec<u8>> {
     let quoted = playlist
         .lines()
         .filter_map(|line| line.split_once("URI=\"")?.1.split_once('"'));
@@ -117,7 +122,7 @@ fn files(packager: &Packager, playlist: &str) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// A reader that begins at this frame, with what is in force there.
-fn reader(sent: &[(Position, Frame)], from: usize) -> Packager {
+pub(crate) fn reader(sent: &[(Position, Frame)], from: usize) -> Packager {
     let mut packager = Packager::default();
     for (_, frame) in &sent[..from] {
         packager.prime(frame);
@@ -201,16 +206,15 @@ fn the_last_segment_is_finished_when_the_next_publish_begins() {
     let mut packager = reader(&sent, 0);
     packager.end();
     let away = packager.playlist(Latency::Low, "").unwrap();
-    assert!(
-        away.ends_with("URI=\"1-1766000005.0.m4s\",INDEPENDENT=YES\n"),
-        "{away}"
-    );
+    let last = sent.len() - 1;
+    let part = format!("URI=\"1-1766000005.0-{last}.m4s\",INDEPENDENT=YES\n");
+    assert!(away.ends_with(&part), "{away}");
     for (at, frame) in publish(&mut cutter, 2, 2, 50) {
         packager.push(at, &frame);
     }
     let back = packager.playlist(Latency::Low, "").unwrap();
-    let next = "1-1766000005.m4s\n#EXT-X-DISCONTINUITY\n#EXT-X-PROGRAM-DATE-TIME:";
-    assert!(back.contains(next), "{back}");
+    let next = format!("1-1766000005-{last}.m4s\n#EXT-X-DISCONTINUITY\n#EXT-X-PROGRAM-DATE-TIME:");
+    assert!(back.contains(&next), "{back}");
 }
 
 #[test]
@@ -225,7 +229,7 @@ fn numbers_and_old_segments_survive_the_next_publish() {
     let names: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let numbers: Vec<u64> = names
         .iter()
-        .map(|name| name[2..name.len() - 4].parse().unwrap())
+        .map(|name| name.split(['-', '.']).nth(1).unwrap().parse().unwrap())
         .collect();
     assert!(
         numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]),

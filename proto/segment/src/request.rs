@@ -1,0 +1,140 @@
+//! The requests of players, and their responses.
+//!
+//! 1. [`Packager::request`] reads a request.
+//! 2. Call [`Packager::respond`] at once and whenever [`Packager::parts`] changes, until it has a response.
+//! 3. After a timeout, [`Packager::respond_late`] has the response.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::limits::AHEAD_MAX;
+use crate::{File, Latency, Packager, Problem};
+
+/// A request for a file of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Request<'a> {
+    /// `index.m3u8`.
+    Multivariant,
+    /// `live.m3u8`.
+    Playlist,
+    /// `low.m3u8`, with the segment and part that the playlist must have before it is sent.
+    LowLatency(Option<(u64, Option<u64>)>),
+    /// A segment, a part or an init segment.
+    Media(&'a str),
+}
+
+/// The content of a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// A playlist.
+    Playlist(String),
+    /// A file that never changes, in slices.
+    Media(Vec<Bytes>),
+}
+
+/// Why a request fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The request is wrong, for this reason.
+    Invalid(&'static str),
+    /// The stream has other files.
+    NoSuchFile,
+    /// The stream has no publisher.
+    NotPublished,
+    /// The stream cannot be packed.
+    Problem(Problem),
+}
+
+impl Packager {
+    /// Reads the request for a file with a query.
+    ///
+    /// # Errors
+    /// The query has invalid directives.
+    pub fn request<'a>(&self, file: &'a str, query: &str) -> Result<Request<'a>, Refusal> {
+        Ok(match file {
+            "index.m3u8" => Request::Multivariant,
+            "live.m3u8" => Request::Playlist,
+            "low.m3u8" => {
+                let awaited = awaited(query).map_err(Refusal::Invalid)?;
+                if let (Some((number, _)), Some(newest)) = (awaited, self.newest())
+                    && number > newest + AHEAD_MAX
+                {
+                    return Err(Refusal::Invalid("this segment is too far in the future"));
+                }
+                Request::LowLatency(awaited)
+            }
+            file => Request::Media(file),
+        })
+    }
+
+    /// The response, or `None` if the request must wait. `suffix` is appended to every URL of a playlist.
+    #[must_use]
+    pub fn respond(&self, request: Request<'_>, suffix: &str) -> Option<Result<Response, Refusal>> {
+        let playlist = match request {
+            Request::Multivariant => self.multivariant(suffix),
+            Request::Playlist => self.playlist(Latency::Usual, suffix),
+            Request::LowLatency(Some((number, part))) if !self.has(number, part) => None,
+            Request::LowLatency(_) => self.playlist(Latency::Low, suffix),
+            Request::Media(name) => {
+                return match self.file(name) {
+                    File::Here(data) => Some(Ok(Response::Media(data))),
+                    File::Soon => None,
+                    // The first request after a restart of this edge may come before the stream.
+                    File::Unknown => self.newest().map(|_| Err(Refusal::NoSuchFile)),
+                };
+            }
+        };
+        playlist.map(|text| Ok(Response::Playlist(text)))
+    }
+
+    /// The response to a request that has waited too long.
+    ///
+    /// # Errors
+    /// Why the file is missing.
+    pub fn respond_late(&self, request: Request<'_>, suffix: &str) -> Result<Response, Refusal> {
+        let found = match request {
+            // While the publisher is away, players get the last playlist: an error would end them.
+            Request::LowLatency(_) => self.respond(Request::LowLatency(None), suffix),
+            Request::Media(_) => self.newest().map(|_| Err(Refusal::NoSuchFile)),
+            Request::Multivariant | Request::Playlist => None,
+        };
+        found.unwrap_or_else(|| {
+            Err(self
+                .problem()
+                .map_or(Refusal::NotPublished, Refusal::Problem))
+        })
+    }
+}
+
+/// The directives of a blocking reload (RFC 8216bis, 6.2.5.2).
+fn awaited(query: &str) -> Result<Option<(u64, Option<u64>)>, &'static str> {
+    let number = |name: &str| {
+        let value = model::url::values(query, name).next();
+        let number = value.map(str::parse::<u64>).transpose();
+        number.map_err(|_| "_HLS_msn and _HLS_part are numbers")
+    };
+    match (number("_HLS_msn")?, number("_HLS_part")?) {
+        (Some(segment), part) => Ok(Some((segment, part))),
+        (None, Some(_)) => Err("_HLS_part needs _HLS_msn"),
+        (None, None) => Ok(None),
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Invalid(why) => f.write_str(why),
+            Self::NoSuchFile => f.write_str("there is no such segment"),
+            Self::NotPublished => f.write_str("the stream is not published"),
+            Self::Problem(Problem::Codec(codec)) => {
+                write!(f, "HLS cannot carry {codec}: play the stream as .flv")
+            }
+            Self::Problem(Problem::NoCuts) => f.write_str(
+                "the stream has no key frames, or its publisher's edge runs an earlier release",
+            ),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
