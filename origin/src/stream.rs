@@ -31,8 +31,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric::v1::refused::Reason;
 use fabric::{Arrival, Credit};
-use model::{EdgeId, EdgeLife, Epoch, FourCc, Kind, Position};
+use model::{EdgeId, EdgeLife, Epoch, FourCc, Kind, MediaTime, Position};
 use node::telemetry::frames::Passing;
+use segment::Cut;
 
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
@@ -377,6 +378,15 @@ impl Stream {
     #[must_use]
     pub fn last_cut(&self) -> Bytes {
         self.last_cut.clone()
+    }
+
+    /// A subscriber has received this cut, perhaps from another origin. The next publisher must number its segments
+    /// after it.
+    pub fn note_cut(&mut self, payload: &Bytes) {
+        let known = Cut::read(&self.last_cut).map(|known| known.number);
+        if let Some(cut) = Cut::read(payload).filter(|cut| Some(cut.number) > known) {
+            self.last_cut = cut.frame(MediaTime::default()).payload;
+        }
     }
 
     /// Its statistics.

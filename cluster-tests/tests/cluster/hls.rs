@@ -1,6 +1,7 @@
 //! HLS and HTTP-FLV.
 
 mod balancer;
+mod clocks;
 mod hostile;
 mod http_flv;
 mod players;

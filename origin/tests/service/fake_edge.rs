@@ -277,6 +277,7 @@ pub(crate) fn subscribe(id: u32, name: &str, credit: u64) -> to_origin::Body {
         traceparent,
         join_ms: 0,
         past_ms: 0,
+        last_cut: Bytes::new(),
     })
 }
 

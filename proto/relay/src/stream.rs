@@ -12,8 +12,9 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
-use model::{Epoch, Frame, Kind, Position, Sequenced, StreamKey};
+use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey};
 
 use self::parameter_sets::ParameterSets;
 use crate::limits::{PAST_BYTES, PAST_MS};
@@ -145,6 +146,8 @@ struct State<T: Traces> {
     /// The last frame before viewers were told of the end. An origin that does not know of the end may
     /// still have the publish, and would send its frames again.
     ended: Option<Position>,
+    /// The payload of the newest cut.
+    last_cut: Bytes,
 }
 
 impl<T: Traces> Stream<T> {
@@ -183,6 +186,7 @@ impl<T: Traces> Stream<T> {
                 publish: None,
                 floor: Epoch::default(),
                 ended: None,
+                last_cut: Bytes::new(),
             }),
         }
     }
@@ -213,6 +217,12 @@ impl<T: Traces> Stream<T> {
             Source::Absent => None,
             Source::Live(_) | Source::Interrupted(_) => state.backlog.head(),
         }
+    }
+
+    /// The payload of the newest cut, even if its publish is over; empty if there was none.
+    #[must_use]
+    pub fn last_cut(&self) -> Bytes {
+        self.lock().last_cut.clone()
     }
 
     /// The state of the publisher.
@@ -437,7 +447,11 @@ impl<T: Traces> State<T> {
                     Ok(Pushed::Appended | Pushed::Restarted) => {
                         self.last_frame = Some(now);
                         // Outputs share the backlog's memory, not the transport's buffer.
-                        self.backlog.newest().cloned().map(Item::Frame)
+                        let newest = self.backlog.newest()?.clone();
+                        if newest.frame.class == Class::Cut {
+                            self.last_cut = Bytes::copy_from_slice(&newest.frame.payload);
+                        }
+                        Some(Item::Frame(newest))
                     }
                     Ok(Pushed::Duplicate) | Err(_) => None,
                 }

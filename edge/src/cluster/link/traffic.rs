@@ -203,7 +203,7 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
             phase,
         } => {
             let traceparent = phase.traceparent();
-            let resume = stream.resume();
+            let (resume, last_cut) = (stream.resume(), stream.last_cut());
             let key = Some(stream.key().into());
             let past_ms = match stream.reach() {
                 Reach::Live => 0,
@@ -230,6 +230,7 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
                 // 0 would leave the choice to the origin.
                 join_ms: u32::try_from(join.as_millis()).unwrap_or(u32::MAX).max(1),
                 past_ms,
+                last_cut,
             })
         }
         Command::Unsubscribe { id } => {

@@ -424,6 +424,7 @@ impl Session {
         {
             Ok(stream) => {
                 tracing::debug!(stream = %key, "subscribed");
+                stream.lock().note_cut(&subscribe.last_cut);
                 self.subscriptions.insert(id, Subscription { stream });
             }
             Err(Refusal { text, .. }) => {
