@@ -1,5 +1,5 @@
 //! A cluster in one process and one thread: the machines that origins and edges run, with a network,
-//! disks, a clock and clients that follow from one seed. There are two simulations, and each seed runs both.
+//! disks, a clock and clients that follow from one seed. There are several simulations, and each seed runs all.
 //!
 //! # The ledger
 //!
@@ -39,6 +39,12 @@
 //! kept; a stream must have one publisher; no wait may last for ever. The module `broadcast` has the
 //! rules.
 //!
+//! # HLS
+//!
+//! Edges cut a stream into segments and pack it, while processes pause, links fail in one direction and wall
+//! clocks are wrong. A file name must have one content everywhere, and playlists must go on. The module `hls` has
+//! the rules.
+//!
 //! ```text
 //! cargo test -p selvage-sim                                    200 seeds, with few faults
 //! cargo run --release -p selvage-sim -- --seeds 10000          many seeds, with more faults
@@ -61,6 +67,7 @@ mod client;
 mod clock;
 mod dice;
 mod disk;
+mod hls;
 mod locks;
 mod net;
 mod publisher;
@@ -95,13 +102,15 @@ pub struct Options {
 /// Which worlds a seed plays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Worlds {
-    /// The ledger, then broadcasts.
+    /// All of them, one after the other.
     #[default]
     All,
     /// Only the ledger.
     Ledger,
     /// Only broadcasts.
     Broadcast,
+    /// Only HLS.
+    Hls,
 }
 
 impl std::str::FromStr for Worlds {
@@ -112,8 +121,9 @@ impl std::str::FromStr for Worlds {
             "all" => Ok(Self::All),
             "ledger" => Ok(Self::Ledger),
             "broadcast" => Ok(Self::Broadcast),
+            "hls" => Ok(Self::Hls),
             other => Err(format!(
-                "unknown world {other:?}: use all, ledger or broadcast"
+                "unknown world {other:?}: use all, ledger, broadcast or hls"
             )),
         }
     }
@@ -177,6 +187,8 @@ pub struct Report {
     pub moves: u64,
     /// Frames that viewers got.
     pub frames: u64,
+    /// Files of HLS that players downloaded.
+    pub hls_files: u64,
     /// A hash of all events: the same for the same seed.
     pub fingerprint: u64,
 }
@@ -187,10 +199,10 @@ pub struct Report {
 /// The rule that was broken, when, and how to play it again.
 pub fn run(options: Options) -> Result<Report, String> {
     let mut report = Report::default();
-    if options.worlds != Worlds::Broadcast {
+    if matches!(options.worlds, Worlds::All | Worlds::Ledger) {
         report = play_ledger(options)?;
     }
-    if options.worlds != Worlds::Ledger {
+    if matches!(options.worlds, Worlds::All | Worlds::Broadcast) {
         let counts = broadcast::run(options.seed, options.trouble, options.trace);
         let counts = counts.map_err(|error| {
             let again = again(options, "broadcast");
@@ -199,6 +211,14 @@ pub fn run(options: Options) -> Result<Report, String> {
         report.publishes = counts.publishes;
         report.moves = counts.moves;
         report.frames = counts.frames;
+        report.fingerprint ^= counts.fingerprint;
+    }
+    if matches!(options.worlds, Worlds::All | Worlds::Hls) {
+        let counts = hls::run(options.seed, options.trouble, options.trace).map_err(|error| {
+            let again = again(options, "hls");
+            format!("seed {} (hls), at {error} -- {again}", options.seed)
+        })?;
+        report.hls_files = counts.files;
         report.fingerprint ^= counts.fingerprint;
     }
     Ok(report)
@@ -249,6 +269,7 @@ impl Report {
         self.publishes += other.publishes;
         self.moves += other.moves;
         self.frames += other.frames;
+        self.hls_files += other.hls_files;
         self.fingerprint ^= other.fingerprint;
     }
 }

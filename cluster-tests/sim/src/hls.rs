@@ -1,0 +1,166 @@
+//! HLS from an encoder to players, through the machines that edges and origins run.
+//!
+//! ```text
+//!  Encoder ─▶ Cutter ─▶ Publisher ══ link ══▶ Stream ══ link ══▶ Stream ─▶ Packager ─▶ player
+//!                 (edge)                     (origin)                 (edge)
+//! ```
+//!
+//! Edges and origins are paused and killed, links are cut in one or both directions, and origins drop their backlogs.
+//! The encoder changes its configuration and its timestamps, and returns at other edges. Publishes move, and restart
+//! under a new epoch. Wall clocks are up to two minutes wrong, and are set while they run.
+//!
+//! Epochs and placement are modelled here; [`broadcast`](crate::broadcast) runs the machines that decide them.
+//!
+//! | rule | checked |
+//! |---|---|
+//! | The name of a segment, a part or an init segment has one content, at all edges and at all times | at every download |
+//! | An edge serves the files that its playlists list | at every download |
+//! | Within an epoch the numbers and dates of segments increase | at every segment boundary |
+//! | All edges have the same playlists, with the newest segments | [`RECOVERY`] after the last fault |
+
+mod edge;
+mod encoder;
+mod faults;
+mod link;
+mod origin;
+mod players;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use model::Epoch;
+
+use self::edge::{Edge, Ingest};
+use self::link::Link;
+use self::origin::Origin;
+use self::players::Downloads;
+use crate::dice::Dice;
+
+/// One step of the simulation, and the time between two video frames.
+const TICK: Duration = Duration::from_millis(100);
+
+/// After the last fault, playlists have only new segments within this time.
+const RECOVERY: Duration = Duration::from_secs(26);
+
+/// A link that carries nothing in one direction for this time is closed.
+const LINK_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Outcome = Result<(), String>;
+
+/// Statistics of a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    /// Names that players downloaded.
+    pub(super) files: u64,
+    /// A hash of their contents. The same seed gives the same one.
+    pub(super) fingerprint: u64,
+}
+
+/// Plays one seed. Faults last three times `trouble`, because a playlist spans 12 s.
+///
+/// # Errors
+/// The rule that was broken, and when.
+pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, String> {
+    let mut world = World::new(seed, trace);
+    let outcome = world.run(3 * trouble);
+    outcome.map_err(|error| format!("{:?}: {error}", world.now))?;
+    Ok(world.downloads.counts())
+}
+
+struct World {
+    trace: bool,
+    base: Instant,
+    now: Duration,
+    dice: Dice,
+    origins: Vec<Origin>,
+    edges: Vec<Edge>,
+    /// By edge and origin.
+    links: BTreeMap<(usize, usize), Link>,
+    /// By edge and origin: until when nothing reaches the origin, and until when nothing reaches the edge.
+    cuts: BTreeMap<(usize, usize), [Duration; 2]>,
+    /// By their numbers. All but the last have lost the name, and do not know it yet.
+    ingests: BTreeMap<u64, Ingest>,
+    /// The newest epoch in the Raft log.
+    epoch: Epoch,
+    /// The origin that the Raft log names for the stream.
+    owner: usize,
+    /// When the encoder publishes again.
+    reconnect_at: Option<Duration>,
+    /// The last number that was given to a link, an ingest or a request.
+    last_number: u32,
+    downloads: Downloads,
+}
+
+impl World {
+    fn new(seed: u64, trace: bool) -> Self {
+        let mut dice = Dice::new(seed ^ 0x0815_5e65_0815_5e65);
+        let (origins, edges) = (1 + dice.below(3), 2 + dice.below(2));
+        Self {
+            trace,
+            base: Instant::now(),
+            now: Duration::ZERO,
+            origins: (0..origins).map(|_| Origin::new()).collect(),
+            edges: (0..edges).map(|_| Edge::new(&mut dice)).collect(),
+            links: BTreeMap::new(),
+            cuts: BTreeMap::new(),
+            ingests: BTreeMap::new(),
+            epoch: Epoch::default(),
+            owner: 0,
+            reconnect_at: Some(Duration::ZERO),
+            last_number: 0,
+            downloads: Downloads::default(),
+            dice,
+        }
+    }
+
+    fn run(&mut self, trouble: Duration) -> Outcome {
+        let calm = Duration::from_secs(3);
+        while self.now < calm + trouble {
+            if self.now >= calm && self.dice.in_thousand(100) {
+                self.fault();
+            }
+            self.step()?;
+        }
+        self.heal();
+        let end = self.now + RECOVERY;
+        while self.now < end {
+            self.step()?;
+        }
+        self.check_recovery()
+    }
+
+    fn step(&mut self) -> Outcome {
+        self.now += TICK;
+        self.tend_links();
+        if self.reconnect_at.take_if(|at| *at <= self.now).is_some() {
+            self.connect();
+        }
+        self.run_ingests()?;
+        for origin in 0..self.origins.len() {
+            self.run_origin(origin);
+        }
+        for edge in 0..self.edges.len() {
+            if self.edges[edge].paused_until <= self.now {
+                self.run_edge(edge);
+                self.play(edge)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn instant(&self) -> Instant {
+        self.base + self.now
+    }
+
+    /// A number that is used once.
+    const fn number(&mut self) -> u32 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn note(&self, what: std::fmt::Arguments<'_>) {
+        if self.trace {
+            println!("{:>12.6} {what}", self.now.as_secs_f64());
+        }
+    }
+}
