@@ -32,10 +32,10 @@ pub(crate) enum Command {
     Get(ObjectArgs),
     /// Write slots of an object in one batch; null removes a slot.
     #[command(after_help = exit::HELP, override_usage = "selvage so set [OPTIONS] URL... NAME SLOT=JSON...")]
-    Set(ObjectArgs),
+    Set(WriteArgs),
     /// Call a method of all clients that use an object.
     #[command(after_help = exit::HELP, override_usage = "selvage so send [OPTIONS] URL... NAME METHOD [JSON...]")]
-    Send(ObjectArgs),
+    Send(WriteArgs),
     /// Write the time to a slot every few seconds, and print every change.
     #[command(after_help = exit::HELP)]
     Trace(trace::Flags),
@@ -75,6 +75,16 @@ pub(crate) struct ObjectArgs {
     words: Vec<String>,
     #[command(flatten)]
     connect: ConnectArgs,
+}
+
+/// The arguments of a write or a message.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct WriteArgs {
+    #[command(flatten)]
+    object: ObjectArgs,
+    /// If the cluster has no majority, wait up to this many seconds (at most 540) to learn whether the request was applied.
+    #[arg(long, value_name = "S", value_parser = seconds)]
+    await_outcome: Option<Duration>,
 }
 
 /// Addresses and the object's name.
@@ -142,8 +152,8 @@ async fn get(flags: &ObjectArgs) -> Result<(), Failure> {
     object.close().await
 }
 
-async fn set(flags: &ObjectArgs) -> Result<(), Failure> {
-    let words = flags.split(1..=usize::MAX)?;
+async fn set(flags: &WriteArgs) -> Result<(), Failure> {
+    let words = flags.object.split(1..=usize::MAX)?;
     let mut writes = Vec::new();
     for text in words.rest {
         let (slot, value) = text
@@ -152,7 +162,7 @@ async fn set(flags: &ObjectArgs) -> Result<(), Failure> {
         let value = json::parse(value).map_err(Failure::Usage)?;
         writes.push((slot.to_owned(), value));
     }
-    let mut object = Object::open(&words.urls, words.name, &flags.connect, SOON).await?;
+    let mut object = flags.open(&words).await?;
     // They are queued until the first sync, and are then sent as one batch.
     let mut settled = JoinSet::new();
     for (slot, value) in writes {
@@ -173,8 +183,8 @@ async fn set(flags: &ObjectArgs) -> Result<(), Failure> {
     failed.map_or(Ok(()), Err)
 }
 
-async fn send(flags: &ObjectArgs) -> Result<(), Failure> {
-    let words = flags.split(1..=usize::MAX)?;
+async fn send(flags: &WriteArgs) -> Result<(), Failure> {
+    let words = flags.object.split(1..=usize::MAX)?;
     let (handler, rest) = words
         .rest
         .split_first()
@@ -184,7 +194,7 @@ async fn send(flags: &ObjectArgs) -> Result<(), Failure> {
         .map(|text| json::parse(text))
         .collect::<Result<_, _>>()
         .map_err(Failure::Usage)?;
-    let mut object = Object::open(&words.urls, words.name, &flags.connect, SOON).await?;
+    let mut object = flags.open(&words).await?;
     let mut settled = JoinSet::new();
     let (mc, name, method) = (object.mc.clone(), words.name.to_owned(), handler.clone());
     settled.spawn(node::task::boxed(async move {
@@ -208,7 +218,7 @@ fn check(what: &str, outcome: &SoOutcome) -> Result<u32, Failure> {
         }
         SoOutcome::Refused { code } => Err(Failure::Refused(format!("{what}: {code}"))),
         SoOutcome::Undecided => Err(Failure::Ended(format!(
-            "{what}: it is not known whether it was applied"
+            "{what}: it is not known whether it was applied, and it may still be; --await-outcome waits for the decision"
         ))),
         SoOutcome::Unreachable => Err(Failure::NoConnection(format!("{what}: not applied"))),
         SoOutcome::Replaced => Err(Failure::Usage(format!("{what} is given twice"))),
@@ -254,6 +264,16 @@ impl ObjectArgs {
             name,
             rest: words,
         })
+    }
+}
+
+impl WriteArgs {
+    async fn open(&self, words: &Split<'_>) -> Result<Object, Failure> {
+        let object = Object::open(&words.urls, words.name, &self.object.connect, SOON).await?;
+        if let Some(limit) = self.await_outcome {
+            object.mc.await_outcomes(limit).await?;
+        }
+        Ok(object)
     }
 }
 

@@ -42,6 +42,7 @@ mod source;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use amf::Value;
 use bytes::Bytes;
@@ -163,6 +164,25 @@ impl MultiConnection {
         };
         self.with_driver(move |driver| driver.object(&name, kind))
             .await
+    }
+
+    /// Lets writes and messages wait for their outcome while the cluster has no majority, for up to `limit` (at most nine
+    /// minutes) after they were sent. Without this call they end with [`SoOutcome::Undecided`] after the edge's
+    /// `objects.write_wait`.
+    ///
+    /// An undecided request is repeated under its number, so it is applied at most once. When the majority is back, its
+    /// result is the usual one, or [`SoOutcome::Refused`] with `SharedObject.Unavailable` if it was not applied and never
+    /// will be. Meanwhile [`MultiEvent::SoStatus`] reports each `SharedObject.Undecided`, and later writes to the object
+    /// wait.
+    ///
+    /// # Errors
+    /// The facade has ended.
+    pub async fn await_outcomes(&self, limit: Duration) -> Result<(), Error> {
+        self.with_driver(move |driver| {
+            driver.await_outcomes(limit);
+            Ok(())
+        })
+        .await
     }
 
     /// Sets the slot with the path `name.data.key`; null and undefined remove it. Waits for the

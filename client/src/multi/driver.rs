@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use amf::Value;
 use model::{ObjectName, SessionId, SlotName, SlotValue, Version};
@@ -40,6 +40,8 @@ pub(super) struct Driver {
     primary: watch::Sender<Primary>,
     /// The program publishes, through the current primary.
     publishes: bool,
+    /// How long requests wait for their outcome.
+    outcome_wait: Option<Duration>,
 }
 
 struct Server {
@@ -73,6 +75,7 @@ impl Driver {
             next_ticket: 1,
             primary,
             publishes: false,
+            outcome_wait: None,
         }
     }
 
@@ -128,6 +131,7 @@ impl Driver {
         let now = Instant::now();
         let mut machine = Machine::new(self.servers.len(), self.options.need, now);
         machine.publishes(self.publishes, now);
+        machine.await_outcomes(self.outcome_wait);
         self.machine = Some(machine);
     }
 
@@ -143,6 +147,13 @@ impl Driver {
         self.publishes = publishes;
         if let Some(machine) = &mut self.machine {
             machine.publishes(publishes, Instant::now());
+        }
+    }
+
+    pub(super) fn await_outcomes(&mut self, limit: Duration) {
+        self.outcome_wait = Some(limit);
+        if let Some(machine) = &mut self.machine {
+            machine.await_outcomes(self.outcome_wait);
         }
     }
 

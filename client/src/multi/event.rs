@@ -141,7 +141,8 @@ pub enum SoOutcome {
         /// `SharedObject.NoWriteAccess` and the like.
         code: String,
     },
-    /// It is not known whether it was applied. If it was, it arrives as a change.
+    /// Its outcome is unknown. It may have been applied, or be applied later; then it arrives as a change.
+    /// [`MultiConnection::await_outcomes`](super::MultiConnection::await_outcomes) waits for the outcome.
     Undecided,
     /// It was not sent, because no server could be reached.
     Unreachable,

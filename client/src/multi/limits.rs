@@ -43,6 +43,13 @@ pub(super) const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a change or message may take in total before its result counts as unknown.
 pub(super) const SETTLE_PATIENCE: Duration = Duration::from_secs(30);
 
+/// The pause before undecided requests are repeated. An edge lets a client resume its session once per second.
+pub(super) const REPEAT_PAUSE: Duration = Duration::from_millis(1200);
+
+/// The longest wait for an outcome. The Raft log remembers the session of a client that has left for ten minutes; a
+/// request that is repeated later might be applied twice.
+pub(super) const OUTCOME_WAIT_MAX: Duration = Duration::from_secs(9 * 60);
+
 /// How long to wait for a result after another client's change to the same slot: a server may merge
 /// the refusal with that change.
 pub(super) const MERGED_PATIENCE: Duration = Duration::from_millis(1500);

@@ -25,7 +25,7 @@ mod server;
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use model::ObjectName;
 
@@ -177,6 +177,9 @@ impl Machine {
         *resume = Resume::Done { numbered };
         if let Err(why) = answer {
             self.notify_server(server, ServerState::Unnumbered(why));
+            for (ticket, settled) in self.requests.give_up_outcomes() {
+                self.output.push_back(Output::Settle(ticket, settled));
+            }
         }
         if self.primary == Some(server) {
             if numbered && let Some((object, history)) = self.objects.first_key_value() {
@@ -191,6 +194,11 @@ impl Machine {
             }
             self.flush(now);
         }
+    }
+
+    /// How long requests wait for their outcome after the answer `Undecided`; with `None` that answer is their result.
+    pub(super) fn await_outcomes(&mut self, limit: Option<Duration>) {
+        self.requests.await_outcomes(limit);
     }
 
     /// The server that writes go through.
@@ -275,6 +283,12 @@ impl Machine {
         for (ticket, settled) in self.requests.expire(now) {
             self.output.push_back(Output::Settle(ticket, settled));
         }
+        if let Some(primary) = self.primary
+            && self.requests.repeat_deadline().is_some_and(|at| at <= now)
+        {
+            self.requests.unsent();
+            self.resume(primary, now);
+        }
         self.expire_waiting(now);
         self.flush(now);
     }
@@ -348,16 +362,21 @@ impl Machine {
             return;
         };
         self.primary = Some(server);
-        if let Some(this) = self.servers.get_mut(server)
-            && let Link::Up { resume, .. } = &mut this.link
-        {
-            *resume = Resume::Asked { at: now };
-        }
         self.notify_server(server, ServerState::Primary);
         self.requests.unsent();
         let objects: Vec<ObjectName> = self.objects.keys().cloned().collect();
         for object in objects {
             self.switch(server, &object, now);
+        }
+        self.resume(server, now);
+    }
+
+    /// Tells the primary the number of the first request that it will get.
+    fn resume(&mut self, server: usize, now: Instant) {
+        if let Some(this) = self.servers.get_mut(server)
+            && let Link::Up { resume, .. } = &mut this.link
+        {
+            *resume = Resume::Asked { at: now };
         }
         self.output.push_back(Output::Resume {
             server,

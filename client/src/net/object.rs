@@ -49,7 +49,9 @@ pub enum ObjectEvent {
         /// Its arguments.
         args: Vec<Value>,
     },
-    /// `SharedObject.BadPersistence` and the like; all are errors.
+    /// `SharedObject.BadPersistence` and the like; all are errors. After `SharedObject.Undecided` the write is reported
+    /// as rejected, but its outcome is unknown: it may still be applied, and then arrives as a change.
+    /// [`MultiConnection::await_outcomes`](crate::MultiConnection::await_outcomes) learns the outcome.
     Status {
         /// The code.
         code: String,

@@ -187,6 +187,21 @@ export class NetConnection extends Emitter {
   _answered(_message) {}
 
   /**
+   * The oldest pending request about an object was refused. Returns it if outcomes are awaited.
+   * @param {string} _name
+   * @param {boolean} _isUndecided
+   * @returns {import("./chunks.js").Message | undefined}
+   */
+  _refused(_name, _isUndecided) {
+    return undefined;
+  }
+
+  /** Whether a request waits to be repeated. @param {import("./chunks.js").Message | null} _message */
+  _isHeld(_message) {
+    return false;
+  }
+
+  /**
    * A message to all clients was delivered. Returns it.
    * @param {number} _number
    * @returns {import("./chunks.js").Message | undefined}

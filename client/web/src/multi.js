@@ -16,6 +16,9 @@ const EDGES_MAX = 16;
 /** How long a call waits for an edge, in milliseconds. */
 const CALL_WAIT = 10_000;
 
+/** The pause before undecided requests are repeated, in milliseconds. An edge lets a client resume once per second. */
+const REPEAT_PAUSE = 1200;
+
 /**
  * Several edges of one cluster, used in place of a {@link NetConnection}. One of them does the work. When it is lost, the
  * next one goes on with all shared objects and streams; what was written meanwhile is written once. Events: `netStatus` with
@@ -26,6 +29,14 @@ export class MultiConnection extends Emitter {
   /** The methods that servers can call. @type {Record<string, (...args: any[]) => any>} */
   client = {};
 
+  /**
+   * Whether a write that is answered with `SharedObject.Undecided` stays pending until its outcome is known. It is repeated
+   * under its number, so it is applied at most once. `sync` then has its `success` or `reject`.
+   */
+  awaitOutcomes = false;
+
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #repetition;
   /** @type {Edge[]} */
   #edges = [];
   /** The edge that does the work, or is about to. @type {NetConnection | null} */
@@ -81,6 +92,7 @@ export class MultiConnection extends Emitter {
 
   /** Closes the connections to all edges. */
   close() {
+    clearTimeout(this.#repetition);
     const edges = this.#edges;
     this.#edges = [];
     [this.#next, this.#primary] = [null, null];
@@ -110,12 +122,29 @@ export class MultiConnection extends Emitter {
   /** @param {string} name @param {Message} message */
   _request(name, message) {
     this.#requests.add({ name, message });
-    this.#primary?._send(message);
+    if (!this.#requests.isHolding) {
+      this.#primary?._send(message);
+    }
   }
 
   /** @param {Message} message */
   _answered(message) {
     this.#requests.answered(message);
+  }
+
+  /** @param {string} name @param {boolean} isUndecided */
+  _refused(name, isUndecided) {
+    if (!this.awaitOutcomes) {
+      return undefined;
+    }
+    const message = this.#requests.refused(name, isUndecided);
+    this.#repeatLater();
+    return message;
+  }
+
+  /** @param {Message | null} message */
+  _isHeld(message) {
+    return this.#requests.isHeld(message);
   }
 
   /** @param {number} number */
@@ -199,6 +228,32 @@ export class MultiConnection extends Emitter {
     this.#requests.again(object).forEach((message) => connection._send(message));
     // An edge that is left behind, but not lost.
     this.#edges.filter(({ isLeaving, connection: other }) => isLeaving && other !== connection).forEach((edge) => edge.connection?.close());
+  }
+
+  #repeatLater() {
+    clearTimeout(this.#repetition);
+    if (this.#requests.isHolding) {
+      this.#repetition = setTimeout(() => this.#repeat(), REPEAT_PAUSE);
+    }
+  }
+
+  /** Repeats the undecided requests. The Raft log decides each number once, so the answers are their outcomes. */
+  async #repeat() {
+    const connection = this.#primary;
+    // The edge would answer a pending request because of the resumption, and again when it is repeated.
+    if (!connection || !this.#requests.isHolding || this.#requests.isPending) {
+      this.#repeatLater();
+      return;
+    }
+    const first = this.#requests.first;
+    const isResumed = await connection.call("selvage.resume", this.#session, first).then(
+      () => true,
+      () => false,
+    );
+    if (isResumed && this.#primary === connection && this.#requests.first === first) {
+      this.#requests.again(undefined).forEach((message) => connection._send(message));
+    }
+    this.#repeatLater();
   }
 
   /** @param {import("./connection.js").Info} info */

@@ -5,12 +5,13 @@ import { call } from "./call.js";
 import { TYPE } from "./chunks.js";
 import { StatusError } from "./connection.js";
 import { Emitter } from "./emitter.js";
+import { NO_SLOT } from "./requests.js";
 
 /**
  * A change of a slot.
  * @typedef {object} Change
  * @property {"clear" | "success" | "reject" | "change" | "delete"} code `reject`: another client was first, and its value
- *   applies.
+ *   applies; or the write has failed, and `netStatus` has said why.
  * @property {string} [name] The slot; all if absent.
  * @property {unknown} [oldValue]
  */
@@ -39,6 +40,12 @@ const UNHEARD_MAX = 1024;
 /** Tells the number of a message that was delivered, in place of a level. */
 const SENT = "SharedObject.Sent";
 
+/** The outcome of a request is unknown: it may have been applied, or be applied later. */
+const UNDECIDED = "SharedObject.Undecided";
+
+/** A request was not applied, and never will be. */
+const UNAVAILABLE = "SharedObject.Unavailable";
+
 /** @typedef {import("./connection.js").NetConnection | import("./multi.js").MultiConnection} Connection */
 
 /** A write that removes the slot. */
@@ -49,6 +56,9 @@ const REMOVED = Symbol("removed");
  *
  * `data` has the values of the server, and on top of them what was written here and is not answered yet. If another
  * client was first, its value applies, and the change is a `reject`.
+ *
+ * After the status `SharedObject.Undecided` the change is a `reject`, too, but its outcome is unknown: it may still arrive as a
+ * `change`. {@link import("./multi.js").MultiConnection.awaitOutcomes} waits for the outcome.
  * @extends {Emitter<{sync: {changes: Change[]}, netStatus: {info: import("./connection.js").Info}}>}
  */
 export class SharedObject extends Emitter {
@@ -243,6 +253,9 @@ export class SharedObject extends Emitter {
     reader.text();
     const version = reader.u32();
     reader.bytes(8);
+    if (this.#skips(body)) {
+      return;
+    }
     const wasReady = this.ready;
     const known = !wasReady && this.#version > 0 ? new Map(this.#slots) : null;
     /** @type {Change[]} */
@@ -266,6 +279,38 @@ export class SharedObject extends Emitter {
     this.#flush();
   }
 
+  /**
+   * Tells the connection of a refusal. Returns whether the message only answers a request without effect.
+   * @param {Uint8Array} body
+   */
+  #skips(body) {
+    const reader = new Reader(body);
+    reader.text();
+    reader.bytes(12);
+    let code = "";
+    while (reader.left > 0) {
+      const type = reader.u8();
+      const event = new Reader(reader.bytes(reader.u32()));
+      if (type === WIRE.status) {
+        code = event.text();
+      } else if (type === WIRE.remove && code !== "" && event.text() === NO_SLOT) {
+        return true;
+      }
+    }
+    if (code === UNDECIDED || code === UNAVAILABLE) {
+      const message = this.#connection?._refused(this.#name, code === UNDECIDED);
+      if (code === UNAVAILABLE) {
+        this.#unheard = this.#unheard.filter((ours) => ours.message !== message);
+      }
+    }
+    return false;
+  }
+
+  /** Whether a slot has a write of ours whose answer follows a repetition. @param {string} name */
+  #awaitsOutcome(name) {
+    return this.#pending.has(name) && (this.#connection?._isHeld(this.#batch) ?? false);
+  }
+
   /** @param {number} type @param {Reader} reader @param {Change[]} changes @param {boolean} wasReady */
   #event(type, reader, changes, wasReady) {
     if (type === WIRE.useSuccess) {
@@ -276,7 +321,7 @@ export class SharedObject extends Emitter {
     } else if (type === WIRE.change) {
       const name = reader.text();
       const oldValue = this.data[name];
-      if (!wasReady && this.#pending.has(name)) {
+      if ((!wasReady && this.#pending.has(name)) || this.#awaitsOutcome(name)) {
         // Perhaps our own change. The answer to it follows.
         this.#slots.set(name, reader.value());
         return;
@@ -297,6 +342,10 @@ export class SharedObject extends Emitter {
       changes.push({ code: "success", name });
     } else if (type === WIRE.remove) {
       const name = reader.text();
+      if (this.#awaitsOutcome(name)) {
+        this.#slots.delete(name);
+        return;
+      }
       const isOurs = this.#pending.get(name) === REMOVED;
       const oldValue = this.data[name] ?? this.#slots.get(name);
       const code = this.#refuse(name) && !isOurs ? "reject" : "delete";

@@ -10,7 +10,7 @@ const REQUESTS_MAX = 1024;
 const REMOVE = 10;
 
 /** A slot that programs do not use. Its removal uses up a number, and changes nothing. */
-const NO_SLOT = "\0selvage.void";
+export const NO_SLOT = "\0selvage.void";
 
 /**
  * A message, and the name of its object.
@@ -21,15 +21,48 @@ const NO_SLOT = "\0selvage.void";
 export class Requests {
   /** The number of the first in the list. */
   first = 1;
-  /** @type {(Request & {isAnswered: boolean})[]} */
+  /**
+   * `isHeld`: it waits to be sent with the next repetition.
+   * @type {(Request & {isAnswered: boolean, isHeld?: boolean})[]}
+   */
   #list = [];
+
+  /** Whether requests wait to be repeated. New ones wait with them. */
+  get isHolding() {
+    return this.#list.some(({ isAnswered, isHeld }) => !isAnswered && isHeld);
+  }
+
+  /** Whether the edge has a request that it has not answered. */
+  get isPending() {
+    return this.#list.some(({ isAnswered, isHeld }) => !isAnswered && !isHeld);
+  }
+
+  /** @param {import("./chunks.js").Message | null} message */
+  isHeld(message) {
+    return this.#list.some((request) => request.message === message && request.isHeld);
+  }
+
+  /**
+   * The edge has refused the oldest pending request about an object. Returns that request.
+   * @param {string} name
+   * @param {boolean} isUndecided Whether its outcome is unknown, so that it is held for a repetition.
+   */
+  refused(name, isUndecided) {
+    const request = this.#list.find((one) => one.name === name && !one.isAnswered && !one.isHeld);
+    if (request && isUndecided) {
+      request.isHeld = true;
+    } else if (request) {
+      this.answered(request.message);
+    }
+    return request?.message;
+  }
 
   /** @param {Request} request */
   add(request) {
     if (this.#list.length >= REQUESTS_MAX) {
       throw new RangeError("too many requests wait for a server");
     }
-    this.#list.push({ ...request, isAnswered: false });
+    this.#list.push({ ...request, isAnswered: false, isHeld: this.isHolding });
   }
 
   /** @param {import("./chunks.js").Message} message */
@@ -54,6 +87,7 @@ export class Requests {
     if (this.#list.length === 0 && this.first > 1 && object !== undefined) {
       this.#list.push({ name: object, message: nothing(object), isAnswered: true });
     }
+    this.#list.forEach((request) => (request.isHeld = false));
     return this.#list.map(({ name, message, isAnswered }) => (isAnswered ? nothing(name) : message));
   }
 

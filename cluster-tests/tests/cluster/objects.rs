@@ -4,6 +4,7 @@ mod faults;
 mod history;
 mod linear;
 mod multi;
+mod outcomes;
 mod peers;
 mod tracer;
 mod wire;

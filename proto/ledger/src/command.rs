@@ -64,8 +64,8 @@ pub enum Request {
     Object(object::Request),
     /// A publisher claims a stream's name, or gives it back.
     Claim(claim::Request),
-    /// Uses up the number and does nothing, so that a request that was reported as refused
-    /// cannot be applied later.
+    /// Uses up the number and does nothing, unless the request that had the number is committed
+    /// first. So an undecided request does not block the later ones of its session.
     Void,
     /// Earlier releases could propose a home for an instance. Uses up the number and does
     /// nothing.

@@ -17,9 +17,10 @@
 //!   not made. Until its request is answered, the client gets neither others' changes of that slot
 //!   nor a version that includes them; the answer has the slot's current state.
 //! * Answers to a client's requests about one object come in their order.
-//! * `Unavailable` means that no origin ever received the request. `Undecided` means that one did:
-//!   the edge uses up the request's number, so that it is decided for good, and if it was applied
-//!   the client sees it as a change by another.
+//! * `Unavailable` means that no origin ever received the request. `Undecided` means that its outcome
+//!   is unknown. The edge proposes an empty entry under the request's number, and the Raft log applies
+//!   whichever of the two is committed first. The client sees an applied request as a change by another. A
+//!   client that numbers its requests learns the outcome by repeating the request.
 //! * After `Release` the client gets nothing about the object, not even answers.
 //!
 //! # Numbers

@@ -197,7 +197,7 @@ pub enum ObjectStatus {
     /// `SharedObject.Unavailable`: the change was not made, because no majority of the origins is
     /// reachable.
     Unavailable,
-    /// `SharedObject.Undecided`: the change could not be decided in time. It is not shown; if it is
-    /// applied later, the client gets it like another's change.
+    /// `SharedObject.Undecided`: the outcome is unknown. The change may have been applied, or be
+    /// applied later; then the client gets it like another's change.
     Undecided,
 }

@@ -112,9 +112,9 @@ pub(in crate::multi) enum Settled {
     Success(Version),
     /// Another client changed the slot first; the slot's value.
     Reject(Option<SlotValue>),
-    /// The server refused it with this status. It is not applied, unless the status is `Undecided`.
+    /// The server refused it with this status. It is not applied.
     Refused(ObjectStatus),
-    /// There was no answer in time. If it is applied nevertheless, it arrives as a change.
+    /// Its outcome is unknown. It may have been applied, or be applied later; then it arrives as a change.
     Undecided,
     /// It was not sent, because no server could be reached.
     Unreachable,

@@ -1,19 +1,18 @@
 //! Numbered requests, and how their results are recognised among other updates.
 
 mod answers;
+mod outcomes;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::object::{ObjectAsk, ObjectStatus};
+use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectKind, ObjectName, SlotName, SlotOp, SlotValue, Version};
 
 use super::{Output, Settled, Ticket};
 use crate::multi::history::{History, Verdict};
-use crate::multi::limits::{ANSWER_PATIENCE, BATCH_SLOTS_MAX, SETTLE_PATIENCE, WINDOW};
-
-pub(super) use self::answers::is_of_nothing;
+use crate::multi::limits::{ANSWER_PATIENCE, BATCH_SLOTS_MAX, WINDOW};
 
 /// A slot that programs do not use: removing it changes nothing and uses up a request number.
 const NO_SLOT: &str = "\u{0}selvage.void";
@@ -27,6 +26,10 @@ pub(super) struct Requests {
     applied: u64,
     /// The primary does not support numbered requests.
     plain: bool,
+    /// How long a request waits for its outcome, if it is repeated after the answer `Undecided`.
+    outcome_wait: Option<Duration>,
+    /// When such requests are repeated.
+    repeat_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,7 +45,7 @@ pub(super) struct Request {
     first: Instant,
     /// When the current primary received it.
     sent: Option<Instant>,
-    /// It was sent to another server before.
+    /// It was sent before: to another server, or with the answer `Undecided`.
     again: bool,
     /// When a change by another client counts as the answer, after one was seen that may be it.
     merged: Option<Instant>,
@@ -62,7 +65,7 @@ enum State {
     Open,
     /// Answered. Kept until it is known to be applied, because numbers have no gaps.
     Done,
-    /// Answered as not applied. Its number must be used up by a request without effect.
+    /// Answered as unavailable or undecided. Its number must be used up by a request without effect.
     Void,
 }
 
@@ -76,6 +79,8 @@ impl Default for Requests {
             rows: VecDeque::new(),
             applied: 0,
             plain: false,
+            outcome_wait: None,
+            repeat_at: None,
         }
     }
 }
@@ -89,6 +94,7 @@ impl Requests {
     /// Another server is the primary and has received nothing yet.
     pub(super) fn unsent(&mut self) {
         self.plain = false;
+        self.repeat_at = None;
         for row in &mut self.rows {
             row.again |= row.sent.take().is_some();
             row.merged = None;
@@ -121,6 +127,10 @@ impl Requests {
         history: &mut History,
         now: Instant,
     ) -> Vec<Request> {
+        if self.repeat_at.is_some() {
+            // They would be pending when the session is resumed.
+            return Vec::new();
+        }
         let begin = self.rows.len();
         let mut room = WINDOW.saturating_sub(self.rows.iter().filter(|r| r.is_open()).count());
         while room > 0
@@ -222,12 +232,13 @@ impl Requests {
         let merged = open().filter_map(|row| row.merged);
         let expire = open()
             .filter(|row| !row.tickets.is_empty())
-            .map(|row| row.first + SETTLE_PATIENCE);
+            .map(|row| row.first + self.settle_timeout());
         let overdue = open()
             .filter(|row| primary && others && row.must_be_answered())
             .filter_map(|row| row.sent)
             .map(|sent| sent + ANSWER_PATIENCE);
-        merged.chain(expire).chain(overdue).min()
+        let repeat = self.repeat_deadline().filter(|_| primary);
+        merged.chain(expire).chain(overdue).chain(repeat).min()
     }
 
     /// Whether a request to the primary has timed out.
@@ -242,12 +253,12 @@ impl Requests {
     /// Settles old requests as undecided. They are kept: they may be applied, and their numbers are
     /// in use.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(Ticket, Settled)> {
-        let mut settled = Vec::new();
+        let (mut settled, timeout) = (Vec::new(), self.settle_timeout());
         for row in &mut self.rows {
-            if row.is_open() && row.first + SETTLE_PATIENCE <= now {
+            if row.is_open() && row.first + timeout <= now {
                 let tickets = row.tickets.drain(..);
                 settled.extend(tickets.map(|(_, ticket)| (ticket, Settled::Undecided)));
-                if let Ask::Send(_) = row.ask {
+                if matches!(row.ask, Ask::Send(_)) && self.outcome_wait.is_none() {
                     // It needs no further result.
                     row.state = State::Done;
                 }
@@ -356,4 +367,19 @@ const fn slot_of(op: &SlotOp) -> Option<(&SlotName, Option<&SlotValue>)> {
         SlotOp::Remove { slot } => Some((slot, None)),
         SlotOp::Clear => None,
     }
+}
+
+/// Whether the update is about a request without effect.
+pub(super) fn is_of_nothing(update: &ObjectUpdate) -> bool {
+    let of_nothing = |event: &ObjectEvent| match event {
+        ObjectEvent::Remove { slot } => slot.as_str() == NO_SLOT,
+        ObjectEvent::UseSuccess
+        | ObjectEvent::Clear
+        | ObjectEvent::Change { .. }
+        | ObjectEvent::Success { .. }
+        | ObjectEvent::Send(_)
+        | ObjectEvent::Sent { .. }
+        | ObjectEvent::Status(_) => false,
+    };
+    update.events.iter().any(of_nothing)
 }

@@ -1,6 +1,7 @@
 //! Tests the machine with a simulated ledger and its edges.
 
 mod lab;
+mod outcomes;
 
 use std::time::Duration;
 

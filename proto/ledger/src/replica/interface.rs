@@ -191,7 +191,7 @@ pub enum CallResult {
     Full,
     /// Nothing happened, because no majority of the origins is reachable.
     Unavailable,
-    /// It was not decided in time. If the lock is granted later, the edge gives it back; in a
+    /// The outcome is unknown. If the lock is granted later, the edge gives it back; in a
     /// durable session, whose numbers belong to the client, it ends with its lease.
     Undecided,
 }

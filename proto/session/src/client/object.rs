@@ -91,7 +91,7 @@ pub enum Event {
         args: Vec<Value>,
     },
     /// An error. With `SharedObject.Unavailable` and `SharedObject.Undecided` the same message
-    /// refuses the affected writes; after the latter they may still arrive as a change.
+    /// refuses the affected writes; after the latter their outcome is unknown, and they may still arrive as a change.
     Status {
         /// `SharedObject.BadPersistence` and others.
         code: Arc<str>,

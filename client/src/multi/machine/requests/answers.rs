@@ -6,7 +6,8 @@ use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectName, SlotName, SlotValue};
 
-use super::{Answered, Ask, NO_SLOT, Request, Requests, Settled, State, Ticket, slot_of};
+use super::outcomes::Reading;
+use super::{Answered, Ask, Request, Requests, Settled, State, Ticket, is_of_nothing, slot_of};
 use crate::multi::history::Verdict;
 use crate::multi::limits::MERGED_PATIENCE;
 use crate::multi::mirror::{Folded, Mirror};
@@ -24,7 +25,9 @@ impl Requests {
         folded: &Folded,
         now: Instant,
     ) -> Answered {
-        let status = refusal_in(update);
+        let Reading::Answer(status) = self.read_status(update, now) else {
+            return Answered::default();
+        };
         let found = self
             .rows
             .iter_mut()
@@ -245,25 +248,6 @@ enum How {
     Gone,
 }
 
-/// The status with which an update refuses a request.
-fn refusal_in(update: &ObjectUpdate) -> Option<ObjectStatus> {
-    update.events.iter().find_map(|event| match event {
-        ObjectEvent::Status(
-            status @ (ObjectStatus::NoWriteAccess
-            | ObjectStatus::Unavailable
-            | ObjectStatus::Undecided),
-        ) => Some(*status),
-        ObjectEvent::Status(_)
-        | ObjectEvent::UseSuccess
-        | ObjectEvent::Clear
-        | ObjectEvent::Change { .. }
-        | ObjectEvent::Success { .. }
-        | ObjectEvent::Remove { .. }
-        | ObjectEvent::Send(_)
-        | ObjectEvent::Sent { .. } => None,
-    })
-}
-
 fn verdicts(
     answers: &[SlotAnswer<'_>],
     row: &Request,
@@ -307,19 +291,4 @@ impl Settled {
             | ObjectStatus::Unavailable => Self::Refused(status),
         }
     }
-}
-
-/// Whether the update is about a request without effect.
-pub(in crate::multi::machine) fn is_of_nothing(update: &ObjectUpdate) -> bool {
-    let of_nothing = |event: &ObjectEvent| match event {
-        ObjectEvent::Remove { slot } => slot.as_str() == NO_SLOT,
-        ObjectEvent::UseSuccess
-        | ObjectEvent::Clear
-        | ObjectEvent::Change { .. }
-        | ObjectEvent::Success { .. }
-        | ObjectEvent::Send(_)
-        | ObjectEvent::Sent { .. }
-        | ObjectEvent::Status(_) => false,
-    };
-    update.events.iter().any(of_nothing)
 }

@@ -126,7 +126,7 @@ impl Client {
                 (reply, Some("unavailable"))
             }
             CallResult::Undecided => {
-                let reply = failed("It was not decided in time.");
+                let reply = failed("It was not decided in time, and may still take effect.");
                 (reply, Some("undecided"))
             }
         };
