@@ -142,11 +142,12 @@ impl Watch {
             let is_kept = media.hint.as_ref() == Some(hint);
             // The part may have left the playlist since.
             let is_old = media.sequence > end(last);
-            must(
-                found,
-                is_kept || is_old || parts.any(|part| part.uri == *hint),
-                || format!("{hint} was announced and never came (rfc8216bis, 6.2.6)"),
-            );
+            // A server may give up a hint if the segmentation changes: the last part of a publish has a longer name.
+            let shortened = format!("{}-", hint.split(".m4s").next().unwrap_or_default());
+            let is_hinted = |part: &Part| part.uri == *hint || part.uri.starts_with(&shortened);
+            must(found, is_kept || is_old || parts.any(is_hinted), || {
+                format!("{hint} was announced and never came (rfc8216bis, 6.2.6)")
+            });
         }
     }
 

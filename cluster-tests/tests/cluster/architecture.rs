@@ -26,7 +26,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     // Pure machines.
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["model"]),
-    ("segment", &["flv", "model"]),
+    ("segment", &["flv", "media", "model"]),
     ("recording", &["amf", "flv", "media", "model", "segment"]),
     ("ledger", &["model"]),
     ("consensus", &["model"]),
@@ -84,6 +84,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "recording",
             "rtmp",
             "script",
+            "segment",
             "session",
         ],
     ),
@@ -120,6 +121,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "node",
             "origin",
             "relay",
+            "segment",
         ],
     ),
     (

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::process::{CLOCK_OFFSET, selvage};
-use selvage_cluster_tests::lab::{Cadence, PLAYER, Process, SOON, http, ports, until, until_some};
+use selvage_cluster_tests::lab::{
+    Cadence, Cluster, PLAYER, Process, SOON, http, ports, until, until_some,
+};
 
 /// Waits for a finished segment of an epoch after `before`. Returns its epoch and number.
 fn segment_after(edge: SocketAddr, before: u64) -> (u64, u64) {
@@ -23,10 +24,9 @@ fn segment_after(edge: SocketAddr, before: u64) -> (u64, u64) {
 
 #[test]
 fn numbers_go_on_at_an_edge_with_a_slower_clock_although_the_origin_has_forgotten_them() {
-    let addrs = ports::free(1);
-    let mut origin = Node::origin_of(0, &addrs);
-    let first = Node::edge(0, &addrs, &[]);
-    let (known, any) = (addrs[0].to_string(), ports::any());
+    let mut cluster = Cluster::start(1, 1);
+    let (origin, first) = (&mut cluster.origins[0], &cluster.edges[0]);
+    let (known, any) = (origin.addr.to_string(), ports::any());
     let mut command = selvage();
     command.env(CLOCK_OFFSET, "-120");
     command.args(["edge", "--id", "slow", "--origins", &known]);

@@ -35,6 +35,7 @@ fn cluster(origins: usize) -> (Cluster, Settings) {
 fn page(edge: SocketAddr) -> Process {
     let library = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/src/index.js");
     let mut node = program("node", "nodejs");
+    node.arg("--experimental-websocket");
     node.args(["--input-type=module", "-e", PAGE, library]);
     let page = Process::converse("page", node.arg(format!("ws://{edge}/chat")));
     until("the page is ready", SOON, || {
