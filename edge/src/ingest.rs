@@ -214,6 +214,8 @@ impl Ingest {
             PublishEvent::Placement(message) => {
                 if let ToPublisher::Restart { .. } = message {
                     self.sampler.change_origin();
+                }
+                if message == ToPublisher::Standby {
                     self.cutter.pause();
                 }
                 self.publisher.handle_placement(message, now);

@@ -266,7 +266,10 @@ impl Hub {
         {
             let mut streams = lock(&self.streams);
             streams.applied = index;
-            streams.claims.clear();
+            // In one step with `applied`: a publish that arrives now must find its claim.
+            let held = claims.iter().filter(|(_, state)| state.holder.is_some());
+            let held = held.map(|(key, state)| ((*key).clone().canonical(), state.epoch));
+            streams.claims = held.collect();
         }
         for (key, state) in claims {
             self.ledger_changed(key, &state, now);

@@ -112,27 +112,25 @@ impl Stream {
             return Err(Reason::Superseded);
         }
         if let Some(holder) = &mut self.holder
+            && let Some(last) = self.incarnations.back_mut()
             && epoch == holder.epoch
         {
-            if holder.life != claimed.life {
+            if holder.life != claimed.life || claimed.frame_epoch() < last.epoch {
                 return Err(Reason::Superseded);
             }
-            *holder = Holder {
-                by,
-                life: claimed.life,
-                epoch,
-                state: HolderState::Live,
-            };
-            let last = self.incarnations.back_mut();
-            let next = last.map_or(0, |last| {
+            if claimed.frame_epoch() == last.epoch {
+                holder.by = by;
+                holder.state = HolderState::Live;
                 last.trace = claimed.trace;
-                last.next()
-            });
-            return Ok(Grant {
-                epoch,
-                next,
-                superseded: None,
-            });
+                last.replay_end = claimed.next;
+                let next = last.next();
+                self.expect_replay();
+                return Ok(Grant {
+                    epoch,
+                    next,
+                    superseded: None,
+                });
+            }
         }
         let superseded = self
             .holder
@@ -142,6 +140,7 @@ impl Stream {
         if self.holder.is_some() {
             self.end(PublishEnd::Superseded);
         }
+        self.expect_replay();
         self.begin(by, claimed);
         Ok(Grant {
             epoch,
@@ -299,6 +298,7 @@ impl Stream {
             next: request.resume,
             join: request.join.clone(),
             past_ms: request.past_ms,
+            has_past: false,
         };
         let replaced = self.subscribers.insert(by, subscriber);
         debug_assert!(
@@ -309,10 +309,15 @@ impl Stream {
         self.wake(by);
     }
 
-    /// A subscriber has read the past, and needs no more of it.
+    /// A subscriber needs the past only for replays. Has no effect until it has read the newest one.
     pub fn release_past(&mut self, by: SubscriberId) {
-        if let Some(subscriber) = self.subscribers.get_mut(&by) {
-            subscriber.past_ms = 0;
+        let serial = self.serial_behind().saturating_sub(1);
+        if let Some(subscriber) = self.subscribers.get_mut(&by)
+            && let Some(last) = self.incarnations.back()
+            && !subscriber.has_past
+            && subscriber.has_read_replay(serial, last)
+        {
+            subscriber.has_past = true;
             self.keep_past();
         }
     }
@@ -361,11 +366,12 @@ impl Stream {
         self.holder.as_ref().is_some_and(|holder| holder.by == by)
     }
 
-    /// The publication that holds the stream, unless its link is lost, and its epoch.
+    /// The publication that holds the stream, unless its link is lost, and the epoch of its frames.
     #[must_use]
     pub fn publication(&self) -> Option<(OnLink, Epoch)> {
         let holder = self.holder.as_ref()?;
-        (holder.state == HolderState::Live).then_some((holder.by, holder.epoch))
+        let epoch = self.incarnations.back()?.epoch;
+        (holder.state == HolderState::Live).then_some((holder.by, epoch))
     }
 
     /// Whether there is neither a publisher nor a subscriber.
@@ -427,21 +433,15 @@ impl Stream {
     }
 
     fn begin(&mut self, by: OnLink, claimed: Claimed) {
-        let Claimed {
-            life,
-            epoch,
-            began,
-            trace,
-        } = claimed;
-        self.epoch = epoch;
+        self.incarnations
+            .push_back(Incarnation::new(&claimed, self.limits));
+        self.epoch = claimed.epoch;
         self.holder = Some(Holder {
             by,
-            life,
-            epoch,
+            life: claimed.life,
+            epoch: claimed.epoch,
             state: HolderState::Live,
         });
-        self.incarnations
-            .push_back(Incarnation::new(epoch, began, trace, self.limits));
         while self.incarnations.len() > INCARNATIONS_MAX {
             self.incarnations.pop_front();
             self.first += 1;
@@ -469,9 +469,18 @@ impl Stream {
         self.wake_all();
     }
 
+    /// A replay arrives at once, and may be longer than the backlog usually is.
+    fn expect_replay(&mut self) {
+        for subscriber in self.subscribers.values_mut() {
+            subscriber.has_past = false;
+        }
+        self.keep_past();
+    }
+
     /// Keeps as much media as the subscribers need.
     fn keep_past(&mut self) {
-        let wanted = self.subscribers.values().map(|it| it.past_ms).max();
+        let waiting = self.subscribers.values().filter(|it| !it.has_past);
+        let wanted = waiting.map(|it| it.past_ms).max();
         let time_ms = self.usual_ms.max(wanted.unwrap_or_default());
         if time_ms != self.limits.time_ms {
             self.limits.time_ms = time_ms;

@@ -15,6 +15,8 @@
 //! |---|---|
 //! | A position of a stream has one frame, and the frames of an epoch are its publisher's, without a gap | at every frame that a viewer gets |
 //! | A viewer gets each frame once and in order, and misses none that was kept for it | at every frame |
+//! | A frame of an encoder has one position, also if its publish restarts under a new epoch | at every frame |
+//! | A publisher loses its name only to another encoder | whenever a publish is ended |
 //! | An epoch of a stream has one publisher | whenever frames are sent to an origin |
 //! | Each stream is live again, at one origin | [`RECOVERY`] after the last fault |
 //! | Viewers get the last frame of a stream, and then its end | after its publisher ended it |
@@ -357,7 +359,7 @@ impl World {
                     let way = self.dice.between(least, most);
                     self.at(way, Event::Alive(edge, publication));
                 }
-                Effect::Over(publication) => self.handle_over(edge, publication),
+                Effect::Over(publication, cause) => self.handle_over(edge, publication, cause)?,
                 Effect::Carried {
                     key,
                     epoch,

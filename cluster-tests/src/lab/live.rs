@@ -96,6 +96,27 @@ impl Live {
             .publish(stream, name)
             .expect("the edge answers a publish");
         assert_eq!(code, "NetStream.Publish.Start");
+        Self::start(raw, stream, pace)
+    }
+
+    /// Publishes `live/NAME` with the type `record`, which replaces its recording.
+    ///
+    /// # Panics
+    /// The edge refuses.
+    #[track_caller]
+    pub fn record(edge: SocketAddr, name: &str, pace: Pace) -> Self {
+        let mut raw = Raw::connect(edge, "live").expect("the edge takes a publisher");
+        let stream = raw.create_stream().expect("the edge gives a stream");
+        let args = [Amf::Null, Amf::text(name), Amf::text("record")];
+        raw.command(stream, "publish", 0.0, &args)
+            .expect("the edge reads");
+        let code = raw.next_status().expect("the edge answers a publish");
+        assert_eq!(code, "NetStream.Publish.Start");
+        Self::start(raw, stream, pace)
+    }
+
+    #[track_caller]
+    fn start(mut raw: Raw, stream: u32, pace: Pace) -> Self {
         raw.set_chunk_size(4096).expect("the edge reads");
         let sent = Arc::new(Mutex::new(Vec::new()));
         let leave = Arc::new(AtomicBool::new(false));
@@ -381,7 +402,8 @@ fn class(message: &Message) -> Class {
     }
 }
 
-fn is_picture(message: &Message) -> bool {
+/// Whether a message is a video frame.
+pub fn is_picture(message: &Message) -> bool {
     message.kind == kind::VIDEO && message.body.get(1) == Some(&1)
 }
 

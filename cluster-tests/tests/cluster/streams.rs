@@ -10,6 +10,7 @@ mod fidelity;
 mod hostile;
 mod late_viewers;
 mod obs;
+mod pauses;
 mod peers;
 mod publishers;
 mod returning;

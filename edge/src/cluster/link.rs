@@ -68,6 +68,8 @@ pub(crate) enum Command {
         key: StreamKey,
         /// The epoch that the log granted, and the next frame number.
         resume: (Epoch, u64),
+        /// The earlier epoch that the frames still belong to, if the publisher has to complete one.
+        completes: Option<Epoch>,
         /// The epoch from which on viewers see one stream.
         began: Epoch,
         /// The span of the origin that carried it before.

@@ -393,9 +393,11 @@ impl Task {
                 self.claims.remove(publication);
                 Bytes::new()
             }
-            ToLog::Affirm(_) | ToLog::Place(..) | ToLog::Follow(_) | ToLog::Unfollow(_) => {
-                Bytes::new()
-            }
+            ToLog::Affirm(_)
+            | ToLog::Verify(..)
+            | ToLog::Place(..)
+            | ToLog::Follow(_)
+            | ToLog::Unfollow(_) => Bytes::new(),
         };
         self.replica.send(replica::Request::Streams(message, trace));
     }

@@ -11,7 +11,7 @@ use fabric::v1::source::State;
 use model::{Epoch, Frame, Position, Sequenced, StreamKey};
 use node::telemetry::SpanPlace;
 use recording::{Finished, Writer};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::storing::{Storing, Work};
 use super::{Shared, SubscriptionNumber};
@@ -24,7 +24,7 @@ const READ_EVERY: Duration = Duration::from_millis(500);
 /// Bytes that are read while a stream is locked.
 const QUANTUM: usize = 1 << 20;
 
-/// How long a subscription needs the past: by then the frames have arrived that the publisher's edge has kept.
+/// How long a new subscription keeps the past at least. A file may be published faster than it plays.
 const PAST_TIME: Duration = Duration::from_secs(5);
 
 /// A stream that is recorded.
@@ -32,8 +32,10 @@ struct Recorded {
     stream: Arc<SharedStream>,
     /// The publish that is recorded.
     writer: Option<(Epoch, Writer)>,
-    /// When the past is released.
-    past_until: Option<Instant>,
+    /// From when on the past is released.
+    past_until: Instant,
+    /// Reading has waited for the disk since the stream was last read.
+    has_waited: bool,
 }
 
 /// What was read of a stream.
@@ -46,7 +48,10 @@ enum Item {
     Over(bool),
     InForce(Frame),
     Frame(Sequenced),
+    /// The backlog dropped this many frames before they were read.
     Skipped(u64),
+    /// This many frames never arrived at this origin.
+    Gap(u64),
 }
 
 impl Sink for Heard {
@@ -69,6 +74,15 @@ impl Sink for Heard {
     fn skipped(&mut self, _: u32, frames: u64) {
         self.0.push(Item::Skipped(frames));
     }
+
+    fn gap(&mut self, _: u32, frames: u64) {
+        self.0.push(Item::Gap(frames));
+    }
+
+    /// A new writer begins at a segment boundary, so it needs the frames from the last one on.
+    fn rereads(&self) -> bool {
+        true
+    }
 }
 
 /// Reads until the recorder ends.
@@ -81,6 +95,7 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn run(self) {
         let mut streams = HashMap::new();
+        let mut has_waited = false;
         loop {
             let is_last = self.shared.is_over();
             if self.storing.has_room() || is_last {
@@ -88,12 +103,17 @@ impl Reader {
                     let recorded = streams.entry(id).or_insert_with(|| Recorded {
                         stream,
                         writer: None,
-                        past_until: Some(Instant::now() + PAST_TIME),
+                        past_until: Instant::now() + PAST_TIME,
+                        has_waited,
                     });
+                    recorded.has_waited = has_waited;
                     if self.read(id, recorded) {
                         streams.remove(&id);
                     }
                 }
+                has_waited = false;
+            } else {
+                has_waited = true;
             }
             if is_last {
                 for (_, mut recorded) in streams {
@@ -124,11 +144,7 @@ impl Reader {
                 self.handle(item, recorded);
             }
         }
-        if recorded
-            .past_until
-            .is_some_and(|until| until <= Instant::now())
-        {
-            recorded.past_until = None;
+        if recorded.past_until <= Instant::now() {
             self.hub.release_past(&recorded.stream, by);
         }
         let key = recorded.stream.key();
@@ -169,12 +185,32 @@ impl Reader {
                 }
             }
             Item::Skipped(frames) => {
+                self.end_segment(recorded);
                 let stream = recorded.stream.key();
-                if self.storing.note_lost() {
+                if !recorded.has_waited {
+                    warn!(
+                        %stream,
+                        frames,
+                        "frames arrived faster than the backlog could keep them: the recording may lack them"
+                    );
+                } else if self.storing.note_lost() {
                     warn!(%stream, frames, "the disk is too slow: recordings lack frames");
                 }
                 self.shared.tell(&self.hub, stream, Told::Failed);
             }
+            Item::Gap(frames) => {
+                self.end_segment(recorded);
+                let stream = recorded.stream.key();
+                info!(%stream, frames, "the recording resumes after frames that were not sent to this origin");
+            }
+        }
+    }
+
+    /// Stores the open segment before missing frames, so that the configuration after them applies.
+    fn end_segment(&self, recorded: &mut Recorded) {
+        let writer = recorded.writer.as_mut();
+        if let Some(finished) = writer.and_then(|(_, writer)| writer.end()) {
+            self.store(recorded.stream.key(), finished);
         }
     }
 

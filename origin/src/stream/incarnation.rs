@@ -9,17 +9,24 @@ use model::{Class, Epoch, Position};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 
-use super::{PublishEnd, Taken};
+use super::{Claimed, PublishEnd, Taken};
 use crate::limits::INGEST_TIMES_MAX;
 
 #[derive(Debug)]
 pub(super) struct Incarnation {
+    /// The epoch of the frames.
     pub(super) epoch: Epoch,
+    /// The epoch that the publisher holds in the log: a later one while it completes `epoch`.
+    pub(super) granted: Epoch,
     /// The epoch since which viewers see one stream.
     pub(super) began: Epoch,
     /// Span context of the publish.
     pub(super) trace: Option<SpanPlace>,
     pub(super) backlog: Backlog,
+    /// The number after the last frame of the replay that the publisher's edge sends first.
+    pub(super) replay_end: u64,
+    /// The number of the newest frame whose predecessor never arrived here, or 0.
+    pub(super) gap_end: u64,
     /// The frames among them that are traced.
     pub(super) traced: Marks<Passing>,
     /// The payload of the newest cut.
@@ -37,21 +44,19 @@ pub(super) struct Incarnation {
 }
 
 impl Incarnation {
-    pub(super) fn new(
-        epoch: Epoch,
-        began: Epoch,
-        trace: Option<SpanPlace>,
-        limits: media::Limits,
-    ) -> Self {
+    pub(super) fn new(claimed: &Claimed, limits: media::Limits) -> Self {
         let backlog = Backlog::new(limits);
         let mut start = Cursor::join();
         // A cursor's position is set by its first read.
         let _ = backlog.read(&mut start);
         Self {
-            epoch,
-            began,
-            trace,
+            epoch: claimed.frame_epoch(),
+            granted: claimed.epoch,
+            began: claimed.began,
+            trace: claimed.trace,
             backlog,
+            replay_end: claimed.next,
+            gap_end: 0,
             traced: Marks::new(),
             last_cut: None,
             end: None,
@@ -92,6 +97,9 @@ impl Incarnation {
                     if frame.class == Class::Cut {
                         // A slice would keep the whole message.
                         self.last_cut = Some(Bytes::copy_from_slice(&frame.payload));
+                    }
+                    if !self.backlog.is_empty() && seq > self.next() {
+                        self.gap_end = seq;
                     }
                     match self.backlog.push(at, frame) {
                         Ok(Pushed::Appended | Pushed::Restarted) => {

@@ -79,6 +79,10 @@ pub trait Sink {
     /// The stream is published, and `next` is the first frame that is not there yet. Viewers see one
     /// stream since the epoch `began`. `trace` is the span context of the publish.
     fn published(&mut self, id: u32, next: Position, began: Epoch, trace: Option<SpanPlace>);
+    /// The publish that was just announced is an earlier epoch, which the holder of `granted` completes.
+    fn completes(&mut self, id: u32, granted: Epoch) {
+        let _unused = (id, granted);
+    }
     /// The stream is not published. `lost`: its publisher disconnected without ending it.
     fn source(&mut self, id: u32, state: State, epoch: Epoch, lost: bool);
     /// A configuration in force.
@@ -92,6 +96,15 @@ pub trait Sink {
     }
     /// The subscription lagged, and this many frames were skipped.
     fn skipped(&mut self, id: u32, frames: u64);
+    /// This many frames never arrived at this origin. Usually another origin carried them.
+    fn gap(&mut self, id: u32, frames: u64) {
+        self.skipped(id, frames);
+    }
+    /// Whether a publish that returns to this origin is read from the start of its replay, and not
+    /// from the first frame that the subscription lacks.
+    fn rereads(&self) -> bool {
+        false
+    }
 }
 
 /// Why a read returned.

@@ -25,11 +25,23 @@ pub struct Claimed {
     pub life: EdgeLife,
     /// The epoch of the publish.
     pub epoch: Epoch,
+    /// The earlier epoch that the frames belong to, if the publisher completes one.
+    pub completes: Option<Epoch>,
+    /// The number of the publisher's next frame. Its replay ends there.
+    pub next: u64,
     /// The epoch since which viewers see one stream: its own, unless it follows another publish
     /// without a break.
     pub began: Epoch,
     /// Span context of the publish.
     pub trace: Option<SpanPlace>,
+}
+
+impl Claimed {
+    /// The epoch in the positions of the frames.
+    #[must_use]
+    pub fn frame_epoch(&self) -> Epoch {
+        self.completes.unwrap_or(self.epoch)
+    }
 }
 
 /// The right to publish.

@@ -25,13 +25,16 @@ pub(super) struct Subscriber {
     pub(super) join: Cursor,
     /// Milliseconds of media that it wants to begin with. If it is not 0, it joins at the oldest frame.
     pub(super) past_ms: u64,
+    /// It has read the past, which need not be kept for it until the next replay arrives.
+    pub(super) has_past: bool,
 }
 
 /// The state of the source that the subscriber was last sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Announced {
     Nothing,
-    Published(Epoch),
+    /// The epoch of the frames, and the one that the publisher holds.
+    Published(Epoch, Epoch),
     Vacant,
 }
 
@@ -52,6 +55,16 @@ impl Subscriber {
     pub(super) const fn serial(&self) -> u64 {
         match self.reading {
             Reading::Before { serial, .. } | Reading::In { serial, .. } => serial,
+        }
+    }
+
+    /// Whether it has read the replay that the publisher of this incarnation sent first.
+    pub(super) fn has_read_replay(&self, serial: u64, incarnation: &Incarnation) -> bool {
+        match &self.reading {
+            Reading::In { serial: at, cursor } if *at == serial => {
+                cursor.next().map_or(0, |next| next.seq) >= incarnation.replay_end
+            }
+            Reading::In { .. } | Reading::Before { .. } => false,
         }
     }
 
@@ -93,7 +106,9 @@ impl Subscriber {
                     };
                     let epoch = incarnation.epoch;
                     let cursor = match self.next {
-                        Some(next) if next.epoch == epoch => Cursor::resume_at(next),
+                        Some(next) if next.epoch == epoch && !sink.rereads() => {
+                            Cursor::resume_at(next)
+                        }
                         // Another origin may have carried the beginning of the publish.
                         Some(_) | None if *from_start && self.past_ms == 0 => {
                             incarnation.start.clone()
@@ -104,11 +119,15 @@ impl Subscriber {
                         serial: *serial,
                         cursor,
                     };
-                    if self.announced != Announced::Published(epoch) {
+                    let announced = Announced::Published(epoch, incarnation.granted);
+                    if self.announced != announced {
                         let seq = incarnation.backlog.head().map_or(0, |head| head.seq + 1);
                         let next = Position { epoch, seq };
                         sink.published(id, next, incarnation.began, incarnation.trace);
-                        self.announced = Announced::Published(epoch);
+                        if incarnation.granted != epoch {
+                            sink.completes(id, incarnation.granted);
+                        }
+                        self.announced = announced;
                     }
                 }
                 Reading::In { serial, cursor } => {
@@ -141,7 +160,11 @@ impl Subscriber {
                             frame.frame.payload.len()
                         }
                         Read::Skipped { frames } => {
-                            sink.skipped(id, frames);
+                            let seq = cursor.next().map(|next| next.seq);
+                            match seq == Some(incarnation.gap_end) {
+                                true => sink.gap(id, frames),
+                                false => sink.skipped(id, frames),
+                            }
                             0
                         }
                         Read::Pending => match incarnation.end {
@@ -179,7 +202,7 @@ impl Subscriber {
             PublishEnd::Superseded => return,
         };
         let epoch = match self.announced {
-            Announced::Published(epoch) => epoch,
+            Announced::Published(epoch, _) => epoch,
             Announced::Nothing | Announced::Vacant => Epoch(0),
         };
         sink.source(id, state, epoch, end == PublishEnd::Lost);

@@ -32,6 +32,8 @@ fn claimed(life: EdgeLife, epoch: u64) -> Claimed {
     Claimed {
         life,
         epoch,
+        completes: None,
+        next: 0,
         began: epoch,
         trace: None,
     }

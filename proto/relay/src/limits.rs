@@ -56,3 +56,7 @@ pub const IN_TRANSIT: Duration = Duration::from_millis(100);
 /// Challenges of one publish that are pending at a time. Each is another client that wants the name;
 /// the pending ones decide for any further one.
 pub const CHALLENGES_MAX: usize = 16;
+
+/// Milliseconds of media for which a publish waits for a segment boundary to begin its new epoch at.
+/// Default encoders send a key frame every 10 s; streams with intra-refresh never do.
+pub const BOUNDARY_WAIT_MS: u64 = 12_000;

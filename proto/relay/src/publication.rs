@@ -14,7 +14,7 @@ pub struct PublicationId(pub u64);
 pub enum ToPublisher {
     /// Another publisher with the same token holds the name: accept the client, and keep its frames.
     Standby,
-    /// The publish starts again under this epoch. Answer with [`ToPlacement::Position`].
+    /// The publish continues under this epoch. Answer with [`ToPlacement::Position`].
     Restart {
         /// The epoch that the log granted.
         epoch: Epoch,
@@ -29,6 +29,11 @@ pub enum ToPublisher {
     /// The link that carried the publish is down.
     Detached {
         /// The link.
+        link: LinkId,
+    },
+    /// The origin does not carry the publish any more. The log decides whether it continues.
+    Fenced {
+        /// The link to that origin.
         link: LinkId,
     },
     /// The publish is refused or over.
@@ -54,6 +59,16 @@ pub enum ToPlacement {
     /// The publish is in this epoch, and its next frame has this number.
     Position {
         /// The epoch.
+        epoch: Epoch,
+        /// The earlier epoch that the frames still belong to, if the publisher has to complete one.
+        completes: Option<Epoch>,
+        /// The number of the next frame.
+        next: u64,
+    },
+    /// The earlier epoch is complete. The publisher has dropped its uplink, and needs one for the new
+    /// epoch.
+    Completed {
+        /// The new epoch.
         epoch: Epoch,
         /// The number of the next frame.
         next: u64,

@@ -12,6 +12,11 @@
 //! sent is bounded by the origin's credit. If the origin does not take it, the client is not read, and
 //! TCP slows the encoder. While no origin carries the publish the client is read on.
 //!
+//! If the log has counted the edge as lost, it grants the name again under a new epoch. The edge cannot
+//! know which frames of the old epoch have arrived, so it *completes* that epoch first: it sends the
+//! replay under the old positions, as after the failure of an origin, and recordings and viewers drop
+//! what they have. The new epoch begins at the next segment boundary. So each frame has one position.
+//!
 //! If another client wants the name, the publisher is pinged. Anything it sends from then on proves
 //! that it is alive.
 //!
@@ -162,7 +167,14 @@ impl<U: Uplink> Publisher<U> {
         self.totals.frames += 1;
         self.totals.bytes += frame.payload.len() as u64;
         self.cadence.note(&frame);
+        let is_completed = self.feed.is_boundary(&frame) && {
+            self.pump();
+            self.feed.complete(frame.time)
+        };
         let at = self.feed.push(frame, now_micros);
+        if is_completed {
+            self.report_completed();
+        }
         (at.epoch != Epoch::default()).then_some(at)
     }
 
@@ -214,8 +226,20 @@ impl<U: Uplink> Publisher<U> {
                 self.feed.begin(uplink, grant);
             }
             // It was asked for before the publish was restarted.
-            Stage::Accepted if grant.epoch != self.feed.epoch() => uplink.unpublish(Parting::Moved),
+            Stage::Accepted if grant.epoch != self.feed.granted() => {
+                uplink.unpublish(Parting::Moved)
+            }
+            // It was asked for before the earlier epoch was complete.
+            Stage::Accepted if grant.completes.is_some() && self.feed.completes().is_none() => {
+                uplink.unpublish(Parting::Moved);
+                self.feed.leave(Parting::Moved, now);
+                self.report_completed();
+            }
             Stage::Accepted => {
+                if grant.completes != self.feed.completes() {
+                    // An origin of an earlier release takes only frames of the new epoch.
+                    self.feed.restart(grant.epoch, now);
+                }
                 if let Some(pause) = self.feed.attach(uplink, grant, now) {
                     let notice = Notice::Resumed { pause };
                     self.actions.push_back(Action::Notice(notice));
@@ -243,6 +267,7 @@ impl<U: Uplink> Publisher<U> {
     /// Sends the frames that were pushed, as the origin's credit allows. They may wait for others, see
     /// [`Settings::coalesce`].
     pub fn send(&mut self, now: Instant) {
+        self.feed.note_time(now);
         let arrived = self.cadence.unread_since().unwrap_or(now);
         let skipped = self.feed.send(arrived, now);
         self.notice_skipped(skipped);
@@ -269,9 +294,9 @@ impl<U: Uplink> Publisher<U> {
             (_, Stage::Over) => {}
             (ToPublisher::Challenged { by }, _) => self.liveness.challenge(by, now),
             (ToPublisher::Standby, Stage::Requested) => self.accept(now),
-            (ToPublisher::Standby, Stage::Accepted) => {}
+            (ToPublisher::Standby, Stage::Accepted) => self.feed.stand_by(),
             (ToPublisher::Restart { epoch }, Stage::Accepted) => {
-                self.feed.restart(epoch, now);
+                self.feed.regrant(epoch, now);
                 self.report_position();
             }
             (ToPublisher::ReportPosition, Stage::Accepted) => self.report_position(),
@@ -280,6 +305,11 @@ impl<U: Uplink> Publisher<U> {
                 self.report(ToPlacement::Unpublish);
             }
             (ToPublisher::Detached { link }, _) => self.feed.detach(link, now),
+            (ToPublisher::Fenced { link }, _) => {
+                if self.feed.link() == Some(link) {
+                    self.feed.leave(Parting::Lost, now);
+                }
+            }
             (ToPublisher::Ended { reason }, _) => self.finish(Cause::Decided(reason)),
         }
     }
@@ -379,8 +409,16 @@ impl<U: Uplink> Publisher<U> {
     }
 
     fn report_position(&mut self) {
+        self.report(ToPlacement::Position {
+            epoch: self.feed.granted(),
+            completes: self.feed.completes(),
+            next: self.position().seq,
+        });
+    }
+
+    fn report_completed(&mut self) {
         let Position { epoch, seq } = self.position();
-        self.report(ToPlacement::Position { epoch, next: seq });
+        self.report(ToPlacement::Completed { epoch, next: seq });
     }
 
     fn report(&mut self, message: ToPlacement) {

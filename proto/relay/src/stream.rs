@@ -143,6 +143,8 @@ struct State<T: Traces> {
     publish: Option<T::Span>,
     /// The newest epoch in the log. Publishes with a smaller one are stale.
     floor: Epoch,
+    /// An earlier epoch that the holder of a later one completes, and that later one.
+    completion: Option<(Epoch, Epoch)>,
     /// The last frame before viewers were told of the end. An origin that does not know of the end may
     /// still have the publish, and would send its frames again.
     ended: Option<Position>,
@@ -185,6 +187,7 @@ impl<T: Traces> Stream<T> {
                 source: Source::Absent,
                 publish: None,
                 floor: Epoch::default(),
+                completion: None,
                 ended: None,
                 last_cut: Bytes::new(),
             }),
@@ -309,6 +312,12 @@ impl<T: Traces> Stream<T> {
         }
     }
 
+    /// The publisher that holds the epoch `granted` completes its earlier `epoch`, which is therefore
+    /// not stale. Call this before [`Self::handle_published`].
+    pub fn handle_completion(&self, epoch: Epoch, granted: Epoch) {
+        self.lock().completion = Some((epoch, granted));
+    }
+
     /// The origin publishes the stream under `epoch`. Viewers that have waited since the publish
     /// before see one continuous stream. `notice` is passed to every output if the publish is traced.
     pub fn handle_published(
@@ -318,7 +327,7 @@ impl<T: Traces> Stream<T> {
         notice: Option<T::Notice>,
     ) {
         let mut state = self.lock();
-        if epoch < state.floor {
+        if state.is_stale(epoch) {
             return;
         }
         match std::mem::replace(&mut state.source, Source::Live(epoch)) {
@@ -466,7 +475,23 @@ impl<T: Traces> State<T> {
     }
 
     fn admits(&self, epoch: Epoch) -> bool {
-        epoch >= self.floor || self.source == Source::Live(epoch)
+        let is_valid = epoch >= self.floor || self.source == Source::Live(epoch);
+        is_valid && epoch >= self.backlog.epoch()
+    }
+
+    /// Whether viewers must not begin or resume this publish.
+    fn is_stale(&self, epoch: Epoch) -> bool {
+        match self.completion {
+            // Another publisher may have had the name between the two epochs.
+            Some((earlier, granted)) if earlier == epoch => {
+                let is_overtaken = match self.source {
+                    Source::Live(known) | Source::Interrupted(known) => known > epoch,
+                    Source::Absent => self.backlog.epoch() > epoch,
+                };
+                is_overtaken || granted < self.floor
+            }
+            Some(_) | None => epoch < self.floor,
+        }
     }
 }
 

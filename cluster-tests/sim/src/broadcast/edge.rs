@@ -68,7 +68,7 @@ pub(super) enum Effect {
     /// Ask a client for a sign of life.
     Ping(PublicationId),
     /// A client was refused, or its publish is over.
-    Over(PublicationId),
+    Over(PublicationId, publisher::Cause),
     /// Frames of a publish were sent to an origin.
     Carried {
         key: StreamKey,
@@ -199,6 +199,7 @@ impl Edge {
         let wire = Wire::new(link, id, &self.outbox);
         let grant = Grant {
             epoch: Epoch(granted.epoch),
+            completes: (granted.completes != 0).then_some(Epoch(granted.completes)),
             next: granted.next,
             credit: granted.credit,
         };
@@ -221,6 +222,9 @@ impl Edge {
         let how = match source.state() {
             source::State::Published => {
                 *epoch = Epoch(source.epoch);
+                if source.granted > source.epoch {
+                    stream.handle_completion(*epoch, Epoch(source.granted));
+                }
                 return stream.handle_published(*epoch, None, None);
             }
             source::State::Waiting => Vacancy::Waiting,
@@ -350,7 +354,7 @@ impl Edge {
             publisher::Action::Refuse(cause) | publisher::Action::End(cause) => {
                 let notice = format!("{publication:?} is over: {cause:?}");
                 effects.push(Effect::Notice(notice));
-                effects.push(Effect::Over(publication));
+                effects.push(Effect::Over(publication, cause));
                 self.clients.remove(&publication);
             }
             publisher::Action::Ping => effects.push(Effect::Ping(publication)),
@@ -395,6 +399,7 @@ impl Link {
                 publication,
                 key,
                 epoch,
+                completes,
                 next,
                 began,
                 ..
@@ -406,6 +411,7 @@ impl Link {
                     key: Some((&key).into()),
                     resume: Some(v1::Resume { epoch, next }),
                     began: began.0,
+                    completes: completes.unwrap_or_default().0,
                     ..v1::Publish::default()
                 })
             }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{Class, FourCc, Frame, Kind, MediaTime, Slot, StreamKey};
 use relay::placement::Request;
-use relay::{Parting, PublicationId};
+use relay::publisher::Cause;
+use relay::{Parting, PublicationId, Reason};
 
 use super::viewers::picture;
 use super::{Event, Outcome, PICTURE, World};
@@ -110,6 +111,7 @@ impl World {
             client.publisher.push(frame(Class::Config, config), 0);
         }
         let class = if number.is_multiple_of(GROUP) {
+            client.publisher.push(frame(Class::Cut, Bytes::new()), 0);
             Class::Key
         } else {
             Class::Delta
@@ -150,13 +152,27 @@ impl World {
         self.reconnect(place);
     }
 
-    /// A publish was refused, or is over.
-    pub(super) fn handle_over(&mut self, edge: usize, publication: PublicationId) {
+    /// A publish was refused, or is over. A publisher loses its name only to another encoder.
+    pub(super) fn handle_over(
+        &mut self,
+        edge: usize,
+        publication: PublicationId,
+        cause: Cause,
+    ) -> Outcome {
         let at = Some((edge, publication));
-        if let Some(place) = self.encoders.iter().position(|it| it.at == at) {
-            self.encoders[place].at = None;
-            self.reconnect(place);
+        let Some(place) = self.encoders.iter().position(|it| it.at == at) else {
+            return Ok(());
+        };
+        let key = &self.encoders[place].key;
+        let is_alone = self.encoders.iter().filter(|it| it.key == *key).count() == 1;
+        if is_alone && cause == Cause::Decided(Reason::Superseded) {
+            return Err(format!(
+                "{publication:?} loses {key}, which no other encoder wants"
+            ));
         }
+        self.encoders[place].at = None;
+        self.reconnect(place);
+        Ok(())
     }
 
     fn reconnect(&mut self, place: usize) {

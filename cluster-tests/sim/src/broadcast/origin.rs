@@ -225,9 +225,12 @@ impl Link {
     fn publish(&mut self, hub: &Hub, publish: v1::Publish) -> Result<(), String> {
         let id = publish.id;
         let key = convert::key(publish.key, "Publish.key").map_err(|error| error.to_string())?;
+        let resume = publish.resume.ok_or("Publish.resume is missing")?;
         let claimed = Claimed {
             life: self.edge.clone(),
-            epoch: Epoch(publish.resume.ok_or("Publish.resume is missing")?.epoch),
+            epoch: Epoch(resume.epoch),
+            completes: (publish.completes != 0).then_some(Epoch(publish.completes)),
+            next: resume.next,
             began: Epoch(publish.began),
             trace: None,
         };
@@ -242,6 +245,7 @@ impl Link {
                     credit: CREDIT,
                     traceparent: String::new(),
                     last_cut: Vec::new().into(),
+                    completes: publish.completes,
                 })
             }
             Err(refusal) => ToEdge::Refused(v1::Refused {
@@ -326,6 +330,12 @@ impl Sink for Messages {
             frames: next.seq,
             ..v1::Source::default()
         }));
+    }
+
+    fn completes(&mut self, _: u32, granted: Epoch) {
+        if let Some(ToEdge::Source(source)) = self.0.last_mut() {
+            source.granted = granted.0;
+        }
     }
 
     fn source(&mut self, id: u32, state: source::State, epoch: Epoch, lost: bool) {

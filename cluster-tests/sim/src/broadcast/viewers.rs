@@ -41,21 +41,36 @@ fn numbers(payload: &Bytes) -> Option<(u64, u64)> {
     ))
 }
 
-/// All frames that viewers got, by position.
+/// All frames that viewers got.
 #[derive(Default)]
-pub(super) struct Shown(BTreeMap<(StreamKey, Epoch), BTreeMap<u64, Bytes>>);
+pub(super) struct Shown {
+    by_position: BTreeMap<(StreamKey, Epoch), BTreeMap<u64, Bytes>>,
+    /// The position of each video frame, by its publisher and its number there.
+    positions: BTreeMap<(u64, u64), Position>,
+}
 
 impl Shown {
-    /// A position has one frame, and the frames of an epoch are its publisher's, without a gap.
+    /// A position has one frame, a frame has one position, and the frames of an epoch are its publisher's, without a gap.
     fn check(&mut self, key: &StreamKey, at: Position, frame: &Frame) -> Outcome {
-        let frames = self.0.entry((key.clone(), at.epoch)).or_default();
+        if let Some(this) = numbers(&frame.payload) {
+            let first = *self.positions.entry(this).or_insert(at);
+            if first != at {
+                return Err(format!("{key}: frame {this:?} is at {first:?} and {at:?}"));
+            }
+        }
+        let frames = self.by_position.entry((key.clone(), at.epoch)).or_default();
         let first = frames
             .entry(at.seq)
             .or_insert_with(|| frame.payload.clone());
         if *first != frame.payload {
             return Err(format!("{key} has two frames at {at:?}"));
         }
-        let before = at.seq.checked_sub(1).and_then(|seq| frames.get(&seq));
+        let frame_before = |distance| frames.get(&at.seq.checked_sub(distance)?);
+        // A segment boundary has no payload here.
+        let before = frame_before(1).and_then(|it| match it.is_empty() {
+            true => frame_before(2),
+            false => Some(it),
+        });
         if let (Some(before), Some(this)) = (before.and_then(numbers), numbers(&frame.payload))
             && (before.0, before.1 + 1) != this
         {

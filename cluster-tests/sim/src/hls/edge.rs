@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use model::{Epoch, Position, StreamKey, VhostName};
-use relay::publisher::{Publisher, Settings, Uplink as _};
+use relay::publisher::{Action, Publisher, Settings, Uplink as _};
 use relay::stream::{Item, Stream};
-use relay::{Event, LinkId, Output, OutputId, Parting, Reach, SubscriptionId, ToPublisher};
+use relay::{
+    Event, LinkId, Output, OutputId, Parting, Reach, SubscriptionId, ToPlacement, ToPublisher,
+};
 use segment::{Cut, Cutter, Packager};
 
 use super::encoder::Encoder;
@@ -179,7 +181,6 @@ impl World {
         self.epoch.0 += 1;
         let epoch = self.epoch;
         (ingest.epoch, ingest.link, ingest.last_cut) = (epoch, None, None);
-        ingest.cutter.pause();
         ingest
             .publisher
             .handle_placement(ToPublisher::Restart { epoch }, now);
@@ -207,11 +208,13 @@ impl World {
             && let Some(origin) = self.route(ingest.edge, ingest.preferred)
         {
             let (id, epoch) = (self.number(), ingest.epoch);
+            let sent = ingest.publisher.position().epoch;
             let link = &self.links[&(ingest.edge, origin)];
             link.send(ToOrigin::Publish {
                 id,
                 ingest: number,
                 epoch,
+                completes: (ingest.is_accepted && sent != epoch).then_some(sent),
             });
             ingest.link = Some(link.id);
         }
@@ -236,7 +239,11 @@ impl World {
             ingest.publisher.push(frame, 0);
         }
         ingest.publisher.pump();
-        while ingest.publisher.poll_output().is_some() {}
+        while let Some(action) = ingest.publisher.poll_output() {
+            if matches!(action, Action::ToPlacement(ToPlacement::Completed { .. })) {
+                ingest.link = None;
+            }
+        }
         Ok(())
     }
 

@@ -24,6 +24,7 @@ pub(super) enum ToOrigin {
         id: u32,
         ingest: u64,
         epoch: Epoch,
+        completes: Option<Epoch>,
     },
     Frame {
         id: u32,

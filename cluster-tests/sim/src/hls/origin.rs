@@ -49,8 +49,13 @@ impl Origin {
 
     fn handle(&mut self, link: &mut Link, message: ToOrigin) {
         match message {
-            ToOrigin::Publish { id, ingest, epoch } => {
-                let answer = self.publish(on(link, id), ingest, epoch);
+            ToOrigin::Publish {
+                id,
+                ingest,
+                epoch,
+                completes,
+            } => {
+                let answer = self.publish(on(link, id), ingest, epoch, completes);
                 link.publishes.push(id);
                 link.to_edge.push_back(answer);
             }
@@ -89,13 +94,21 @@ impl Origin {
         }
     }
 
-    fn publish(&mut self, by: OnLink, ingest: u64, epoch: Epoch) -> ToEdge {
+    fn publish(
+        &mut self,
+        by: OnLink,
+        ingest: u64,
+        epoch: Epoch,
+        completes: Option<Epoch>,
+    ) -> ToEdge {
         let claimed = Claimed {
             life: EdgeLife {
                 edge: EdgeId::new("edge").unwrap(),
                 incarnation: ingest,
             },
             epoch,
+            completes,
+            next: 0,
             began: epoch,
             trace: None,
         };
@@ -107,6 +120,7 @@ impl Origin {
             ingest,
             grant: Grant {
                 epoch,
+                completes,
                 next: granted.next,
                 credit: CREDIT,
             },

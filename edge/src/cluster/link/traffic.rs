@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fabric::limits::BATCH_TRACES_MAX;
 use fabric::v1::{self, to_edge, to_origin};
-use model::{EdgeId, Epoch, OriginId, Position};
+use model::{EdgeId, Epoch, OriginId, Position, RecordMode};
 use node::failure::Failure;
 use node::moderation;
 use node::telemetry::frames::wall_micros;
@@ -164,6 +164,7 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
             publication,
             key,
             resume,
+            completes,
             began,
             follows,
             record,
@@ -173,6 +174,9 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
             let mut routes = lock(routes);
             routes.publications.insert(id, publication);
             routes.begin_request(id, phase);
+            // A restart or a takeover must not replace what is recorded so far.
+            let is_first = began == resume.0;
+            let mode = record.map(|mode| if is_first { mode } else { RecordMode::Append });
             to_origin::Body::Publish(v1::Publish {
                 id,
                 key: Some((&key).into()),
@@ -183,7 +187,9 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
                 traceparent,
                 began: began.0,
                 follows: follows.map_or_else(String::new, |place| place.text()),
-                record: fabric::convert::record(record).into(),
+                record: fabric::convert::record(mode).into(),
+                completes: completes.unwrap_or_default().0,
+                requested: fabric::convert::record(record).into(),
             })
         }
         Command::Unpublish { id, how } => {
@@ -328,6 +334,7 @@ fn handle_grant(
         credit,
         traceparent,
         last_cut,
+        completes,
     } = granted;
     let (publication, request) = {
         let mut routes = lock(routes);
@@ -341,6 +348,7 @@ fn handle_grant(
     let publication = publication?;
     let grant = Grant {
         epoch: Epoch(epoch),
+        completes: (completes != 0).then_some(Epoch(completes)),
         next,
         credit,
     };
@@ -389,6 +397,9 @@ fn handle_source(
             let publish = SpanPlace::parse(source.traceparent.as_bytes());
             let notice = notice(source, publish, subscription, origin);
             let stream = &subscription.stream;
+            if source.granted > source.epoch {
+                stream.handle_completion(subscription.epoch, Epoch(source.granted));
+            }
             stream.handle_published(subscription.epoch, publish, notice);
             stream.handle_behind(Position {
                 epoch: subscription.epoch,

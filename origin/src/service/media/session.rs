@@ -161,7 +161,7 @@ impl Session {
         if self.publications.contains_key(&id) {
             return Err(LinkError::OutOfOrder(format!("Publish.id {id} is in use")));
         }
-        let record = convert::record_mode(publish.record());
+        let (record, requested) = (publish.record(), publish.requested());
         let key = match convert::key(publish.key, "Publish.key") {
             Ok(key) => key,
             Err(invalid) => {
@@ -169,7 +169,7 @@ impl Session {
                 return Ok(());
             }
         };
-        let Some(v1::Resume { epoch, .. }) = publish.resume else {
+        let Some(v1::Resume { epoch, next }) = publish.resume else {
             self.refuse(id, Reason::Invalid, "Publish.resume is missing".into());
             return Ok(());
         };
@@ -194,15 +194,23 @@ impl Session {
         let claimed = Claimed {
             life,
             epoch: Epoch(epoch),
+            completes: (1..epoch)
+                .contains(&publish.completes)
+                .then_some(Epoch(publish.completes)),
+            next,
             began: Epoch(publish.began),
             trace: phase.place(),
         };
+        let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
+        // The first epoch keeps its mode while it is completed.
+        let is_first = completes == Some(claimed.began);
+        let record = convert::record_mode(if is_first { requested } else { record });
         match self.hub.publish(self.on_link(id), key, claimed) {
             Ok((stream, grant)) => {
                 span.in_scope(|| tracing::info!(next = grant.next, "granted"));
                 phase.count("selvage.frame.next", grant.next);
-                self.grant(id, stream.clone(), grant, &phase);
-                let (epoch, by) = (grant.epoch, self.on_link(id));
+                self.grant(id, stream.clone(), (grant, completes), &phase);
+                let (epoch, by) = (frame_epoch, self.on_link(id));
                 self.recorder
                     .begin(&self.hub, stream.key(), epoch, by, record);
             }
@@ -232,7 +240,13 @@ impl Session {
         self.publications.len() < most
     }
 
-    fn grant(&mut self, id: u32, stream: Arc<SharedStream>, grant: Grant, phase: &Phase) {
+    fn grant(
+        &mut self,
+        id: u32,
+        stream: Arc<SharedStream>,
+        (grant, completes): (Grant, Option<Epoch>),
+        phase: &Phase,
+    ) {
         let credit = self.hub.limits().publication_credit;
         let first_frame = Phase::child("origin.first_frame", Kind::Internal, phase.place());
         let last_cut = stream.lock().last_cut();
@@ -249,6 +263,7 @@ impl Session {
             credit,
             traceparent: phase.traceparent(),
             last_cut,
+            completes: completes.unwrap_or_default().0,
         }));
     }
 

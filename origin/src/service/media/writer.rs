@@ -216,7 +216,14 @@ impl Sink for Assembly {
             traceparent: trace.map_or_else(String::new, |place| place.text()),
             lost: false,
             frames: next.seq,
+            granted: 0,
         });
+    }
+
+    fn completes(&mut self, _id: u32, granted: Epoch) {
+        if let Some(Body::Source(source)) = self.out.back_mut() {
+            source.granted = granted.0;
+        }
     }
 
     fn source(&mut self, id: u32, state: State, epoch: Epoch, lost: bool) {

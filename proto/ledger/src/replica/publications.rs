@@ -93,6 +93,19 @@ impl Replica {
         }
     }
 
+    /// An origin does not accept the publish of this epoch. Claims the name again, so that the log
+    /// decides: the outcome is a grant of the same epoch if the publish still holds the name.
+    pub fn verify(&mut self, publication: u64, epoch: Epoch, now: Instant) {
+        if let Some(one) = self.publications.get_mut(&publication)
+            && one.stage == Stage::Held(epoch)
+        {
+            one.above = one.above.max(epoch);
+            one.stood_by = false;
+            self.propose_claim(publication);
+            self.pump_own(now);
+        }
+    }
+
     /// The publisher has left, whatever the state of its claim.
     pub fn release(&mut self, publication: u64, now: Instant) {
         if let Some(one) = self.publications.remove(&publication) {

@@ -80,6 +80,8 @@ pub enum Command<T: Traces> {
         key: StreamKey,
         /// The epoch that the log granted.
         epoch: Epoch,
+        /// The earlier epoch that the frames still belong to, if the publisher has to complete one.
+        completes: Option<Epoch>,
         /// The number of the publisher's next frame.
         next: u64,
         /// The epoch from which on viewers see one stream.
@@ -133,6 +135,9 @@ pub enum ToLog {
     },
     /// A challenged publisher is alive.
     Affirm(PublicationId),
+    /// An origin does not accept the publish of this epoch: ask whether it still holds its name.
+    /// Answered by [`handle_claim`](super::Placement::handle_claim).
+    Verify(PublicationId, Epoch),
     /// A publish is over.
     Release(PublicationId),
     /// The media of a publish is at this origin.
@@ -156,6 +161,7 @@ impl ToLog {
                 above,
             } => replica.claim(publication.0, key, token, above, trace, now),
             Self::Affirm(publication) => replica.affirm(publication.0, now),
+            Self::Verify(publication, epoch) => replica.verify(publication.0, epoch, now),
             Self::Release(publication) => replica.release(publication.0, now),
             Self::Place(publication, origin) => replica.place(publication.0, origin, now),
             Self::Follow(key) => replica.follow(key, now),

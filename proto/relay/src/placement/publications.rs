@@ -9,6 +9,10 @@
 //!
 //! The log decides who holds a name, and gives the epoch. An origin accepts any publish whose epoch is
 //! not smaller than the greatest it knows. A running publish continues while the log is unreachable.
+//!
+//! Only the log ends a publish. An origin also reports an epoch as superseded when the log has merely
+//! counted this edge as lost, and that report may arrive before the log's. So the claim is verified,
+//! and the publish continues under a new epoch unless another publisher has the name.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -41,8 +45,26 @@ pub(super) struct Publication<T: Traces> {
     is_begun: bool,
     /// The publisher was asked for its position.
     is_reporting: bool,
-    /// Its epoch and next frame, once the publisher has reported them.
-    position: Option<(Epoch, u64)>,
+    /// Where the next origin continues, once the publisher has reported it.
+    position: Option<Resume>,
+}
+
+/// See [`ToPlacement::Position`].
+#[derive(Clone, Copy, Debug)]
+struct Resume {
+    epoch: Epoch,
+    completes: Option<Epoch>,
+    next: u64,
+}
+
+impl Resume {
+    const fn at(epoch: Epoch, next: u64) -> Self {
+        Self {
+            epoch,
+            completes: None,
+            next,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +73,8 @@ enum Claim {
     Open,
     /// It holds the name.
     Held(Epoch),
+    /// An origin does not accept this epoch, and the log is asked whether it is still valid.
+    Doubted(Epoch),
     /// The log lost the grant, and the name is claimed again.
     Lost,
 }
@@ -101,15 +125,37 @@ impl<T: Traces> Placement<T> {
         now: Instant,
     ) {
         match message {
-            ToPlacement::Position { epoch, next } => {
+            ToPlacement::Position {
+                epoch,
+                completes,
+                next,
+            } => {
                 if let Some(entry) = self.publications.get_mut(&publication)
                     // Another report follows if the publish was restarted meanwhile.
                     && entry.claim == Claim::Held(epoch)
                 {
                     entry.is_reporting = false;
-                    entry.position = Some((epoch, next));
+                    entry.position = Some(Resume {
+                        epoch,
+                        completes,
+                        next,
+                    });
                     self.place(publication, now);
                 }
+            }
+            ToPlacement::Completed { epoch, next } => {
+                let Some(entry) = self.publications.get_mut(&publication) else {
+                    return;
+                };
+                let (granted, asked) = (entry.granted.take(), entry.asked.take());
+                if entry.claim == Claim::Held(epoch) {
+                    entry.is_reporting = false;
+                    entry.position = Some(Resume::at(epoch, next));
+                }
+                // In this order, the stream is not vacant between the two epochs at the same origin.
+                self.place(publication, now);
+                self.withdraw(granted, Parting::Moved);
+                self.withdraw(asked, Parting::Moved);
             }
             ToPlacement::Affirm => {
                 let affirm = ToLog::Affirm(publication);
@@ -141,6 +187,10 @@ impl<T: Traces> Placement<T> {
             return;
         };
         match outcome {
+            // The origin knows a newer publish that the log has under another split of the path.
+            ClaimOutcome::Granted { epoch, .. } if entry.claim == Claim::Doubted(epoch) => {
+                self.end(publication, Reason::Superseded);
+            }
             ClaimOutcome::Granted { epoch, takeover } => {
                 entry.claim = Claim::Held(epoch);
                 // The publisher before may have taken over from another, too, so viewers continue
@@ -163,13 +213,18 @@ impl<T: Traces> Placement<T> {
                         }));
                     self.notify(publication, ToPublisher::Restart { epoch });
                 } else {
-                    entry.position = Some((epoch, 0));
+                    entry.position = Some(Resume::at(epoch, 0));
                     self.withdraw(asked, Parting::Moved);
                     self.place(publication, now);
                 }
             }
             ClaimOutcome::Standby => {
+                entry.claim = Claim::Open;
                 entry.is_begun = true;
+                // A publisher that lost its name may still be at an origin, which it leaves itself.
+                entry.granted = None;
+                let asked = entry.asked.take();
+                self.withdraw(asked, Parting::Lost);
                 self.notify(publication, ToPublisher::Standby);
             }
             ClaimOutcome::Lost => {
@@ -251,7 +306,7 @@ impl<T: Traces> Placement<T> {
                 }
                 self.place(publication, now);
             }
-            Reason::Superseded => self.end(publication, reason),
+            Reason::Superseded => self.doubt(publication),
             // It continues where it is, and only could not move.
             Reason::InUse | Reason::Limit | Reason::Invalid | Reason::Unspecified => {
                 if entry.granted.is_none() {
@@ -263,10 +318,16 @@ impl<T: Traces> Placement<T> {
 
     /// An origin ended a publish that it carried.
     pub fn handle_ended(&mut self, at: OnLink, publication: PublicationId, reason: Reason) {
-        let entry = self.publications.get(&publication);
-        if entry.is_some_and(|entry| entry.granted == Some(at)) {
-            self.end(publication, reason);
+        let entry = self.publications.get_mut(&publication);
+        let Some(entry) = entry.filter(|entry| entry.granted == Some(at)) else {
+            return;
+        };
+        if reason != Reason::Superseded {
+            return self.end(publication, reason);
         }
+        entry.granted = None;
+        self.notify(publication, ToPublisher::Fenced { link: at.link });
+        self.doubt(publication);
     }
 
     /// A link is down.
@@ -310,7 +371,12 @@ impl<T: Traces> Placement<T> {
         ) else {
             return;
         };
-        let Some((epoch, next)) = entry.position.take() else {
+        let Some(Resume {
+            epoch,
+            completes,
+            next,
+        }) = entry.position.take()
+        else {
             entry.is_reporting = true;
             return self.notify(publication, ToPublisher::ReportPosition);
         };
@@ -321,6 +387,7 @@ impl<T: Traces> Placement<T> {
             publication,
             key: entry.key.clone(),
             epoch,
+            completes,
             next,
             began: entry.began.unwrap_or(epoch),
             span: entry.span,
@@ -336,6 +403,17 @@ impl<T: Traces> Placement<T> {
             && self.links.contains_key(&link)
         {
             self.send(link, Command::Unpublish { id, how });
+        }
+    }
+
+    /// An origin reports that a publish is superseded. It is not placed until the log has answered.
+    fn doubt(&mut self, publication: PublicationId) {
+        if let Some(entry) = self.publications.get_mut(&publication)
+            && let Claim::Held(epoch) = entry.claim
+        {
+            entry.claim = Claim::Doubted(epoch);
+            let verify = ToLog::Verify(publication, epoch);
+            self.actions.push_back(Action::ToLog(verify));
         }
     }
 
@@ -366,7 +444,7 @@ impl<T: Traces> Publication<T> {
         if let Claim::Held(epoch) = self.claim
             && !self.is_begun
         {
-            self.position = Some((epoch, 0));
+            self.position = Some(Resume::at(epoch, 0));
         }
     }
 }

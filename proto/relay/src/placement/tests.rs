@@ -364,7 +364,11 @@ fn a_publish_continues_at_another_origin_in_the_same_epoch() {
     assert_eq!(edge.notified(), ToPublisher::Detached { link });
     assert_eq!(edge.notified(), ToPublisher::ReportPosition);
     let epoch = Epoch(1);
-    edge.report(ToPlacement::Position { epoch, next: 70 });
+    edge.report(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 70,
+    });
     let (next, epoch, frame) = edge.asked();
     assert!(next.link != at.link);
     assert_eq!((epoch, frame), (1, 70));
@@ -380,7 +384,11 @@ fn the_owner_takes_its_stream_back_when_it_has_settled() {
     };
     edge.placement.handle_link_down(at.link, edge.now);
     let epoch = Epoch(1);
-    edge.report(ToPlacement::Position { epoch, next: 70 });
+    edge.report(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 70,
+    });
     let (other, ..) = edge.asked();
     edge.placement
         .handle_granted(other, PublicationId(1), None, edge.now);
@@ -389,7 +397,11 @@ fn the_owner_takes_its_stream_back_when_it_has_settled() {
     edge.up(9, name);
     assert_eq!(edge.notified(), ToPublisher::ReportPosition);
     assert_eq!(edge.now - returned, SETTLE);
-    edge.report(ToPlacement::Position { epoch, next: 90 });
+    edge.report(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 90,
+    });
     assert_eq!(edge.asked().0.link, LinkId(9));
 }
 
@@ -405,10 +417,15 @@ fn a_running_publish_restarts_under_a_new_epoch_and_old_answers_do_not_count() {
         .handle_ended(at, PublicationId(1), Reason::Superseded);
     let old = Epoch(1);
     edge.report(ToPlacement::Position {
+        completes: None,
         epoch: old,
         next: 9,
     });
-    edge.report(ToPlacement::Position { epoch, next: 3 });
+    edge.report(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 3,
+    });
     let (_, epoch, next) = edge.asked();
     assert_eq!((epoch, next), (8, 3));
 }
@@ -452,5 +469,30 @@ fn a_challenge_says_whether_the_other_client_has_the_address_of_the_publisher() 
         edge.claim(2, ClaimOutcome::Refused);
         let reason = Reason::InUse;
         assert_eq!(edge.notified(), ToPublisher::Ended { reason });
+    }
+}
+
+#[test]
+fn only_the_log_ends_a_publish_that_an_origin_calls_superseded() {
+    let ended = |reason| ToPublisher::Ended { reason };
+    for (outcome, expected) in [
+        // The edge was counted as lost, and nobody else wants the name.
+        (granted(8), ToPublisher::Restart { epoch: Epoch(8) }),
+        (ClaimOutcome::Standby, ToPublisher::Standby),
+        (ClaimOutcome::Refused, ended(Reason::InUse)),
+        (granted(1), ended(Reason::Superseded)),
+    ] {
+        let mut edge = Edge::connected(&["origin-0"]);
+        let at = edge.publish();
+        edge.placement
+            .handle_ended(at, PublicationId(1), Reason::Superseded);
+        assert_eq!(edge.notified(), ToPublisher::Fenced { link: at.link });
+        let verify = edge.placement.poll_output();
+        assert!(
+            matches!(verify, Some(Action::ToLog(ToLog::Verify(_, Epoch(1))))),
+            "{verify:?}"
+        );
+        edge.claim(1, outcome);
+        assert_eq!(edge.notified(), expected);
     }
 }

@@ -3,17 +3,21 @@
 use std::time::{Duration, Instant};
 
 use media::{Backlog, Credit, Cursor, Marks, Read};
-use model::{Class, Epoch, Frame, Position};
+use model::{Class, Epoch, Frame, MediaTime, Position};
 
 use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
-use crate::limits::{RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX};
+use crate::limits::{
+    BOUNDARY_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX,
+};
 use crate::link::{LinkId, Parting};
 
 pub(super) struct Feed<U: Uplink> {
     /// The position of the next frame. The epoch is 0 while the publisher stands by.
     next: Position,
+    /// Set while the epoch of `next` is being completed.
+    successor: Option<Successor>,
     replay: Backlog,
     cursor: Cursor,
     /// Bytes of payload in the replay that are not sent.
@@ -29,6 +33,13 @@ pub(super) struct Feed<U: Uplink> {
     pieces: Option<Pieces>,
 }
 
+/// An epoch that the log has granted, and that no frame has yet.
+struct Successor {
+    epoch: Epoch,
+    /// The time of the newest frame at the grant.
+    since: MediaTime,
+}
+
 struct Attached<U> {
     uplink: U,
     credit: Credit,
@@ -41,6 +52,7 @@ impl<U: Uplink> Feed<U> {
                 epoch: Epoch::default(),
                 seq: 0,
             },
+            successor: None,
             replay: replay(),
             cursor: Cursor::join(),
             unsent: 0,
@@ -166,10 +178,11 @@ impl<U: Uplink> Feed<U> {
     pub(super) fn attach(&mut self, mut uplink: U, grant: Grant, now: Instant) -> Option<Duration> {
         self.end(Parting::Moved);
         let mut credit = Credit::new(grant.credit);
-        // An origin that knows the stream continues where it stopped. One that does not gets all that
-        // is kept, so that its subscribers find the frames that they lack.
+        // An origin that knows the stream continues where it stopped. One that does not, or has been
+        // away for longer than the replay reaches, gets all that is kept, so that its subscribers and
+        // its recorder find the frames that they lack.
         let next = match self.replay.tail() {
-            Some(tail) if grant.next == 0 => {
+            Some(tail) if grant.next == 0 || grant.next < tail.seq => {
                 // At frame 0 the cursor itself finds what was in force.
                 if tail.seq > 0 {
                     self.prime(tail, &mut uplink, &mut credit);
@@ -229,10 +242,84 @@ impl<U: Uplink> Feed<U> {
         }
     }
 
-    /// The publish continues as a new one from its newest key frame: it took over from another
-    /// publisher, or the log lost it and granted the name again.
+    /// As [`Self::end`], for a publish that waits for another origin.
+    pub(super) fn leave(&mut self, how: Parting, now: Instant) {
+        self.end(how);
+        self.detached_since.get_or_insert(now);
+    }
+
+    /// Starts the wait for an origin after [`Self::complete`], which has no clock.
+    pub(super) fn note_time(&mut self, now: Instant) {
+        if self.attached.is_none() && self.next.epoch != Epoch::default() {
+            self.detached_since.get_or_insert(now);
+        }
+    }
+
+    // ----- epochs
+
+    /// Another publisher with the same token has taken the name. Frames are kept for a takeover.
+    pub(super) fn stand_by(&mut self) {
+        if self.next.epoch != Epoch::default() {
+            self.end(Parting::Lost);
+            let time = self.replay.newest().map(|item| item.frame.time);
+            self.begin_epoch(Epoch::default(), time.unwrap_or_default());
+            self.detached_since = None;
+        }
+    }
+
+    /// The log has granted the name: after a standby, or again.
+    pub(super) fn regrant(&mut self, epoch: Epoch, now: Instant) {
+        match self.replay.newest() {
+            Some(newest) if self.next.epoch != Epoch::default() => {
+                let since = newest.frame.time;
+                self.successor = Some(Successor { epoch, since });
+                self.end(Parting::Moved);
+                self.detached_since = Some(now);
+            }
+            Some(_) | None => self.restart(epoch, now),
+        }
+    }
+
+    /// Whether a new epoch waits, and may begin with this frame.
+    pub(super) fn is_boundary(&self, frame: &Frame) -> bool {
+        self.successor.as_ref().is_some_and(|successor| {
+            frame.class == Class::Cut || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
+        })
+    }
+
+    /// Begins the new epoch at this time, if an origin has been sent all of the earlier one. Returns
+    /// whether it did. The placement then ends the earlier epoch at that origin.
+    pub(super) fn complete(&mut self, time: MediaTime) -> bool {
+        let is_sent = self.attached.is_some() && self.cursor.lag_frames(&self.replay) == 0;
+        let Some(successor) = self.successor.take_if(|_| is_sent) else {
+            return false;
+        };
+        self.attached = None;
+        self.begin_epoch(successor.epoch, time);
+        true
+    }
+
+    /// Replaces the replay with one that has only the configuration in force.
+    fn begin_epoch(&mut self, epoch: Epoch, time: MediaTime) {
+        let old = std::mem::replace(&mut self.replay, replay());
+        self.successor = None;
+        self.samples = Marks::new();
+        self.next = Position { epoch, seq: 0 };
+        self.cursor = Cursor::resume_at(self.next);
+        for frame in old.in_force() {
+            let frame = Frame {
+                time,
+                ..frame.clone()
+            };
+            self.next.seq = self.replay.append(epoch, frame).seq + 1;
+        }
+        self.unsent = self.replay.bytes() as u64;
+    }
+
+    /// The publish continues as a new one from its newest key frame.
     pub(super) fn restart(&mut self, epoch: Epoch, now: Instant) {
         self.end(Parting::Moved);
+        self.successor = None;
         let old = std::mem::replace(&mut self.replay, replay());
         self.samples = Marks::new();
         self.next = Position { epoch, seq: 0 };
@@ -277,8 +364,19 @@ impl<U: Uplink> Feed<U> {
         self.attached.is_none() || self.unsent < UNSENT_MAX
     }
 
-    pub(super) const fn epoch(&self) -> Epoch {
-        self.next.epoch
+    /// The newest epoch that the log has granted.
+    pub(super) fn granted(&self) -> Epoch {
+        let successor = self.successor.as_ref();
+        successor.map_or(self.next.epoch, |successor| successor.epoch)
+    }
+
+    /// The epoch of the frames, if it is an earlier one.
+    pub(super) fn completes(&self) -> Option<Epoch> {
+        self.successor.as_ref().map(|_| self.next.epoch)
+    }
+
+    pub(super) fn link(&self) -> Option<LinkId> {
+        self.attached.as_ref().map(|it| it.uplink.link())
     }
 
     pub(super) const fn next(&self) -> Position {

@@ -75,6 +75,7 @@ const fn grant(epoch: u64, next: u64, credit: u64) -> Grant {
     let epoch = Epoch(epoch);
     Grant {
         epoch,
+        completes: None,
         next,
         credit,
     }
@@ -132,13 +133,92 @@ fn a_takeover_begins_with_what_is_in_force_and_the_newest_key_frame() {
     }
     let epoch = Epoch(7);
     publisher.handle_placement(ToPublisher::Restart { epoch }, now);
-    let position = Action::ToPlacement(ToPlacement::Position { epoch, next: 3 });
+    let position = Action::ToPlacement(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 3,
+    });
     assert_eq!(actions(&mut publisher), [Action::Accept, position]);
     let link = Link::new(1);
     publisher.handle_grant(link.clone(), grant(7, 0, 1000), now);
     assert_eq!(link.take(), ["Config 0", "Key 1", "Delta 2"]);
     let at = publisher.push(frame(Class::Delta, 160), 0);
     assert_eq!(at, Some(Position { epoch, seq: 3 }));
+}
+
+/// A publish with four frames in epoch 1, to which the log has granted epoch 7.
+fn regranted() -> (Publisher<Link>, Instant) {
+    let (mut publisher, link, now) = accepted();
+    push(
+        &mut publisher,
+        &[Class::Config, Class::Cut, Class::Key, Class::Delta],
+    );
+    link.take();
+    let epoch = Epoch(7);
+    publisher.handle_placement(ToPublisher::Restart { epoch }, now);
+    assert_eq!(link.take(), ["Moved"]);
+    let position = ToPlacement::Position {
+        epoch,
+        completes: Some(Epoch(1)),
+        next: 4,
+    };
+    assert_eq!(actions(&mut publisher), [Action::ToPlacement(position)]);
+    (publisher, now)
+}
+
+#[test]
+fn a_new_epoch_begins_at_the_first_segment_boundary_after_the_earlier_one_is_sent() {
+    let (mut publisher, now) = regranted();
+    let link = Link::new(2);
+    let completes = Some(Epoch(1));
+    publisher.handle_grant(
+        link.clone(),
+        Grant {
+            completes,
+            ..grant(7, 0, 12)
+        },
+        now,
+    );
+    push(&mut publisher, &[Class::Cut, Class::Key]);
+    assert_eq!(
+        publisher.position().epoch,
+        Epoch(1),
+        "frames wait for credit"
+    );
+    publisher.handle_credit(link.link(), 1000);
+    actions(&mut publisher);
+    push(&mut publisher, &[Class::Delta, Class::Cut, Class::Key]);
+    let earlier = [
+        "Config 0", "Cut 1", "Key 2", "Delta 3", "Cut 4", "Key 5", "Delta 6",
+    ];
+    assert_eq!(link.take(), earlier);
+    let completed = ToPlacement::Completed {
+        epoch: Epoch(7),
+        next: 2,
+    };
+    assert_eq!(actions(&mut publisher), [Action::ToPlacement(completed)]);
+    publisher.handle_grant(link.clone(), grant(7, 0, 1000), now);
+    assert_eq!(link.take(), ["Config 0", "Cut 1", "Key 2"]);
+}
+
+#[test]
+fn an_origin_of_an_earlier_release_gets_the_new_epoch_from_the_newest_key_frame() {
+    let (mut publisher, now) = regranted();
+    let link = Link::new(2);
+    publisher.handle_grant(link.clone(), grant(7, 0, 1000), now);
+    assert_eq!(link.take(), ["Config 0", "Key 1", "Delta 2"]);
+    assert_eq!(publisher.position().epoch, Epoch(7));
+}
+
+#[test]
+fn a_publisher_whose_standby_has_taken_over_stands_by_without_a_deadline() {
+    let (mut publisher, link, now) = accepted();
+    push(&mut publisher, &[Class::Config, Class::Key]);
+    publisher.handle_placement(ToPublisher::Fenced { link: link.link() }, now);
+    assert_eq!(publisher.deadline(), Some(now + SETTINGS.keep));
+    publisher.handle_placement(ToPublisher::Standby, now);
+    assert_eq!(publisher.push(frame(Class::Key, 80), 0), None);
+    assert_eq!(publisher.deadline(), None);
 }
 
 #[test]
@@ -251,7 +331,11 @@ fn another_origin_gets_exactly_the_frames_that_it_lacks() {
     publisher.handle_placement(ToPublisher::Detached { link }, now);
     publisher.handle_placement(ToPublisher::ReportPosition, now);
     let epoch = Epoch(1);
-    let position = Action::ToPlacement(ToPlacement::Position { epoch, next: 3 });
+    let position = Action::ToPlacement(ToPlacement::Position {
+        completes: None,
+        epoch,
+        next: 3,
+    });
     assert_eq!(actions(&mut publisher), [position]);
     push(&mut publisher, &[Class::Delta]);
     // One origin knows nothing of the stream, the next had the first three frames.

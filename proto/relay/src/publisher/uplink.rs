@@ -37,6 +37,9 @@ pub enum Outgoing<'a> {
 pub struct Grant {
     /// The epoch for which it was asked.
     pub epoch: Epoch,
+    /// The earlier epoch whose frames the origin expects, if it was asked for that. Origins of earlier
+    /// releases never do.
+    pub completes: Option<Epoch>,
     /// The first frame that the origin lacks; 0 if it has none.
     pub next: u64,
     /// Bytes of payload that may be in flight.
