@@ -75,17 +75,16 @@ async fn join(edge: SocketAddr) -> (MultiConnection, MultiEvents) {
     (client, events)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_learn_the_outcome_when_the_followers_wake() {
-    let (mut cluster, _file) = cluster(3);
+/// Two clients write between `fail` and `repair`. What they are told afterwards must be what the object has.
+async fn check_outcomes(
+    mut cluster: Cluster,
+    fail: impl Fn(&mut Cluster),
+    repair: impl Fn(&mut Cluster),
+) {
     let edge = cluster.edges[0].addr;
     let mut page = page(edge);
     let (client, mut events) = join(edge).await;
-    let leader = leader_of(&cluster.origins);
-    let followers = [1, 2].map(|after| (leader + after) % 3);
-    for follower in followers {
-        cluster.origins[follower].process.freeze();
-    }
+    fail(&mut cluster);
     page.say("write");
     let writer = client.clone();
     let write =
@@ -97,9 +96,7 @@ async fn clients_learn_the_outcome_when_the_followers_wake() {
     });
     assert!(!write.is_finished() && !page.stdout().contains("outcome"));
     drop(events);
-    for follower in followers {
-        cluster.origins[follower].process.thaw();
-    }
+    repair(&mut cluster);
 
     let outcome = tokio::time::timeout(SOON, write)
         .await
@@ -118,6 +115,31 @@ async fn clients_learn_the_outcome_when_the_followers_wake() {
         told,
         (slots.contains_key("rust"), slots.contains_key("page"))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_learn_the_outcome_when_the_followers_wake() {
+    let (cluster, _file) = cluster(3);
+    let freeze = |cluster: &mut Cluster| {
+        let leader = leader_of(&cluster.origins);
+        for after in [1, 2] {
+            cluster.origins[(leader + after) % 3].process.freeze();
+        }
+    };
+    let thaw = |cluster: &mut Cluster| {
+        for origin in &mut cluster.origins {
+            origin.process.thaw();
+        }
+    };
+    check_outcomes(cluster, freeze, thaw).await;
+}
+
+/// No origin has received these writes, so usually they are not applied.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_learn_the_outcome_when_the_only_origin_returns() {
+    let (cluster, _file) = cluster(1);
+    let kill = |cluster: &mut Cluster| cluster.origins[0].process.kill();
+    check_outcomes(cluster, kill, |cluster| cluster.origins[0].start_again()).await;
 }
 
 /// A write that waits for a lock is in the Raft log already, so it is certain to be applied after `Undecided`.
