@@ -28,7 +28,7 @@ use crate::access::{AccessError, Gate};
 use crate::admin::status::Operators;
 use crate::cluster::apps::{self, Apps};
 use crate::cluster::library::{Dialling, Library};
-use crate::cluster::streams;
+use crate::cluster::{origins, streams};
 use crate::config::{Config, Exchange, Unusable, load_exchanges};
 use crate::egress::segments::Lives;
 use crate::egress::{Readers, Recordings};
@@ -76,6 +76,7 @@ pub struct Edge {
     metrics: Metrics,
     calls: Calls,
     addresses: watch::Receiver<Addresses>,
+    origins: origins::Origins,
     gate: Gate,
     web: Web,
     streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
@@ -161,7 +162,8 @@ impl Edge {
         let apps = apps::channel();
         let gate = Gate::load(config.access_rules(), config.gate(), apps.0.clone())?;
         let mut routes = health.router().merge(metrics.router());
-        let addresses = node::resolve::follow(entries, &node::resolve::Settings::default());
+        let client_tls = link_tls.as_ref().map(|tls| tls.client.clone());
+        let (origins, addresses) = origins::Origins::follow(entries, &mut config.link, client_tls);
         let readers = Readers::new(&streams.0, config.play.join_age);
         let console = config.http.console.then(|| {
             let tls = link_tls.as_ref().map(|tls| tls.client.clone());
@@ -224,6 +226,7 @@ impl Edge {
             http_addr: http.addr(),
             admin_addr: admin.as_ref().map(Server::addr),
             addresses,
+            origins,
             sockets,
             http,
             admin,
@@ -305,6 +308,7 @@ impl Edge {
             calls: self.calls,
             health: self.health.clone(),
             addresses: self.addresses,
+            origins: self.origins,
             streams: self.streams,
             apps: self.apps,
             rtmfp: rtmfp.map_or_else(Vec::new, |(sockets, _)| sockets),

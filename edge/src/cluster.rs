@@ -3,6 +3,7 @@
 pub(crate) mod apps;
 pub(crate) mod library;
 pub(crate) mod link;
+pub(crate) mod origins;
 pub(crate) mod peers;
 pub(crate) mod replica;
 pub(crate) mod streams;

@@ -18,6 +18,7 @@
 
 mod address;
 mod admission;
+mod detour;
 mod handshake;
 mod io;
 mod listen;
@@ -40,15 +41,17 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use self::detour::Path;
 use crate::limits;
 
 pub use address::{Address, Addresses, BadAddress, Duplex, DuplexListener, duplex};
 pub use admission::Admission;
+pub use detour::Detour;
 pub use io::{Io, Peer};
 pub use listen::{Incoming, Listener};
 pub use policy::Policy;
 pub use reconnect::{Backoff, PerAddress, Reconnect};
-pub use refusals::{refusal, warn_if_refused};
+pub use refusals::{refusal, warn_if_refused, warn_unreachable};
 pub use secret::{SecretError, SecretFile};
 pub use tls::{Mutual, Tls};
 
@@ -83,6 +86,9 @@ pub struct Settings {
     pub secret_optional: bool,
     /// Whether an origin accepts peers at public addresses that have neither secret nor certificate.
     pub open: bool,
+    /// Used if a TCP connection cannot be made directly. The process sets it, not the configuration.
+    #[serde(skip)]
+    pub detour: Option<Detour>,
 }
 
 impl Settings {
@@ -120,6 +126,7 @@ impl Default for Settings {
             secret_file: None,
             secret_optional: false,
             open: false,
+            detour: None,
         }
     }
 }
@@ -295,6 +302,7 @@ struct Dialler {
     tls: Option<(TlsConnector, ServerName<'static>)>,
     secret: Option<SecretFile>,
     is_secret_optional: bool,
+    detour: Option<Detour>,
 }
 
 impl Dialler {
@@ -315,6 +323,7 @@ impl Dialler {
             tls,
             secret: settings.secret_file.clone(),
             is_secret_optional: settings.secret_optional,
+            detour: settings.detour.clone(),
         })
     }
 
@@ -336,12 +345,23 @@ impl Dialler {
     async fn open(&self) -> std::io::Result<Io> {
         match &self.address {
             Address::Tcp(host_port) => {
-                let tcp = TcpStream::connect(host_port.as_str()).await?;
-                tcp.set_nodelay(true)?;
-                match self.tls.clone() {
-                    None => Ok(Io::tcp(tcp)),
-                    Some((tls, name)) => Ok(Io::tls_client(tls.connect(name, tcp).await?)),
+                let path = match &self.detour {
+                    Some(detour) => detour.connect(host_port).await?,
+                    None => Path::Direct(TcpStream::connect(host_port.as_str()).await?),
+                };
+                if let Path::Direct(tcp) = &path {
+                    tcp.set_nodelay(true)?;
                 }
+                Ok(match (path, self.tls.clone()) {
+                    (Path::Direct(tcp), None) => Io::tcp(tcp),
+                    (Path::Direct(tcp), Some((tls, name))) => {
+                        Io::tls_client(tls.connect(name, tcp).await?)
+                    }
+                    (Path::Detour(stream), None) => Io::duplex(stream),
+                    (Path::Detour(stream), Some((tls, name))) => {
+                        Io::tls_detour(tls.connect(name, stream).await?)
+                    }
+                })
             }
             Address::Unix(path) => Ok(Io::unix(UnixStream::connect(path).await?)),
             Address::Duplex(duplex) => Ok(Io::duplex(duplex.dial().await?)),

@@ -99,12 +99,14 @@ impl Default for Settings {
 /// runtime.
 ///
 /// The value has fixed addresses from the start, and those of names once they are resolved.
-/// Receivers are notified only if the set changes.
+/// Receivers are notified only if the set changes. `report` is called after each lookup of a name,
+/// with the error if it failed.
 pub fn follow(
     entries: impl IntoIterator<Item = Entry>,
     settings: &Settings,
+    report: impl Fn(&Entry, Option<&io::Error>) + Send + Sync + 'static,
 ) -> watch::Receiver<Addresses> {
-    follow_with(entries, settings, Arc::new(ask_system))
+    follow_with(entries, settings, Arc::new(ask_system), Box::new(report))
 }
 
 /// Looks up a name once. Returns at most [`limits::ADDRESSES_PER_NAME`] addresses, the same ones
@@ -118,6 +120,7 @@ pub async fn look_up(host: &str, port: u16, timeout: Duration) -> io::Result<BTr
 
 type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
 type LookUp = Arc<dyn Fn(String, u16) -> Answer + Send + Sync>;
+type Report = Box<dyn Fn(&Entry, Option<&io::Error>) + Send + Sync>;
 
 fn ask_system(host: String, port: u16) -> Answer {
     Box::pin(async move { Ok(tokio::net::lookup_host((host, port)).await?.collect()) })
@@ -145,6 +148,7 @@ fn follow_with(
     entries: impl IntoIterator<Item = Entry>,
     settings: &Settings,
     look_up: LookUp,
+    report: Report,
 ) -> watch::Receiver<Addresses> {
     let mut fixed = BTreeSet::new();
     let mut names = Vec::new();
@@ -162,6 +166,7 @@ fn follow_with(
         fixed,
         parts: Mutex::new(parts),
         known,
+        report,
     });
     for (part, (host, port)) in names.into_iter().enumerate() {
         let follower = Follower {
@@ -182,6 +187,7 @@ struct KnownOrigins {
     /// The last result for each name.
     parts: Mutex<Vec<BTreeSet<Address>>>,
     known: watch::Sender<Addresses>,
+    report: Report,
 }
 
 impl KnownOrigins {
@@ -215,6 +221,8 @@ impl Follower {
                 answer = find(&*look_up, &self.host, self.port, self.settings.timeout) => answer,
                 () = known_origins.known.closed() => return,
             };
+            let (host, port) = (self.host.clone(), self.port);
+            (known_origins.report)(&Entry::Name { host, port }, answer.as_ref().err());
             let pause = match answer {
                 Ok(addresses) => {
                     known_origins.learn(self.part, addresses);

@@ -32,6 +32,10 @@ pub const REPORTED_ADDRESSES: usize = 256;
 /// Milliseconds of media that edges can make a stream keep. They want 16 s for the playlists of HLS.
 pub const PAST_MS_MAX: u32 = 30_000;
 
+/// Connections of edges that this origin carries to other origins. An edge needs about six for each origin
+/// that it cannot reach. Each holds a descriptor and the HTTP/2 window of one stream.
+pub const DETOURS_MAX: usize = 256;
+
 /// Bytes that wait for an edge which does not read what applications tell its clients.
 pub const APPS_QUEUE: usize = 64 << 20;
 

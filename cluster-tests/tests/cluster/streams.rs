@@ -9,6 +9,7 @@ mod failover;
 mod fidelity;
 mod hostile;
 mod late_viewers;
+mod links;
 mod obs;
 mod pauses;
 mod peers;

@@ -22,6 +22,7 @@ use crate::admin::decisions::Decisions;
 use crate::admin::status::{Status, Witness};
 use crate::cluster::apps::{self, Apps};
 use crate::cluster::link::{LinkSetup, name_check};
+use crate::cluster::origins::{Origins, Problems};
 use crate::cluster::peers::{self, Peers};
 use crate::cluster::replica;
 use crate::cluster::streams::{self, Reachable};
@@ -65,6 +66,7 @@ pub(super) struct Setup {
     pub(super) calls: Calls,
     pub(super) health: Health,
     pub(super) addresses: watch::Receiver<Addresses>,
+    pub(super) origins: Origins,
     pub(super) streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
     pub(super) apps: (Apps, apps::Inbox),
     /// One socket for each shard, or none.
@@ -113,6 +115,7 @@ impl Parts {
             calls,
             health,
             addresses,
+            origins,
             streams: (streams, streams_inbox),
             apps: (apps, apps_inbox),
             rtmfp,
@@ -167,6 +170,7 @@ impl Parts {
             }),
             calls,
             load: reported,
+            origins,
         };
         let threads = Threads::start(
             inboxes,
@@ -207,7 +211,8 @@ impl Parts {
         status.watch_streams(&metrics, config.metrics);
         tasks.spawn(node::task::boxed(status.clone().report_load(load)));
         let condition = health.condition("an origin is reachable");
-        tasks.spawn(node::task::boxed(watch_origins(origins, condition)));
+        let watching = watch_origins(origins, link.origins.problems(), condition, streams.clone());
+        tasks.spawn(node::task::boxed(watching));
 
         let condition = health.condition("no other edge has its name");
         let (addresses, check) = name_check::once_free(link.clone(), addresses, condition);
@@ -402,16 +407,37 @@ pub(super) fn shard_count(config: &Config) -> usize {
     }
 }
 
-/// Keeps a condition of readiness up to date.
-async fn watch_origins(mut reachable: watch::Receiver<Reachable>, condition: Condition) {
+/// Keeps a condition of readiness up to date, and the reason that players are given.
+async fn watch_origins(
+    mut reachable: watch::Receiver<Reachable>,
+    mut problems: watch::Receiver<Problems>,
+    condition: Condition,
+    streams: streams::Handle,
+) {
+    let mut was_linked = false;
     loop {
-        if reachable.borrow_and_update().is_empty() {
-            condition.break_with("none answers");
-        } else {
-            condition.hold();
+        let is_linked = !reachable.borrow_and_update().is_empty();
+        let causes: Vec<String> = {
+            let problems = problems.borrow_and_update();
+            problems
+                .iter()
+                .map(|(at, why)| format!("{at}: {why}"))
+                .collect()
+        };
+        match (is_linked, causes.is_empty()) {
+            (true, _) => condition.hold(),
+            (false, true) => condition.break_with("no origin answers"),
+            (false, false) => {
+                condition.break_with(format!("no origin answers [{}]", causes.join("; ")))
+            }
         }
-        if reachable.changed().await.is_err() {
-            return;
+        was_linked |= is_linked;
+        streams.set_cut_off(was_linked && !is_linked);
+        tokio::select! {
+            changed = reachable.changed() => if changed.is_err() {
+                return;
+            },
+            Ok(()) = problems.changed() => {}
         }
     }
 }

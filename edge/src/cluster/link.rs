@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric::v1::{self, media_client::MediaClient, to_edge, to_origin};
 use model::{EdgeId, Epoch, OriginId, RecordMode, StreamKey};
-use node::failure::Failure;
+use node::failure::{Failure, chain};
 use node::link::{Address, Backoff, Reconnect};
 use node::metrics::Calls;
 use node::resolve::Addresses;
@@ -29,6 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Instrument as _, Level, info, info_span};
 
 pub(crate) use self::uplink::Uplink;
+use crate::cluster::origins::Origins;
 use crate::observe::trace::{SentSample, Spans};
 use crate::runtime::mailbox::Shards;
 
@@ -239,6 +240,8 @@ pub(crate) struct LinkSetup {
     pub(crate) calls: Calls,
     /// The load of the edge.
     pub(crate) load: watch::Receiver<v1::Load>,
+    /// Learns which origin is at which address, and why a link fails.
+    pub(crate) origins: Origins,
 }
 
 /// The receivers of what origins send.
@@ -287,8 +290,12 @@ pub(crate) async fn keep(
     reconnect
         .run(
             candidates,
-            |address| connect(&setup, address),
-            |connection| serve(&setup, connection, &ids, &receivers),
+            |_| async {
+                let connected = connect(&setup, address.clone()).await;
+                connected
+                    .inspect_err(|error| setup.origins.set_problem(&address, Some(chain(&**error))))
+            },
+            |connection| serve(&setup, &address, connection, &ids, &receivers),
         )
         .await;
 }
@@ -310,6 +317,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         body: Some(to_origin::Body::Hello(v1::Hello {
             edge: setup.edge.to_string(),
             incarnation: setup.incarnation,
+            wants_members: true,
         })),
     })
     .await?;
@@ -337,6 +345,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
 /// Passes on commands and messages until the link breaks.
 async fn serve(
     setup: &LinkSetup,
+    address: &Address,
     connection: Connection,
     ids: &AtomicU64,
     receivers: &Receivers,
@@ -353,6 +362,7 @@ async fn serve(
         link: link.clone(),
         origin: origin.clone(),
     })?;
+    let linked = setup.origins.link_up(address, origin.clone());
     let routes = Mutex::new(traffic::Routes::default());
     let ends = traffic::Ends {
         edge: setup.edge.clone(),
@@ -361,8 +371,12 @@ async fn serve(
     let result = tokio::select! {
         result = traffic::write(&mut inbox, &out, &routes, &link, &ends) => result,
         () = report_load(setup.load.clone(), &link) => Ok(()),
-        result = traffic::read(&mut incoming, &routes, &link, &ends, receivers) => result,
+        result = traffic::read(&mut incoming, &routes, &link, &ends, receivers, &setup.origins) => result,
+        () = linked.forgotten() => Ok(()),
     };
+    if let Err(error) = &result {
+        setup.origins.set_problem(address, Some(chain(&**error)));
+    }
     receivers.events.send(LinkEvent::Down { link: id })?;
     result
 }

@@ -13,7 +13,7 @@ mod telemetry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use model::{OriginId, RecordMode, StreamKey};
@@ -38,7 +38,11 @@ pub(crate) type Reachable = BTreeSet<OriginId>;
 pub(crate) struct Handle {
     inbox: mpsc::UnboundedSender<Message>,
     last_output: Arc<AtomicU64>,
+    is_cut_off: Arc<AtomicBool>,
 }
+
+/// What players are told while [`Handle::is_cut_off`]. Addresses and causes are for operators only.
+pub(crate) const CUT_OFF: &str = "this edge cannot reach an origin";
 
 /// A message to the task. See the methods of [`Handle`].
 pub(crate) enum Message {
@@ -113,6 +117,16 @@ impl Handle {
         self.send(Message::Publisher(publication, message));
     }
 
+    /// Whether the edge has lost its links to all origins, and cannot know what is published. Before its
+    /// first link, the gate refuses clients.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+    }
+
     /// Ends the task after all earlier messages.
     pub(crate) fn end(&self) {
         self.send(Message::End);
@@ -146,8 +160,15 @@ impl Drop for Subscription {
 /// A handle, and the receiver for [`Task::new`].
 pub(crate) fn channel() -> (Handle, mpsc::UnboundedReceiver<Message>) {
     let (inbox, receiver) = mpsc::unbounded_channel();
-    let last_output = Arc::default();
-    (Handle { inbox, last_output }, receiver)
+    let (last_output, is_cut_off) = Default::default();
+    (
+        Handle {
+            inbox,
+            last_output,
+            is_cut_off,
+        },
+        receiver,
+    )
 }
 
 /// The task's sources of events.

@@ -134,6 +134,11 @@ impl Readers {
         }
     }
 
+    /// See [`streams::Handle::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.streams.is_cut_off()
+    }
+
     /// How many readers each stream has.
     pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
         let feeds = lock(&self.feeds);

@@ -64,6 +64,11 @@ impl Lives {
         }
     }
 
+    /// See [`streams::Handle::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.streams.is_cut_off()
+    }
+
     /// The stream, which is received from now on; `None` if there are too many.
     pub(crate) fn get(&self, grant: &Grant<Play>) -> Option<Arc<Live>> {
         let key = grant.stream();

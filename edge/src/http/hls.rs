@@ -13,7 +13,7 @@ use model::{StreamKey, VhostName};
 use segment::{Packager, Refusal, Request};
 
 use super::playlist::{self, QUERY};
-use super::refusal::refuse;
+use super::refusal::{absent, refuse};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
@@ -86,6 +86,7 @@ async fn find(lives: &Lives, grant: &Grant<Play>, query: &str, file: &str) -> Re
             playlist::respond(template.into(), segment::suffix(query), CHANGES)
         }
         Ok(segment::Response::Media(data)) => media(data),
+        Err(Refusal::NotPublished) => absent(lives.is_cut_off()),
         Err(refusal) => {
             let status = match refusal {
                 Refusal::Invalid(_) => StatusCode::BAD_REQUEST,

@@ -4,6 +4,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 
 use crate::access::{Cause, Refusal};
+use crate::cluster::streams::CUT_OFF;
 
 /// Why there is no stream, also for pages of other hosts.
 pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
@@ -12,6 +13,14 @@ pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     ];
     (code, headers, format!("{why}\n")).into_response()
+}
+
+/// The response for a stream of which nothing has arrived.
+pub(super) fn absent(is_cut_off: bool) -> Response {
+    match is_cut_off {
+        true => refuse(StatusCode::SERVICE_UNAVAILABLE, CUT_OFF),
+        false => refuse(StatusCode::NOT_FOUND, "the stream is not published"),
+    }
 }
 
 /// The response for a refusal of the gate.

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::connection::{Bypass, Chunks};
-use super::refusal::refuse;
+use super::refusal::{absent, refuse};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
@@ -129,8 +129,11 @@ impl Streams {
             .map_err(|refusal| sender.deny("play", &refusal))?
             .is_err()
         {
-            let absent = refuse(StatusCode::NOT_FOUND, "the stream is not published");
-            return Ok(share(absent, &grant, &sender));
+            return Ok(share(
+                absent(self.web.readers.is_cut_off()),
+                &grant,
+                &sender,
+            ));
         }
         let (alive, ended) = (guest.sign_of_life(), guest.ended());
         let ended = async move { drop(ended.await) };

@@ -30,6 +30,7 @@ enum Carrier {
     // Boxed: the state of a TLS connection is a hundred times the size of a socket.
     TlsClient(Box<client::TlsStream<TcpStream>>),
     TlsServer(Box<server::TlsStream<TcpStream>>),
+    TlsDetour(Box<client::TlsStream<DuplexStream>>),
     Unix(UnixStream),
     Duplex(DuplexStream),
 }
@@ -59,6 +60,10 @@ impl Io {
 
     pub(super) fn tls_client(io: client::TlsStream<TcpStream>) -> Self {
         Self::new(Carrier::TlsClient(Box::new(io)))
+    }
+
+    pub(super) fn tls_detour(io: client::TlsStream<DuplexStream>) -> Self {
+        Self::new(Carrier::TlsDetour(Box::new(io)))
     }
 
     pub(super) const fn unix(io: UnixStream) -> Self {
@@ -102,7 +107,7 @@ impl Io {
             Carrier::Tcp(io) => Some(io),
             Carrier::TlsClient(io) => Some(io.get_ref().0),
             Carrier::TlsServer(io) => Some(io.get_ref().0),
-            Carrier::Unix(_) | Carrier::Duplex(_) => None,
+            Carrier::TlsDetour(_) | Carrier::Unix(_) | Carrier::Duplex(_) => None,
         }
     }
 }
@@ -132,7 +137,7 @@ impl Connected for Io {
                     certificates,
                 }
             }
-            Carrier::Unix(_) | Carrier::Duplex(_) => Peer::default(),
+            Carrier::TlsDetour(_) | Carrier::Unix(_) | Carrier::Duplex(_) => Peer::default(),
         }
     }
 }
@@ -150,6 +155,10 @@ macro_rules! on_carrier {
                 $call
             }
             Carrier::TlsServer($io) => {
+                let $io = Pin::new($io.as_mut());
+                $call
+            }
+            Carrier::TlsDetour($io) => {
                 let $io = Pin::new($io.as_mut());
                 $call
             }
@@ -203,6 +212,7 @@ impl AsyncWrite for Io {
             Carrier::Tcp(io) => io.is_write_vectored(),
             Carrier::TlsClient(io) => io.is_write_vectored(),
             Carrier::TlsServer(io) => io.is_write_vectored(),
+            Carrier::TlsDetour(io) => io.is_write_vectored(),
             Carrier::Unix(io) => io.is_write_vectored(),
             Carrier::Duplex(io) => io.is_write_vectored(),
         }

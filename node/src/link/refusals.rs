@@ -30,9 +30,14 @@ pub fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
 /// Warns if `error` is a [`refusal`]. For callers that otherwise retry silently, since an origin
 /// that is down is no news.
 pub fn warn_if_refused(origin: &Address, error: &(dyn Error + 'static)) {
-    if let Some(reason) = refusal(error)
-        && is_new(origin.to_string(), &reason)
-    {
+    if let Some(reason) = refusal(error) {
+        warn_unreachable(origin, &reason);
+    }
+}
+
+/// Warns that an origin cannot be reached, unless the same was logged recently.
+pub fn warn_unreachable(origin: &Address, reason: &str) {
+    if is_new(origin.to_string(), reason) {
         tracing::warn!(%origin, reason, "cannot connect to origin");
     }
 }

@@ -71,7 +71,7 @@ fn entries_print_as_they_are_read() {
 #[tokio::test]
 async fn a_given_list_is_known_at_once_and_sorted() {
     let list = ["b:2", "a:1", "unix:/run/c", "a:1"].map(entry);
-    let mut known = follow(list, &Settings::default());
+    let mut known = follow(list, &Settings::default(), |_, _| {});
     assert_eq!(
         texts(&known.borrow_and_update()),
         ["a:1", "b:2", "unix:/run/c"]
@@ -93,7 +93,7 @@ async fn a_name_is_looked_up_again_and_only_changes_are_reported() {
     ]);
     let start = Instant::now();
     let list = [entry("dns:origin:4000"), entry("zed:1")];
-    let mut known = follow_with(list, &settings(), look_up);
+    let mut known = follow_with(list, &settings(), look_up, Box::new(|_, _| {}));
     assert_eq!(texts(&known.borrow_and_update()), ["zed:1"]);
     known.changed().await.unwrap();
     assert_eq!(
@@ -125,7 +125,12 @@ async fn a_failed_an_empty_and_a_late_answer_change_nothing_and_are_soon_repeate
             inner(host, port)
         }
     });
-    let mut known = follow_with([entry("dns:origin:4000")], &settings(), look_up);
+    let mut known = follow_with(
+        [entry("dns:origin:4000")],
+        &settings(),
+        look_up,
+        Box::new(|_, _| {}),
+    );
     known.changed().await.unwrap();
     assert_eq!(texts(&known.borrow_and_update()), ["10.0.0.1:4000"]);
     known.changed().await.unwrap();
@@ -141,7 +146,12 @@ async fn a_failed_an_empty_and_a_late_answer_change_nothing_and_are_soon_repeate
 async fn looking_up_ends_with_the_last_receiver() {
     let look_up = answers(&[]);
     let witness = Arc::downgrade(&look_up);
-    let known = follow_with([entry("dns:origin:4000")], &settings(), look_up);
+    let known = follow_with(
+        [entry("dns:origin:4000")],
+        &settings(),
+        look_up,
+        Box::new(|_, _| {}),
+    );
     tokio::task::yield_now().await;
     assert!(witness.upgrade().is_some());
     drop(known);
@@ -152,7 +162,11 @@ async fn looking_up_ends_with_the_last_receiver() {
 
 #[tokio::test]
 async fn the_name_of_this_host_resolves() {
-    let mut known = follow([entry("dns:localhost:4000")], &Settings::default());
+    let mut known = follow(
+        [entry("dns:localhost:4000")],
+        &Settings::default(),
+        |_, _| {},
+    );
     let known = known
         .wait_for(|addresses| !addresses.is_empty())
         .await

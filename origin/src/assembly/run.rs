@@ -100,6 +100,9 @@ impl Origin {
                 Ok(())
             }));
         }
+        let mut reporting = JoinSet::new();
+        let members = service::cluster::report_members(raft.clone(), hub.clone());
+        reporting.spawn(node::task::boxed(members));
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
         let limits = &config.limits;
@@ -116,6 +119,10 @@ impl Origin {
                 recorder.clone(),
             ))
             .add_service(service::peers::Service::server(directory.clone(), limits))
+            .add_service(service::detours::Service::server(
+                raft.clone(),
+                stopped.clone(),
+            ))
             .add_service(service::tunnels::Service::server(stopped.clone(), limits))
             .add_service(service::apps::Service::server(
                 apps.clone(),

@@ -1,6 +1,6 @@
 //! The media links of an origin, with the load that their edges report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -18,6 +18,8 @@ pub struct Links {
     max: usize,
     outboxes: Mutex<BTreeMap<LinkId, Arc<Outbox>>>,
     loads: Mutex<BTreeMap<LinkId, (EdgeId, v1::Load)>>,
+    /// The members of the cluster, and the links that have asked for them. Locked before `outboxes`.
+    members: Mutex<(Option<v1::Members>, BTreeSet<LinkId>)>,
     next: AtomicU64,
 }
 
@@ -27,6 +29,7 @@ impl Links {
             max,
             outboxes: Mutex::new(BTreeMap::new()),
             loads: Mutex::new(BTreeMap::new()),
+            members: Mutex::new((None, BTreeSet::new())),
             next: AtomicU64::new(1),
         }
     }
@@ -53,6 +56,7 @@ impl Links {
     /// Removes a link. Its publications and subscriptions end by
     /// [`Hub::link_lost`](super::Hub::link_lost) and [`Hub::unsubscribe`](super::Hub::unsubscribe).
     pub fn remove(&self, link: LinkId) {
+        lock(&self.members).1.remove(&link);
         lock(&self.loads).remove(&link);
         lock(&self.outboxes).remove(&link);
     }
@@ -79,6 +83,33 @@ impl Links {
     pub fn edges(&self) -> BTreeMap<EdgeId, v1::Load> {
         // An edge that reconnects may have two links for a moment: the newer one counts.
         lock(&self.loads).values().cloned().collect()
+    }
+
+    /// Sends the members on a link, now and at every change.
+    pub fn follow_members(&self, link: LinkId) {
+        let (known, followers) = &mut *lock(&self.members);
+        followers.insert(link);
+        if let Some(members) = known {
+            self.send_members(link, members);
+        }
+    }
+
+    /// Sends the members to the edges, if they have changed.
+    pub fn set_members(&self, members: v1::Members) {
+        let (known, followers) = &mut *lock(&self.members);
+        let is_same = |known: &v1::Members| known.members == members.members;
+        if !known.as_ref().is_some_and(is_same) {
+            for link in &*followers {
+                self.send_members(*link, &members);
+            }
+        }
+        *known = Some(members);
+    }
+
+    fn send_members(&self, link: LinkId, members: &v1::Members) {
+        if let Some(outbox) = lock(&self.outboxes).get(&link) {
+            outbox.push(Body::Members(members.clone()));
+        }
     }
 
     /// Closes all links.

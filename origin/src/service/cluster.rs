@@ -5,12 +5,13 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::cluster_server::{Cluster, ClusterServer};
 use fabric::v1::{
-    AddReply, AddRequest, ClusterStatus, LiveEdge, Member, RemoveReply, RemoveRequest,
-    StatusRequest, TransferReply, TransferRequest,
+    AddReply, AddRequest, ClusterStatus, LiveEdge, Member, MemberAddress, Members, RemoveReply,
+    RemoveRequest, StatusRequest, TransferReply, TransferRequest,
 };
 use model::{NodeId, OriginId};
 use node::link::Address;
@@ -29,6 +30,9 @@ pub(crate) struct Service {
 
 /// Streams in one answer: as many as a person looks through, and some 100 KiB.
 const STREAMS_MAX: usize = 1000;
+
+/// How often the members are compared with those that edges know.
+const MEMBERS_EVERY: Duration = Duration::from_millis(500);
 
 impl Service {
     pub(crate) fn server(raft: RaftHandle, hub: Arc<Hub>) -> ClusterServer<Self> {
@@ -76,6 +80,26 @@ impl Service {
             }
         }
         Ok(())
+    }
+}
+
+/// Keeps the linked edges informed of the members, until the future is dropped.
+pub(crate) async fn report_members(raft: RaftHandle, hub: Arc<Hub>) {
+    loop {
+        if let Ok(status) = raft.status(false).await
+            && !status.blank
+            && !status.removed
+        {
+            let members = status.members.into_iter();
+            let members =
+                members.map(|Member { name, address, .. }| MemberAddress { name, address });
+            hub.links().set_members(Members {
+                cluster: status.cluster,
+                index: status.applied,
+                members: members.collect(),
+            });
+        }
+        tokio::time::sleep(MEMBERS_EVERY).await;
     }
 }
 

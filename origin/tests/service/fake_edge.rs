@@ -128,6 +128,7 @@ impl Edge {
     async fn greet(self, name: &str) -> Self {
         let mut edge = self;
         edge.say(to_origin::Body::Hello(v1::Hello {
+            wants_members: false,
             edge: name.into(),
             incarnation: 1,
         }))

@@ -341,6 +341,7 @@ async fn a_hostile_edge_is_disconnected_with_the_reason_and_others_are_not_affec
 
     let hello = |edge: &str| {
         Body::Hello(v1::Hello {
+            wants_members: false,
             edge: edge.into(),
             incarnation: 1,
         })

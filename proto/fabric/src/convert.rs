@@ -314,6 +314,19 @@ pub fn payload_bytes(frames: &[v1::Frame]) -> usize {
     frames.iter().map(|frame| Bytes::len(&frame.payload)).sum()
 }
 
+impl From<bytes::Bytes> for v1::DetourBytes {
+    fn from(data: bytes::Bytes) -> Self {
+        let origin = String::new();
+        Self { origin, data }
+    }
+}
+
+impl AsRef<[u8]> for v1::DetourBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

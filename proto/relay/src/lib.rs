@@ -14,6 +14,7 @@
 //! * [`Stream`], one per subscribed stream, keeps a backlog and passes on what arrives to its
 //!   [`Output`]s. A shard with RTMP viewers is one output, an HTTP response another.
 //! * [`route`] computes which origin owns a stream.
+//! * [`members`] decides which addresses the edge links to.
 //!
 //! # Driving the machines
 //!
@@ -67,6 +68,7 @@
 
 pub mod limits;
 pub mod link;
+pub mod members;
 pub mod placement;
 pub mod publication;
 pub mod publisher;

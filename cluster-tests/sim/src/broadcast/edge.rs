@@ -186,7 +186,7 @@ impl Edge {
                 }
             }
             ToEdge::Draining(_) => self.placement.handle_draining(link, now),
-            ToEdge::Welcome(_) | ToEdge::Recorded(_) => {}
+            ToEdge::Welcome(_) | ToEdge::Recorded(_) | ToEdge::Members(_) => {}
         }
     }
 

@@ -39,6 +39,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// edges have connected to that origin by then.
 const KNOWN_FOR: Duration = Duration::from_secs(2);
 
+/// How long no origin may answer before that is a warning. Edges and origins often start together.
+const QUIET_START: Duration = Duration::from_secs(1);
+
 /// A list of the origins' addresses that is empty until the name is free, and the task that fills it.
 /// `condition` says why it is empty. The edge's tasks run meanwhile, so that clients get responses.
 pub(crate) fn once_free(
@@ -82,8 +85,9 @@ async fn until_free(
     let mut pause = least;
     let mut refused = None;
     let mut said = false;
+    let quiet_until = Instant::now() + QUIET_START;
     loop {
-        match ask_all(setup, addresses).await {
+        match ask_all(setup, addresses, quiet_until).await {
             Round::Free(known) if refused.is_none() || known >= KNOWN_FOR => break,
             Round::Taken => {
                 pause = least;
@@ -110,26 +114,38 @@ async fn until_free(
     }
 }
 
-async fn ask_all(setup: &LinkSetup, addresses: &watch::Receiver<Addresses>) -> Round {
+async fn ask_all(
+    setup: &LinkSetup,
+    addresses: &watch::Receiver<Addresses>,
+    quiet_until: Instant,
+) -> Round {
     let addresses = addresses.borrow().clone();
     let mut asked: FuturesUnordered<_> = addresses
         .iter()
         .map(|address| async move {
             let asked = tokio::time::timeout(ANSWER_TIME, ask(setup, address)).await;
             let failed = match asked {
-                Ok(Ok(answer)) => return Some(answer),
+                Ok(Ok(answer)) => {
+                    setup.origins.set_problem(address, None);
+                    return Some(answer);
+                }
                 Ok(Err(error)) => {
                     node::link::warn_if_refused(address, &*error);
-                    chain(&*error)
+                    node::link::refusal(&*error).unwrap_or_else(|| chain(&*error))
                 }
                 Err(_) => "no answer in time".to_owned(),
             };
+            if Instant::now() >= quiet_until {
+                node::link::warn_unreachable(address, &failed);
+            }
             debug!(origin = %address, error = failed, "cannot ask whether the name is free");
+            setup.origins.set_problem(address, Some(failed));
             None
         })
         .collect();
     let mut round = Round::Unknown;
-    let late = tokio::time::sleep(ANSWER_TIME);
+    // Without any answer, each request ends by its own timeout and reports that.
+    let late = tokio::time::sleep(ANSWER_TIME * 2);
     tokio::pin!(late);
     loop {
         let answer = tokio::select! {

@@ -20,6 +20,7 @@ use super::subscription::{Debt, Subscription, deliver};
 use super::{
     COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, reason,
 };
+use crate::cluster::origins::Origins;
 use crate::observe::trace::{DeliverySpan, SentSample};
 
 /// What the numbers on this link stand for.
@@ -267,6 +268,7 @@ pub(super) async fn read(
     link: &LinkHandle,
     ends: &Ends,
     receivers: &Receivers,
+    origins: &Origins,
 ) -> Result<(), Failure> {
     while let Some(message) = incoming.message().await? {
         let event = match message.body {
@@ -309,6 +311,10 @@ pub(super) async fn read(
             }
             Some(to_edge::Body::Draining(v1::Draining {})) => {
                 Some(LinkEvent::Draining { link: link.id() })
+            }
+            Some(to_edge::Body::Members(members)) => {
+                origins.handle_members(members);
+                None
             }
             // A second greeting, or a message of a newer origin, which does not depend on it.
             Some(to_edge::Body::Welcome(_)) | None => None,

@@ -204,6 +204,8 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
         ping_interval: PING.0,
         ping_timeout: PING.1,
         connect_timeout: ACCEPT_TIMEOUT,
+        // Any origin will do, and one that could carry a detour is reachable itself.
+        detour: None,
         ..setup.settings.clone()
     };
     let channel = node::link::dial(&address, &settings, setup.tls.as_ref()).await?;
@@ -314,6 +316,7 @@ mod tests {
             tls,
             calls: node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0")),
             load: watch::channel(fabric::v1::Load::default()).1,
+            origins: crate::cluster::origins::Origins::default(),
         }
     }
 

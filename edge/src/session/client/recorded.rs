@@ -17,6 +17,7 @@ use super::requests::describe;
 use super::state::{Role, State};
 use crate::access::{Grant, Play};
 use crate::cluster::library::Found;
+use crate::cluster::streams::CUT_OFF;
 use crate::egress::viewers::{Recorded, Step};
 
 /// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
@@ -120,6 +121,11 @@ impl State {
                         Some(why) => Refusal::Failed {
                             description: why.to_string(),
                         },
+                        None if own.context.settings.ingest.streams.is_cut_off() => {
+                            Refusal::Failed {
+                                description: CUT_OFF.to_owned(),
+                            }
+                        }
                         None => Refusal::StreamNotFound,
                     };
                     phase.fail("nothing is recorded");

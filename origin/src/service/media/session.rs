@@ -150,6 +150,9 @@ impl Session {
         self.send(to_edge::Body::Welcome(v1::Welcome {
             origin: self.id.to_string(),
         }));
+        if hello.wants_members {
+            self.hub.links().follow_members(self.link);
+        }
         if self.hub.is_draining() {
             self.send(to_edge::Body::Draining(v1::Draining {}));
         }
