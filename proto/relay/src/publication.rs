@@ -65,8 +65,9 @@ pub enum ToPlacement {
         /// The number of the next frame.
         next: u64,
     },
-    /// The earlier epoch is complete. The publisher has dropped its uplink, and needs one for the new
-    /// epoch.
+    /// The earlier epoch is complete. The publisher needs an origin for the new one, and then leaves
+    /// the present origin. It completes the earlier epoch again if that link is [`ToPublisher::Detached`]
+    /// before.
     Completed {
         /// The new epoch.
         epoch: Epoch,

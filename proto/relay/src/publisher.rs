@@ -232,8 +232,6 @@ impl<U: Uplink> Publisher<U> {
             // It was asked for before the earlier epoch was complete.
             Stage::Accepted if grant.completes.is_some() && self.feed.completes().is_none() => {
                 uplink.unpublish(Parting::Moved);
-                self.feed.leave(Parting::Moved, now);
-                self.report_completed();
             }
             Stage::Accepted => {
                 if grant.completes != self.feed.completes() {

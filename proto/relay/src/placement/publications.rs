@@ -41,6 +41,8 @@ pub(super) struct Publication<T: Traces> {
     granted: Option<OnLink>,
     /// The origin that was asked to carry it.
     asked: Option<OnLink>,
+    /// The link that the end of the earlier epoch was sent on, until an origin carries the new one.
+    completed_on: Option<LinkId>,
     /// The client was accepted: it sends frames, and the publisher knows its position.
     is_begun: bool,
     /// The publisher was asked for its position.
@@ -110,6 +112,7 @@ impl<T: Traces> Placement<T> {
                 began: None,
                 granted: None,
                 asked: None,
+                completed_on: None,
                 is_begun: false,
                 is_reporting: false,
                 position: None,
@@ -148,14 +151,14 @@ impl<T: Traces> Placement<T> {
                     return;
                 };
                 let (granted, asked) = (entry.granted.take(), entry.asked.take());
-                if entry.claim == Claim::Held(epoch) {
+                entry.completed_on = granted.map(|at| at.link);
+                entry.position = None;
+                if granted.is_some() && entry.claim == Claim::Held(epoch) {
                     entry.is_reporting = false;
                     entry.position = Some(Resume::at(epoch, next));
                 }
-                // In this order, the stream is not vacant between the two epochs at the same origin.
-                self.place(publication, now);
-                self.withdraw(granted, Parting::Moved);
                 self.withdraw(asked, Parting::Moved);
+                self.place(publication, now);
             }
             ToPlacement::Affirm => {
                 let affirm = ToLog::Affirm(publication);
@@ -273,6 +276,7 @@ impl<T: Traces> Placement<T> {
         }
         entry.asked = None;
         entry.granted = Some(at);
+        entry.completed_on = None;
         entry.owner = span;
         entry.is_begun = true;
         if let Some(link) = self.links.get(&at.link) {
@@ -333,8 +337,12 @@ impl<T: Traces> Placement<T> {
     /// A link is down.
     pub(super) fn detach_publications(&mut self, link: LinkId) {
         for (publication, entry) in &mut self.publications {
-            if entry.granted.is_some_and(|at| at.link == link) {
-                entry.granted = None;
+            let is_unconfirmed = entry.completed_on.take_if(|on| *on == link).is_some()
+                && entry.asked.is_none_or(|at| at.link == link);
+            if is_unconfirmed {
+                entry.position = None;
+            }
+            if entry.granted.take_if(|at| at.link == link).is_some() || is_unconfirmed {
                 self.actions.push_back(Action::ToPublisher {
                     publication: *publication,
                     message: ToPublisher::Detached { link },

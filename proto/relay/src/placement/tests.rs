@@ -496,3 +496,15 @@ fn only_the_log_ends_a_publish_that_an_origin_calls_superseded() {
         assert_eq!(edge.notified(), expected);
     }
 }
+
+#[test]
+fn a_publisher_learns_that_the_link_of_its_completed_epoch_broke() {
+    let mut edge = Edge::connected(&["origin-0", "origin-1"]);
+    let link = edge.publish().link;
+    let epoch = Epoch(1);
+    edge.report(ToPlacement::Completed { epoch, next: 2 });
+    assert_eq!(edge.asked().0.link, link);
+    edge.placement.handle_link_down(link, edge.now);
+    assert_eq!(edge.notified(), ToPublisher::Detached { link });
+    assert_eq!(edge.notified(), ToPublisher::ReportPosition);
+}

@@ -18,6 +18,8 @@ pub(super) struct Feed<U: Uplink> {
     next: Position,
     /// Set while the epoch of `next` is being completed.
     successor: Option<Successor>,
+    /// Set from the beginning of the new epoch until an origin carries it.
+    earlier: Option<Earlier<U>>,
     replay: Backlog,
     cursor: Cursor,
     /// Bytes of payload in the replay that are not sent.
@@ -40,6 +42,14 @@ struct Successor {
     since: MediaTime,
 }
 
+/// A completed epoch. Its last frames have arrived when the origin answers the next request on that link.
+struct Earlier<U> {
+    replay: Backlog,
+    uplink: U,
+    /// The number in the new epoch of the first frame that is no repeated configuration.
+    first_new: u64,
+}
+
 struct Attached<U> {
     uplink: U,
     credit: Credit,
@@ -53,6 +63,7 @@ impl<U: Uplink> Feed<U> {
                 seq: 0,
             },
             successor: None,
+            earlier: None,
             replay: replay(),
             cursor: Cursor::join(),
             unsent: 0,
@@ -233,10 +244,20 @@ impl<U: Uplink> Feed<U> {
         if self.attached.take_if(lost).is_some() {
             self.detached_since = Some(now);
         }
+        if self
+            .earlier
+            .as_ref()
+            .is_some_and(|it| it.uplink.link() == link)
+        {
+            self.reopen_earlier();
+        }
     }
 
     /// The origin does not carry the publish any more.
     pub(super) fn end(&mut self, how: Parting) {
+        if let Some(Earlier { uplink, .. }) = self.earlier.take() {
+            uplink.unpublish(how);
+        }
         if let Some(Attached { uplink, .. }) = self.attached.take() {
             uplink.unpublish(how);
         }
@@ -269,6 +290,7 @@ impl<U: Uplink> Feed<U> {
 
     /// The log has granted the name: after a standby, or again.
     pub(super) fn regrant(&mut self, epoch: Epoch, now: Instant) {
+        self.reopen_earlier();
         match self.replay.newest() {
             Some(newest) if self.next.epoch != Epoch::default() => {
                 let since = newest.frame.time;
@@ -288,19 +310,59 @@ impl<U: Uplink> Feed<U> {
     }
 
     /// Begins the new epoch at this time, if an origin has been sent all of the earlier one. Returns
-    /// whether it did. The placement then ends the earlier epoch at that origin.
+    /// whether it did.
     pub(super) fn complete(&mut self, time: MediaTime) -> bool {
-        let is_sent = self.attached.is_some() && self.cursor.lag_frames(&self.replay) == 0;
-        let Some(successor) = self.successor.take_if(|_| is_sent) else {
-            return false;
-        };
-        self.attached = None;
-        self.begin_epoch(successor.epoch, time);
-        true
+        if let Some(Successor { epoch, .. }) = self.successor
+            && self.cursor.lag_frames(&self.replay) == 0
+            && let Some(Attached { uplink, .. }) = self.attached.take()
+        {
+            let replay = self.begin_epoch(epoch, time);
+            let first_new = self.next.seq;
+            self.earlier = Some(Earlier {
+                replay,
+                uplink,
+                first_new,
+            });
+            return true;
+        }
+        false
     }
 
-    /// Replaces the replay with one that has only the configuration in force.
-    fn begin_epoch(&mut self, epoch: Epoch, time: MediaTime) {
+    /// The end of the earlier epoch may not have arrived, so it must be completed again. The frames of the
+    /// new epoch were never sent, and become its continuation.
+    fn reopen_earlier(&mut self) {
+        let Some(Earlier {
+            mut replay,
+            uplink,
+            first_new,
+        }) = self.earlier.take()
+        else {
+            return;
+        };
+        uplink.unpublish(Parting::Moved);
+        let epoch = self.next.epoch;
+        let new = (first_new..self.next.seq).map(|seq| self.replay.get(Position { epoch, seq }));
+        let Some(new) = new.collect::<Option<Vec<_>>>() else {
+            // The replay has dropped some of them.
+            return;
+        };
+        for item in new {
+            let at = replay.append(replay.epoch(), item.frame.clone());
+            self.next = Position {
+                seq: at.seq + 1,
+                ..at
+            };
+            self.successor = Some(Successor {
+                epoch,
+                since: item.frame.time,
+            });
+        }
+        self.replay = replay;
+        self.samples = Marks::new();
+    }
+
+    /// Replaces the replay with one that has only the configuration in force. Returns the old one.
+    fn begin_epoch(&mut self, epoch: Epoch, time: MediaTime) -> Backlog {
         let old = std::mem::replace(&mut self.replay, replay());
         self.successor = None;
         self.samples = Marks::new();
@@ -314,6 +376,7 @@ impl<U: Uplink> Feed<U> {
             self.next.seq = self.replay.append(epoch, frame).seq + 1;
         }
         self.unsent = self.replay.bytes() as u64;
+        old
     }
 
     /// The publish continues as a new one from its newest key frame.

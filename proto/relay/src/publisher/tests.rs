@@ -198,7 +198,29 @@ fn a_new_epoch_begins_at_the_first_segment_boundary_after_the_earlier_one_is_sen
     };
     assert_eq!(actions(&mut publisher), [Action::ToPlacement(completed)]);
     publisher.handle_grant(link.clone(), grant(7, 0, 1000), now);
-    assert_eq!(link.take(), ["Config 0", "Cut 1", "Key 2"]);
+    assert_eq!(link.take(), ["Moved", "Config 0", "Cut 1", "Key 2"]);
+}
+
+#[test]
+fn an_epoch_is_completed_again_if_the_link_breaks_before_the_new_one_is_granted() {
+    let (mut publisher, now) = regranted();
+    let completing = Grant {
+        completes: Some(Epoch(1)),
+        ..grant(7, 0, 1000)
+    };
+    let (broken, next) = (Link::new(2), Link::new(3));
+    publisher.handle_grant(broken.clone(), completing, now);
+    push(&mut publisher, &[Class::Cut, Class::Key]);
+    assert_eq!(publisher.position().epoch, Epoch(7));
+    publisher.handle_placement(
+        ToPublisher::Detached {
+            link: broken.link(),
+        },
+        now,
+    );
+    publisher.handle_grant(next.clone(), completing, now);
+    let all = ["Config 0", "Cut 1", "Key 2", "Delta 3", "Cut 4", "Key 5"];
+    assert_eq!(next.take(), all);
 }
 
 #[test]
