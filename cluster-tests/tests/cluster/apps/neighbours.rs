@@ -175,7 +175,7 @@ fn beside_wild_scripts() -> (Times, Times) {
     let calm = served.connect(0, "calm");
     let live = Live::publish(served.cluster.edges[0].addr, "live", "a", Pace::real());
     let viewer = Viewer::play(served.cluster.edges[1].addr, "live", "a");
-    viewer.until_got(live.sent().last().unwrap());
+    viewer.until_got(&live.newest());
 
     let mut first = 0;
     let mut measure = |when: &str| {
@@ -185,7 +185,7 @@ fn beside_wild_scripts() -> (Times, Times) {
         live.go_on(1);
         let to = Instant::now();
         live.go_on(1);
-        viewer.until_got(live.sent().last().unwrap());
+        viewer.until_got(&live.newest());
         let frames = delays(&live, &viewer, from, to);
         println!("{when}: calls {calls}; frames {frames}");
         (calls, frames)
