@@ -49,6 +49,14 @@ pub(crate) enum Command {
         #[arg(value_name = "NAME|NODE")]
         to: Option<String>,
     },
+    /// Wait until an origin or its disk may be replaced: all origins vote, and all recordings have their copies.
+    Wait {
+        #[command(flatten)]
+        at: OriginArgs,
+        /// Give up after this time, with exit code 3.
+        #[arg(long, value_name = "TIME", default_value = "10m", value_parser = crate::operate::time)]
+        timeout: Duration,
+    },
 }
 
 /// The origin to ask.
@@ -192,7 +200,8 @@ impl Command {
             Self::Status(at)
             | Self::Add { at, .. }
             | Self::Remove { at, .. }
-            | Self::Transfer { at, .. } => &at.origin,
+            | Self::Transfer { at, .. }
+            | Self::Wait { at, .. } => &at.origin,
         }
     }
 }
@@ -245,11 +254,59 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
                 client.transfer(TransferRequest { to }).await?;
                 Ok("asked to hand over\n".to_owned())
             }
+            Command::Wait { at, .. } => wait(at, &mut refused).await,
         }
     };
-    let done = tokio::time::timeout(PATIENCE, work).await;
+    let timeout = match command {
+        Command::Wait { timeout, .. } => *timeout,
+        Command::Status(_)
+        | Command::Add { .. }
+        | Command::Remove { .. }
+        | Command::Transfer { .. } => PATIENCE,
+    };
+    let done = tokio::time::timeout(timeout, work).await;
     let late = || tonic::Status::unavailable("no answer in time");
     done.unwrap_or_else(|_| Err(refused.unwrap_or_else(late)))
+}
+
+/// Polls until the cluster can lose an origin. The origin that is asked may be starting.
+async fn wait(
+    at: &OriginArgs,
+    refused: &mut Option<tonic::Status>,
+) -> Result<String, tonic::Status> {
+    let mut client = at.client(&at.origin)?;
+    loop {
+        let request = StatusRequest {
+            fresh_copies: true,
+            ..StatusRequest::default()
+        };
+        *refused = Some(match client.status(request).await {
+            Ok(status) => match unsettled(status.get_ref()) {
+                Some(why) => tonic::Status::unavailable(why),
+                None => return Ok("ready\n".to_owned()),
+            },
+            Err(why) if node::link::refusal(&why).is_some() => return Err(why),
+            Err(why) => why,
+        });
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+/// Why no origin may be replaced now.
+fn unsettled(status: &ClusterStatus) -> Option<String> {
+    if status.blank || status.removed {
+        return Some(format!("{} is no member of the cluster", status.name));
+    }
+    if status.leader == 0 {
+        return Some("no leader is known".to_owned());
+    }
+    if let Some(learner) = status.members.iter().find(|member| !member.voter) {
+        return Some(format!("{} does not vote yet", learner.name));
+    }
+    match &status.copies {
+        Some(copies) => Some(copies.unsettled.clone()).filter(|why| !why.is_empty()),
+        None => Some(format!("{} runs an earlier release", status.name)),
+    }
 }
 
 /// Removes origins, and retries while there is no leader: the leader may be among them and
@@ -359,7 +416,7 @@ impl OriginArgs {
 /// One line for the origin and one for each member, as `key=value` pairs for programs.
 fn table(status: &ClusterStatus) -> String {
     let mut text = format!(
-        "origin={} node={} leader={} term={} last={} committed={} applied={} digest={}\n",
+        "origin={} node={} leader={} term={} last={} committed={} applied={} digest={}",
         status.name,
         status.node,
         status.leader,
@@ -369,6 +426,10 @@ fn table(status: &ClusterStatus) -> String {
         status.applied,
         status.digest
     );
+    if let Some(copies) = &status.copies {
+        text.push_str(&format!(" missing_copies={}", copies.missing));
+    }
+    text.push('\n');
     if status.blank {
         text.push_str("it does not belong to a cluster yet");
         if !status.waiting.is_empty() {

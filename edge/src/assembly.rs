@@ -27,6 +27,7 @@ use self::sockets::Sockets;
 use crate::access::{AccessError, Gate};
 use crate::admin::status::Operators;
 use crate::cluster::apps::{self, Apps};
+use crate::cluster::leases;
 use crate::cluster::library::{Dialling, Library};
 use crate::cluster::{origins, streams};
 use crate::config::{Config, Exchange, Unusable, load_exchanges};
@@ -297,6 +298,12 @@ impl Edge {
         exchanges_shown.watch(&self.metrics);
         // Members of groups are no viewers of this edge.
         let readers = Readers::new(&self.streams.0, self.config.play.join_age);
+        let dialling = Dialling {
+            settings: self.config.link.clone(),
+            tls: self.link_tls.as_ref().map(|tls| tls.client.clone()),
+            calls: self.calls.clone(),
+        };
+        let leases = leases::start(self.id.to_string(), dialling, self.addresses.clone());
         let parts = Parts::start(parts::Setup {
             id: self.id,
             config: self.config,
@@ -319,6 +326,7 @@ impl Edge {
             server,
             pass,
             places: gate.places().clone(),
+            leases,
             readers,
             ingests: parts.ingests.clone(),
             shown: exchanges_shown.clone(),

@@ -86,6 +86,7 @@ pub mod descriptors;
 pub mod failure;
 pub mod health;
 pub mod http;
+pub mod lease;
 pub mod limits;
 pub mod link;
 pub mod metrics;

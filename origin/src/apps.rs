@@ -7,8 +7,7 @@
 //! ```
 //!
 //! * [`library`] knows which applications there are; [`deployments`] has those that operators have put into the log.
-//! * [`homes`] decides who runs an instance: a slot of a shared object in the log says so, and the origin that writes it
-//!   first has it.
+//! * [`homes`] decides who runs an instance: the origin that holds its lease.
 //! * [`instance`] drives a [`script::Isolate`]; [`host`] answers it.
 //! * [`outside`] has what a script does with streams and with other servers. Streams of this cluster it publishes and plays
 //!   as any client does, through [`pipes`] to an edge.
@@ -60,7 +59,7 @@ use self::pipes::Pipes;
 use self::room::SharedRoom;
 use self::startup::Startup;
 use crate::config;
-use crate::raft::{Leadership, RaftHandle};
+use crate::raft::{Leadership, MemberState, RaftHandle, Update};
 
 /// The applications of this origin. Clones are the same.
 #[derive(Clone)]
@@ -81,12 +80,13 @@ struct Inner {
     watch: UnboundedSender<Watched>,
     /// This origin ends, and begins no instance any more.
     is_ending: watch::Sender<bool>,
+    /// It cannot get a lease, since it has had no majority for some seconds.
+    is_cut_off: watch::Sender<bool>,
     /// Its list of applications is complete; see [`startup`].
     is_known: watch::Sender<bool>,
 }
 
-/// How often the log is looked at for new versions, and how often as long as this origin has not read it.
-const EVERY: Duration = Duration::from_secs(2);
+/// How often the log is looked at as long as this origin has not read it.
 const AT_FIRST: Duration = Duration::from_millis(50);
 
 /// Does not keep the applications.
@@ -101,6 +101,9 @@ impl WeakApps {
 /// Follows what is deployed.
 async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
     let mut startup = Some(Startup::default());
+    let Some(mut updates) = apps.upgrade().map(|apps| apps.0.raft.updates()) else {
+        return;
+    };
     while let Some(apps) = apps.upgrade() {
         let leadership = *lead.borrow_and_update();
         let (mut is_complete, mut is_blank) = (false, false);
@@ -116,15 +119,15 @@ async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
             info!("the list of applications is complete");
             apps.0.is_known.send_replace(true);
         }
+        let is_cut_off = leadership.state == MemberState::Behind && leadership.leader.is_none();
+        let set = |known: &mut bool| std::mem::replace(known, is_cut_off) != is_cut_off;
+        apps.0.is_cut_off.send_if_modified(set);
         drop(apps);
-        let pause = if has_looked && startup.is_none() {
-            EVERY
-        } else {
-            AT_FIRST
-        };
+        let deployed = async { while let Update::Row(_) = updates.next().await {} };
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            Ok(()) = lead.changed() => {}
+            () = tokio::time::sleep(AT_FIRST), if !has_looked || startup.is_some() => {}
+            () = deployed => {}
+            changed = lead.changed() => if changed.is_err() { return },
         }
     }
 }
@@ -152,6 +155,7 @@ impl Apps {
             journal: Journal::default(),
             watch,
             is_ending: watch::Sender::default(),
+            is_cut_off: watch::Sender::default(),
             is_known: watch::Sender::default(),
         }));
         node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0)), lead));
@@ -227,6 +231,16 @@ impl Apps {
     /// Whether this origin begins no instance any more.
     pub(crate) fn ending(&self) -> watch::Receiver<bool> {
         self.0.is_ending.subscribe()
+    }
+
+    /// Whether it cannot begin an instance for lack of a majority.
+    pub(crate) fn cut_off(&self) -> watch::Receiver<bool> {
+        self.0.is_cut_off.subscribe()
+    }
+
+    /// After [`Self::stop`]: resolves when other origins can begin the instances.
+    pub(crate) async fn until_released(&self) {
+        self.0.homes.leases.until_released().await;
     }
 
     fn instances(&self) -> MutexGuard<'_, HashMap<AppInstance, Inbox>> {

@@ -275,6 +275,18 @@ pub(crate) fn of_apps(metrics: &Metrics, apps: Apps) {
     });
 }
 
+/// Metrics of the copies of recordings.
+pub(crate) fn of_copies(metrics: &Metrics, repair: crate::recorder::Repair) {
+    let missing = metrics.gauge(
+        "selvage_recording_copies_missing",
+        "Copies of recording segments that this origin has yet to make, at other origins or in the object store.",
+    );
+    metrics.on_scrape(move || {
+        missing.set(level(repair.health().missing));
+        std::future::ready(())
+    });
+}
+
 /// Metrics of the directory of peers.
 pub(crate) fn of_directory(metrics: &Metrics, directory: SharedDirectory) {
     let shown = metrics.counters(

@@ -26,6 +26,7 @@ mod queue;
 mod record;
 mod removal;
 mod report;
+mod tables;
 mod traces;
 
 use std::collections::BTreeMap;
@@ -48,6 +49,7 @@ pub(crate) use founding::{Discovery, ask};
 pub(crate) use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
 pub(crate) use peers::{AddressBook, Connector};
 pub(crate) use queue::{Queue, QueueEnd};
+pub(crate) use tables::{Update, enable, not_enabled};
 
 /// Inputs queued for the driver. Each is a batch, and senders wait for room.
 const INPUTS: usize = 256;
@@ -316,6 +318,7 @@ impl RaftTask {
             lead: self.lead.clone(),
             edges: BTreeMap::new(),
             changes: changes::Changes::new(node, raft.cluster()),
+            questions: tables::Questions::default(),
             foreign_folder_logged: false,
             lost: None,
             outdated_leader: None,

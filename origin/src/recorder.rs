@@ -3,13 +3,15 @@
 //! ```text
 //!   publish ─▶ Recorder::begin ─▶ a subscription
 //!   reading: twice a second, streams ─▶ pieces ─▶ storing: files ─▶ copying: other origins
-//!                                                                └▶ uploading: an object store
+//!                                                                ├▶ uploading: an object store
+//!                                                                └▶ catalog: the log ◀─▶ repair
 //! ```
 //!
 //! The origin that carries a publish records it. After its loss the next one gets what the publisher's edge has kept,
 //! begins with the piece that was being made, and makes the same pieces from there on.
 
 mod bucket;
+pub(crate) mod catalog;
 mod copying;
 mod elsewhere;
 mod files;
@@ -17,6 +19,8 @@ mod folder;
 mod notices;
 mod orders;
 mod reading;
+mod repair;
+mod stores;
 mod storing;
 mod uploading;
 
@@ -32,11 +36,14 @@ use bytes::Bytes;
 use fabric::v1::recorded::State;
 use media::Cursor;
 use model::{Epoch, RecordMode, StreamKey};
-use recording::{Finished, Piece};
+use recording::{Finished, Piece, Session};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tonic::Status;
 use tracing::{info, warn};
 
-pub(crate) use self::bucket::Bucket;
+pub(crate) use self::bucket::{Age, Bucket, Problem};
+use self::catalog::Note;
 use self::copying::Copying;
 pub(crate) use self::elsewhere::Elsewhere;
 use self::files::{Files, News};
@@ -45,18 +52,22 @@ use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
 pub(crate) use self::orders::{Order, from_wire, to_wire};
 use self::reading::Reader;
+pub(crate) use self::repair::{Repair, stream_named};
+use self::stores::Stores;
 use self::storing::{Storing, Told};
 use self::uploading::Uploading;
-pub(crate) use self::uploading::plain;
 use crate::config::{Config, Rules};
 use crate::films::Films;
 use crate::hub::Hub;
-use crate::limits::PAST_MS_MAX;
-use crate::raft::RaftHandle;
+use crate::limits::{NOTES_MAX, PAST_MS_MAX};
+use crate::raft::{Leadership, RaftHandle, Update};
 use crate::stream::{OnLink, Output, OutputId, SharedStream, SubscribeRequest, SubscriberId};
 
 /// How long the last pieces may take to be written.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long they may take to be copied, and noted in the catalog.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the newest piece of a recording is shown after an edge has asked for it.
 const FOLLOWED_TIME: Duration = Duration::from_secs(5);
@@ -76,8 +87,11 @@ pub(crate) struct Recorder {
     sending: Arc<Mutex<Option<Sending>>>,
     /// Writes files for people.
     files: Arc<Mutex<Option<JoinHandle<()>>>>,
-    /// Exchanges orders with other origins.
-    exchange: Arc<Mutex<JoinSet<()>>>,
+    repair: Repair,
+    /// The repair, and the follower of commands.
+    tasks: Arc<Mutex<JoinSet<()>>>,
+    /// These end when they have copied and noted the last segment.
+    finishing: Arc<Mutex<Vec<tokio::task::JoinHandle<()>>>>,
 }
 
 /// The object store, and what moves pieces to it.
@@ -96,6 +110,7 @@ struct Shared {
     on_request: bool,
     rules: Arc<Rules>,
     orders: Orders,
+    notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
     ready: Mutex<Ready>,
@@ -129,17 +144,39 @@ struct Ready {
 
 impl Recorder {
     /// Starts the threads. Files are written when there is something to record.
-    pub(crate) fn start(config: &Config, hub: &Arc<Hub>, raft: &RaftHandle) -> io::Result<Self> {
+    pub(crate) fn start(
+        config: &Config,
+        hub: &Arc<Hub>,
+        raft: &RaftHandle,
+        lead: &watch::Receiver<Leadership>,
+    ) -> io::Result<Self> {
         let folder = Folder::new(config.recordings());
-        let remote = match &config.record.store {
-            None => None,
-            Some(address) => {
-                let bucket = Arc::new(Bucket::open(address).map_err(plain)?);
-                let uploading = Uploading::start(folder.clone(), bucket.clone());
-                let uploading = Arc::new(uploading);
-                Some(Remote { bucket, uploading })
-            }
-        };
+        let bucket = config.record.store.as_deref().map(Bucket::open);
+        let bucket = bucket.transpose().map_err(bucket::plain)?.map(Arc::new);
+        // They were validated.
+        let rules = Arc::new(config.record.rules().unwrap_or_default());
+        let stores = Stores::new(raft.clone());
+        let repair = Repair::new(repair::Setup {
+            raft: raft.clone(),
+            lead: lead.clone(),
+            stores: stores.clone(),
+            folder: folder.clone(),
+            bucket: bucket.clone(),
+            rules: rules.clone(),
+            copies: config.record.copies,
+            after: config.record.repair_after,
+        });
+        let remote = bucket.map(|bucket| {
+            let uploading =
+                Uploading::start(raft.clone(), folder.clone(), bucket.clone(), repair.clone());
+            let uploading = Arc::new(uploading);
+            Remote { bucket, uploading }
+        });
+        let (notes, queue) = mpsc::channel(NOTES_MAX);
+        let checking = repair.clone();
+        let noting = node::task::spawn(catalog::write_notes(raft.clone(), queue, move |key| {
+            checking.check(key)
+        }));
         // Pieces are safe in the store.
         let copies = config.record.copies;
         let copies = copies.or(remote.as_ref().map(|_| NonZeroU64::MIN));
@@ -148,14 +185,14 @@ impl Recorder {
             Elsewhere::new(raft.clone()),
         )
         .map_err(io::Error::other)?;
-        // They were validated.
-        let rules = Arc::new(config.record.rules().unwrap_or_default());
+        let (copying, copier) = Copying::start(copies, stores, repair.clone());
         let shared = Arc::new(Shared {
             notices: Mutex::new(Some(notices.clone())),
             output: hub.links().number_output(),
             on_request: config.record.on_request,
             rules: rules.clone(),
-            orders: Orders::open(config.folder().join("record-orders"))?,
+            orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
+            notes: notes.downgrade(),
             registry: Mutex::default(),
             ready: Mutex::default(),
             last: AtomicU32::new(0),
@@ -172,7 +209,9 @@ impl Recorder {
             files,
             shared: shared.clone(),
             hub: hub.clone(),
-            copying: Copying::start(copies, raft.clone()),
+            copying,
+            notes,
+            repair: repair.clone(),
             remote: remote.clone(),
         };
         let (storing, writer) = Storing::start(folder.clone(), config.record.clone(), rules, told)?;
@@ -193,22 +232,19 @@ impl Recorder {
             threads: Arc::new(Mutex::new(vec![thread, writer])),
             sending: Arc::new(Mutex::new(Some(sending))),
             files: Arc::new(Mutex::new(writer_of_files)),
-            exchange: Arc::default(),
+            repair,
+            tasks: Arc::default(),
+            finishing: Arc::new(Mutex::new(vec![copier, noting])),
         };
-        let (known, recorder, hub) = (this.shared.clone(), this.clone(), hub.clone());
-        let exchange = orders::exchange(
-            raft.clone(),
-            move || known.orders.all(),
-            async move |theirs| {
-                let (recorder, hub) = (recorder.clone(), hub.clone());
-                let learned = node::task::spawn_blocking(move || recorder.order(&hub, theirs));
-                if let Ok(Err(error)) = learned.await {
-                    orders::complain(&error);
-                }
-            },
-        );
-        lock(&this.exchange).spawn(node::task::boxed(exchange));
+        let follow = this.clone().follow_orders(hub.clone(), raft.clone());
+        lock(&this.tasks).spawn(node::task::boxed(follow));
+        this.repair.run(&mut lock(&this.tasks));
         Ok(this)
+    }
+
+    /// Keeps the stores and the catalog equal.
+    pub(crate) const fn repair(&self) -> &Repair {
+        &self.repair
     }
 
     /// The files.
@@ -222,23 +258,79 @@ impl Recorder {
     }
 
     /// The object store, if there is one.
-    pub(crate) fn bucket(&self) -> Option<&Bucket> {
-        self.remote.as_ref().map(|remote| &*remote.bucket)
+    pub(crate) fn bucket(&self) -> Option<&Arc<Bucket>> {
+        self.remote.as_ref().map(|remote| &remote.bucket)
     }
 
-    /// Follows orders of operators about single streams.
-    pub(crate) fn order(&self, hub: &Hub, orders: Vec<(StreamKey, Order)>) -> io::Result<()> {
-        for key in self.shared.orders.merge(orders)? {
-            let wanted = self.shared.orders.about(&key);
-            info!(stream = %key, record = wanted, "an operator says whether it is recorded");
-            let publication = hub.publication(&key);
-            match (wanted, publication) {
-                (Some(true), Some((by, epoch))) => self.begin(hub, &key, epoch, by, None),
-                (Some(false), _) => self.shared.stop(hub, &key),
-                (Some(true) | None, _) => {}
-            }
+    /// Stores and follows commands about single streams.
+    pub(crate) async fn order(
+        &self,
+        hub: &Hub,
+        orders: &[(StreamKey, Order)],
+    ) -> Result<(), Status> {
+        self.shared.orders.merge(orders).await?;
+        for (key, _) in orders {
+            self.follow_order(hub, key);
         }
         Ok(())
+    }
+
+    fn follow_order(&self, hub: &Hub, key: &StreamKey) {
+        match (self.shared.orders.about(key), hub.publication(key)) {
+            (Some(true), Some((by, epoch))) if !self.records(key) => {
+                info!(stream = %key, "a command starts the recording");
+                self.begin(hub, key, epoch, by, None);
+            }
+            (Some(false), _) if self.records(key) => {
+                info!(stream = %key, "a command stops the recording");
+                self.shared.stop(hub, key);
+            }
+            _ => {}
+        }
+    }
+
+    /// Follows the commands that other origins have stored.
+    async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
+        let mut updates = raft.updates();
+        let mut update = Update::All;
+        loop {
+            match update {
+                Update::Row(path) => {
+                    if let Some(key) = path.key::<Order>().and_then(stream_named) {
+                        self.follow_order(&hub, &key);
+                    }
+                }
+                Update::All => {
+                    // The file counts until the table has its commands.
+                    while self.shared.orders.migrate().await.is_err() {
+                        tokio::time::sleep(STOP_TIMEOUT).await;
+                    }
+                    for (key, _) in self.orders() {
+                        self.follow_order(&hub, &key);
+                    }
+                }
+                Update::Deployments => {}
+            }
+            update = updates.next().await;
+        }
+    }
+
+    /// As [`Self::begin`], for a publish that viewers have seen as one stream since the epoch `began`; 0 stands for any.
+    pub(crate) fn begin_publish(
+        &self,
+        hub: &Hub,
+        (key, epoch, began): (&StreamKey, Epoch, Epoch),
+        by: OnLink,
+        wanted: Option<RecordMode>,
+    ) {
+        let session = wanted.map(|wanted| Session::of(wanted, epoch, began));
+        self.begin(hub, key, epoch, by, session.map(|session| session.mode));
+        if let Some(began) = session.and_then(|session| session.replaces)
+            && self.records(key)
+            && let Some(notes) = self.shared.notes.upgrade()
+        {
+            let _ = notes.try_send((key.clone(), Note::Replaced(began)));
+        }
     }
 
     /// All orders of operators.
@@ -248,7 +340,7 @@ impl Recorder {
 
     /// This origin carries a publish from now on. Records it if its publisher wants that, the configuration, or an
     /// operator.
-    pub(crate) fn begin(
+    fn begin(
         &self,
         hub: &Hub,
         key: &StreamKey,
@@ -317,9 +409,15 @@ impl Recorder {
         shared.wake_reader();
     }
 
-    /// Stores a piece that another origin has made.
-    pub(crate) fn keep_copy(&self, key: &StreamKey, piece: &Piece, file: Bytes) -> io::Result<()> {
-        if self.folder.free()? < self.keep_free.saturating_add(piece.bytes) {
+    /// Stores a piece that another origin has made. A repair leaves room for new recordings.
+    pub(crate) fn keep_copy(
+        &self,
+        (key, piece): (&StreamKey, &Piece),
+        file: Bytes,
+        is_repair: bool,
+    ) -> io::Result<()> {
+        let keep_free = self.keep_free.saturating_mul(1 + u64::from(is_repair));
+        if self.folder.free()? < keep_free.saturating_add(piece.bytes) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.folder.put(key, piece, &[file])?;
@@ -359,7 +457,7 @@ impl Recorder {
 
     /// Writes what there is, and ends.
     pub(crate) async fn stop(self) {
-        std::mem::take(&mut *lock(&self.exchange));
+        std::mem::take(&mut *lock(&self.tasks));
         self.shared.is_over.store(true, Ordering::Relaxed);
         self.shared.wake_reader();
         let threads = std::mem::take(&mut *lock(&self.threads));
@@ -371,6 +469,10 @@ impl Recorder {
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
             warn!("the disk is too slow: the last seconds of recordings are lost");
         }
+        let finishing = std::mem::take(&mut *lock(&self.finishing));
+        let finished = futures_util::future::join_all(finishing);
+        // The repair makes up for what is left.
+        let _ = tokio::time::timeout(FINISH_TIMEOUT, finished).await;
         let files = lock(&self.files).take();
         if let Some(thread) = files {
             let ended = node::task::spawn_blocking(move || thread.join());
@@ -535,6 +637,8 @@ struct Teller {
     hub: Arc<Hub>,
     files: Files,
     copying: Copying,
+    notes: mpsc::Sender<(StreamKey, Note)>,
+    repair: Repair,
     remote: Option<Remote>,
 }
 
@@ -551,6 +655,13 @@ impl Told for Teller {
         let piece = finished.piece;
         self.files.push(key, || News::Stored(key.clone(), piece));
         self.copying.push(key, finished);
+        if self
+            .notes
+            .try_send((key.clone(), Note::Stored(piece)))
+            .is_err()
+        {
+            self.repair.check(key);
+        }
         if let Some(remote) = &self.remote {
             remote.uploading.wake();
         }
@@ -563,6 +674,10 @@ impl Told for Teller {
 
     fn state(&self, key: &StreamKey, state: State) {
         self.shared.tell(&self.hub, key, state);
+    }
+
+    fn evicted(&self, piece: &Piece) {
+        self.repair.note_evicted(piece.wall_ms);
     }
 }
 

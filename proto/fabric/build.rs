@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "fabric/v1/access.proto",
             "fabric/v1/recordings.proto",
             "fabric/v1/apps.proto",
+            "fabric/v1/leases.proto",
         ],
         ["proto"],
     )?;

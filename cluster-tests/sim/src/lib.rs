@@ -45,6 +45,11 @@
 //! clocks are wrong. A file name must have one content everywhere, and playlists must go on. The module `hls` has
 //! the rules.
 //!
+//! # Leases and recordings
+//!
+//! The same faults, and lost disks. A lease must have at most one holder; a recording must have every frame once and in
+//! order, stay deleted, and get its copies back. The module `durable` has the rules.
+//!
 //! ```text
 //! cargo test -p selvage-sim                                    200 seeds, with few faults
 //! cargo run --release -p selvage-sim -- --seeds 10000          many seeds, with more faults
@@ -67,6 +72,7 @@ mod client;
 mod clock;
 mod dice;
 mod disk;
+mod durable;
 mod hls;
 mod locks;
 mod net;
@@ -78,6 +84,7 @@ use std::time::Duration;
 
 pub use client::Tally;
 pub use dice::Dice;
+pub use durable::Durable;
 pub use world::World;
 
 /// What is simulated.
@@ -111,6 +118,8 @@ pub enum Worlds {
     Broadcast,
     /// Only HLS.
     Hls,
+    /// Only leases and recordings.
+    Durable,
 }
 
 impl std::str::FromStr for Worlds {
@@ -122,8 +131,9 @@ impl std::str::FromStr for Worlds {
             "ledger" => Ok(Self::Ledger),
             "broadcast" => Ok(Self::Broadcast),
             "hls" => Ok(Self::Hls),
+            "durable" => Ok(Self::Durable),
             other => Err(format!(
-                "unknown world {other:?}: use all, ledger, broadcast or hls"
+                "unknown world {other:?}: use all, ledger, broadcast, hls or durable"
             )),
         }
     }
@@ -189,6 +199,8 @@ pub struct Report {
     pub frames: u64,
     /// Files of HLS that players downloaded.
     pub hls_files: u64,
+    /// Leases and recordings.
+    pub durable: Durable,
     /// A hash of all events: the same for the same seed.
     pub fingerprint: u64,
 }
@@ -220,6 +232,13 @@ pub fn run(options: Options) -> Result<Report, String> {
         })?;
         report.hls_files = counts.files;
         report.fingerprint ^= counts.fingerprint;
+    }
+    if matches!(options.worlds, Worlds::All | Worlds::Durable) {
+        let counts = durable::run(options.seed, options.trouble, options.trace);
+        report.durable = counts.map_err(|error| {
+            let again = again(options, "durable");
+            format!("seed {} (durable), at {error} -- {again}", options.seed)
+        })?;
     }
     Ok(report)
 }
@@ -270,6 +289,7 @@ impl Report {
         self.moves += other.moves;
         self.frames += other.frames;
         self.hls_files += other.hls_files;
+        self.durable.add(&other.durable);
         self.fingerprint ^= other.fingerprint;
     }
 }

@@ -95,7 +95,12 @@ impl Locks {
                         ));
                     }
                 }
-                Effect::Answer { .. } | Effect::Claim(_) | Effect::Edge(_) | Effect::Access(_) => {}
+                Effect::Answer { .. }
+                | Effect::Claim(_)
+                | Effect::Edge(_)
+                | Effect::Access(_)
+                | Effect::Tables(_)
+                | Effect::Lease(_) => {}
             }
             before = Some(effect);
         }

@@ -160,6 +160,8 @@ impl Truth {
             | Effect::Claim(claim::Effect::Challenge { .. } | claim::Effect::Decided { .. })
             | Effect::Edge(_)
             | Effect::Access(_)
+            | Effect::Tables(_)
+            | Effect::Lease(_)
             | Effect::Object(object::Effect::Locked { .. } | object::Effect::Unlocked { .. }) => {}
         }
         Ok(())

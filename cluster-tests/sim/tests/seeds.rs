@@ -37,6 +37,15 @@ fn two_hundred_seeds_break_no_rule() {
     // The rules say nothing if the runs lack what they are about.
     let total = total.into_inner().unwrap();
     let happened = [total.tally.accepted, total.kills, total.frames, total.moves];
+    let it = total.durable;
+    let durable = [
+        it.takeovers,
+        it.fenced,
+        it.recorded,
+        it.deletions,
+        it.repaired,
+    ];
+    assert!(durable.iter().all(|count| *count > 0), "{total:?}");
     assert!(total.hls_files > 0, "{total:?}");
     assert!(happened.iter().all(|count| *count > 0), "{total:?}");
 }

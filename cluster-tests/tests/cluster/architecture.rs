@@ -27,7 +27,10 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["model"]),
     ("segment", &["flv", "media", "model"]),
-    ("recording", &["amf", "flv", "media", "model", "segment"]),
+    (
+        "recording",
+        &["amf", "flv", "ledger", "media", "model", "segment"],
+    ),
     ("ledger", &["model"]),
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
@@ -35,7 +38,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
     // Processes. `node` has what they share, and no protocol.
-    ("node", &["model"]),
+    ("node", &["ledger", "model"]),
     ("script", &["amf"]),
     (
         "client",
@@ -120,6 +123,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "model",
             "node",
             "origin",
+            "recording",
             "relay",
             "segment",
         ],

@@ -4,18 +4,17 @@
 //! kept in memory for others. All of that happens in a thread of its own: live streams do not wait for recordings.
 
 mod files;
+mod listing;
 mod operators;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::BytesMut;
+use fabric::v1::PieceQuery;
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::{PieceQuery, RecordingQuery};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use model::StreamKey;
 use node::link::Address;
 use node::metrics::{Calls, Timed};
@@ -32,15 +31,13 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tracing::{debug, warn};
 
+use self::listing::Listing;
 use crate::limits::{FILES_BYTES, FILES_INDEXED, PIECES_BYTES, RECORDINGS_KNOWN};
 
-/// How long other origins may take after the first has answered.
-const OTHERS_PATIENCE: Duration = Duration::from_millis(250);
-
-/// How long the first may take.
+/// How long an origin may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long a film may be read by an origin before it can be played: a large FLV file takes some seconds.
+/// How long an origin may read a film, or list an object store, before it can be played.
 const PREPARING_PATIENCE: Duration = Duration::from_secs(20);
 
 /// How often the origin is asked meanwhile.
@@ -52,14 +49,8 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 /// For how long an answer counts for others who ask.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// A refresh asks for pieces that began up to this long before the newest known one, in milliseconds. Copies may arrive late.
-const LATE_MS: u64 = 60_000;
-
 /// How often origins are asked for all pieces. Files may have been removed or added.
 const WHOLE_EVERY: Duration = Duration::from_secs(60);
-
-/// After a publish ends, its last piece may take this long to be written, in milliseconds.
-const WRITTEN_MS: u64 = 3_000;
 
 /// A recording, as the origins know it now.
 #[derive(Clone, Debug, Default)]
@@ -74,15 +65,26 @@ pub(crate) struct Found {
     pub(crate) is_recorded: bool,
     /// More pieces will follow.
     pub(crate) is_growing: bool,
-    /// There is a film of this name that cannot be played, and why.
+    /// There is a film or recording of this name that cannot be played, and why. The timeline is empty then.
     pub(crate) unplayable: Option<Arc<str>>,
-    /// There is a film of this name that an origin still reads.
-    is_preparing: bool,
+    /// The reason is a failure, and a later request may succeed.
+    pub(crate) is_unavailable: bool,
+}
+
+/// Why a piece cannot be loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Missing {
+    /// No origin has it, or it is damaged.
+    Gone,
+    /// An origin that may have it does not answer.
+    Origin,
+    /// The object store fails.
+    Store,
 }
 
 /// What is known of a recording.
 struct Known {
-    found: Found,
+    listing: Listing,
     /// With what there is of the piece that is being made.
     follows: bool,
     at: Instant,
@@ -91,6 +93,7 @@ struct Known {
 }
 
 /// How origins are reached.
+#[derive(Clone)]
 pub(crate) struct Dialling {
     pub(crate) settings: node::link::Settings,
     pub(crate) tls: Option<node::link::ClientTls>,
@@ -217,55 +220,63 @@ impl Library {
             && known.at.elapsed() < FRESH
             && (known.follows || !follows)
         {
-            return known.found.clone();
+            return known.listing.found.clone();
         }
         let whole_at = known.as_ref().and_then(|known| known.whole_at);
         let whole_at = whole_at.filter(|at| at.elapsed() < WHOLE_EVERY);
-        let before = known.as_ref().filter(|_| whole_at.is_some());
-        let before = before.map(|known| known.found.timeline.clone());
+        let mut before = known.as_ref().map(|known| known.listing.clone());
         let until = Instant::now() + PREPARING_PATIENCE;
-        let (found, is_complete) = loop {
+        let listing = loop {
             let asked = self.run({
-                let (library, key, before) = (self.clone(), key.clone(), before.clone());
-                async move { library.ask_all(&key, before, follows).await }
+                let (library, key, before) = (self.clone(), key.clone(), before.take());
+                let is_whole = whole_at.is_none();
+                async move { library.ask_all(&key, before, is_whole, follows).await }
             });
-            let (found, is_complete) = asked.await.unwrap_or_default();
-            let is_ready = !found.timeline.entries().is_empty() || !found.is_preparing;
-            if is_ready || Instant::now() >= until {
-                break (found, is_complete);
+            let listing = asked.await.unwrap_or_default();
+            if !listing.is_preparing || Instant::now() >= until {
+                break listing;
             }
             tokio::time::sleep(PREPARING_AGAIN).await;
         };
-        let now = Instant::now();
+        let (now, found) = (Instant::now(), listing.found.clone());
         *known = Some(Known {
-            found: found.clone(),
             follows,
             at: now,
-            whole_at: is_complete.then(|| whole_at.unwrap_or(now)),
+            whole_at: listing.is_complete.then(|| whole_at.unwrap_or(now)),
+            listing,
         });
         found
     }
 
-    /// The content of a piece; `None` if no origin has it, or it is damaged.
-    pub(crate) async fn load(&self, key: &StreamKey, piece: &Piece) -> Option<Arc<Content>> {
+    /// The content of a piece.
+    pub(crate) async fn load(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+    ) -> Result<Arc<Content>, Missing> {
         let load = async {
             let (library, key, piece) = (self.clone(), key.clone(), *piece);
             let loaded = self.run(async move {
                 let read = |file| Content::read(&piece, file);
                 library.fetch(&key, &piece, read).await
             });
-            loaded.await.flatten().map(Arc::new).ok_or(())
+            loaded.await.unwrap_or(Err(Missing::Origin)).map(Arc::new)
         };
         let pieces = &self.0.pieces;
         let place = (key.clone(), *piece);
-        pieces.get_or_insert_async(&place, load).await.ok()
+        pieces.get_or_insert_async(&place, load).await
     }
 
     /// The content of a piece that was the newest one for a while: a longer one may have taken its place.
-    pub(crate) async fn load_part(&self, key: &StreamKey, piece: &Piece) -> Option<Arc<Content>> {
-        if let Some(content) = self.load(key, piece).await {
-            return Some(content);
-        }
+    pub(crate) async fn load_part(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+    ) -> Result<Arc<Content>, Missing> {
+        let missing = match self.load(key, piece).await {
+            Ok(content) => return Ok(content),
+            Err(missing) => missing,
+        };
         let found = self.find(key).await;
         let has_all = |longer: &Piece| {
             let frames = longer.first..=longer.next;
@@ -274,8 +285,9 @@ impl Library {
                 && frames.contains(&piece.next)
         };
         let mut pieces = found.timeline.entries().iter().map(|entry| entry.piece);
-        let content = self.load(key, &pieces.find(has_all)?).await?;
-        Some(Arc::new(content.until(piece.next)))
+        let longer = pieces.find(|other| other != piece && has_all(other));
+        let content = self.load(key, &longer.ok_or(missing)?).await?;
+        Ok(Arc::new(content.until(piece.next)))
     }
 
     /// Runs something in the library's thread. `None` if it ends.
@@ -330,78 +342,16 @@ impl Library {
         clients.collect()
     }
 
-    /// The recording, and whether all origins have answered. If it is known, they are asked for what is new.
-    async fn ask_all(
-        &self,
-        key: &StreamKey,
-        before: Option<Arc<Timeline>>,
-        follows: bool,
-    ) -> (Found, bool) {
-        let before = before.map(|timeline| {
-            let pieces = timeline.entries().iter().map(|entry| entry.piece);
-            pieces.collect::<Vec<_>>()
-        });
-        let newest = before.iter().flatten().map(|piece| piece.wall_ms).max();
-        let since_ms = newest.unwrap_or_default().saturating_sub(LATE_MS);
-        let asked = self.origins(key).into_iter();
-        let asked = asked.map(|origin| list(origin, key, since_ms, follows));
-        let mut answers: FuturesUnordered<_> = asked.collect();
-        let mut until = Instant::now() + PATIENCE;
-        let (mut pieces, mut found) = (Vec::new(), Found::default());
-        let mut missing = answers.len();
-        let mut oldest_ms = u64::MAX;
-        let mut newest_piece = None;
-        while let Ok(Some(answer)) = tokio::time::timeout_at(until, answers.next()).await {
-            match answer {
-                Ok(answer) => {
-                    pieces.extend(answer.pieces);
-                    newest_piece = newest_piece.max(answer.newest);
-                    found.is_live |= answer.is_live;
-                    found.is_recorded |= answer.is_recorded;
-                    found.is_preparing |= answer.is_preparing;
-                    if !answer.unplayable.is_empty() {
-                        found.unplayable = Some(answer.unplayable.into());
-                    }
-                    oldest_ms = oldest_ms.min(answer.oldest_ms);
-                    missing -= 1;
-                    until = until.min(Instant::now() + OTHERS_PATIENCE);
-                }
-                // Origins of an earlier release have none.
-                Err(status) if status.code() == Code::Unimplemented => missing -= 1,
-                Err(status) => {
-                    debug!(stream = %key, why = status.message(), "an origin does not say what it has recorded");
-                }
-            }
-        }
-        if missing > 0 {
-            oldest_ms = 0;
-        }
-        let mut before = before.unwrap_or_default();
-        before.retain(|piece| (oldest_ms..since_ms).contains(&piece.wall_ms));
-        pieces.extend(before);
-        let newest = pieces
-            .iter()
-            .map(|piece: &Piece| piece.wall_ms + piece.duration_ms);
-        let is_new = newest.max().is_some_and(|end| now_ms() < end + WRITTEN_MS);
-        found.is_growing = found.is_recorded || is_new;
-        let with_newest = newest_piece.map(|newest| {
-            let all = pieces.iter().copied().chain([newest]);
-            Arc::new(Timeline::new(all))
-        });
-        found.timeline = Arc::new(Timeline::new(pieces));
-        found.newest = with_newest.unwrap_or_else(|| found.timeline.clone());
-        (found, missing == 0)
-    }
-
     /// Loads a piece from the first origin with a file that can be read.
     async fn fetch<T>(
         &self,
         key: &StreamKey,
         piece: &Piece,
         parse: impl Fn(BytesMut) -> Result<T, Damage>,
-    ) -> Option<T> {
+    ) -> Result<T, Missing> {
+        let mut missing = Missing::Gone;
         if piece.bytes > FILE_BYTES_MAX {
-            return None;
+            return Err(missing);
         }
         for origin in self.origins(key) {
             let read = tokio::time::timeout(PIECE_TIMEOUT, read(origin, key, piece)).await;
@@ -410,73 +360,29 @@ impl Library {
                 Err(status) if status.code() == Code::NotFound => continue,
                 Err(status) => {
                     debug!(stream = %key, %piece, why = status.message(), "an origin does not send a piece");
+                    missing = missing.max(match status.code() == Code::FailedPrecondition {
+                        true => Missing::Store,
+                        false => Missing::Origin,
+                    });
                     continue;
                 }
             };
             match parse(file) {
-                Ok(content) => return Some(content),
+                Ok(content) => return Ok(content),
                 Err(damage) => {
                     warn!(stream = %key, %piece, %damage, "a piece of a recording is damaged");
                 }
             }
         }
-        None
+        Err(missing)
     }
-}
-
-struct Listed {
-    pieces: Vec<Piece>,
-    oldest_ms: u64,
-    is_live: bool,
-    is_recorded: bool,
-    is_preparing: bool,
-    unplayable: String,
-    newest: Option<Piece>,
-}
-
-async fn list(
-    mut origin: Client,
-    key: &StreamKey,
-    since_ms: u64,
-    follows: bool,
-) -> Result<Listed, Status> {
-    let query = RecordingQuery {
-        key: Some(key.into()),
-        since_ms,
-        follows,
-    };
-    let mut lists = origin.list(query).await?.into_inner();
-    let mut listed = Listed {
-        pieces: Vec::new(),
-        oldest_ms: u64::MAX,
-        is_live: false,
-        is_recorded: false,
-        is_preparing: false,
-        unplayable: String::new(),
-        newest: None,
-    };
-    while let Some(list) = lists.message().await? {
-        let pieces = list
-            .pieces
-            .iter()
-            .filter_map(|name| name.parse::<Piece>().ok());
-        listed.pieces.extend(pieces);
-        if list.oldest_ms > 0 {
-            listed.oldest_ms = list.oldest_ms;
-        }
-        listed.is_live |= list.published;
-        listed.is_recorded |= list.recording;
-        listed.is_preparing |= list.preparing;
-        listed.unplayable = list.unplayable;
-        listed.newest = list.newest.parse().ok();
-    }
-    Ok(listed)
 }
 
 async fn read(mut origin: Client, key: &StreamKey, piece: &Piece) -> Result<BytesMut, Status> {
     let query = PieceQuery {
         key: Some(key.into()),
         piece: piece.to_string(),
+        ..PieceQuery::default()
     };
     let mut messages = origin.read(query).await?.into_inner();
     let mut file = BytesMut::with_capacity(usize::try_from(piece.bytes).unwrap_or_default());
@@ -487,12 +393,6 @@ async fn read(mut origin: Client, key: &StreamKey, piece: &Piece) -> Result<Byte
         file.extend_from_slice(&message.data);
     }
     Ok(file)
-}
-
-/// Milliseconds since 1970.
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

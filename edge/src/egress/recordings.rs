@@ -6,7 +6,7 @@ use node::admin::{NotFollowed, RecordingCommand};
 use recording::{Content, File, Format, Piece};
 
 use crate::access::{Delete, Grant, Play};
-use crate::cluster::library::{Found, Library};
+use crate::cluster::library::{Found, Library, Missing};
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
 #[derive(Clone, Debug)]
@@ -28,7 +28,11 @@ impl Recordings {
     }
 
     /// See [`Library::load`].
-    pub(crate) async fn load(&self, grant: &Grant<Play>, piece: &Piece) -> Option<Arc<Content>> {
+    pub(crate) async fn load(
+        &self,
+        grant: &Grant<Play>,
+        piece: &Piece,
+    ) -> Result<Arc<Content>, Missing> {
         self.0.load(grant.stream(), piece).await
     }
 
@@ -37,7 +41,7 @@ impl Recordings {
         &self,
         grant: &Grant<Play>,
         piece: &Piece,
-    ) -> Option<Arc<Content>> {
+    ) -> Result<Arc<Content>, Missing> {
         self.0.load_part(grant.stream(), piece).await
     }
 
@@ -47,7 +51,7 @@ impl Recordings {
         grant: &Grant<Play>,
         format: Format,
         found: &Found,
-    ) -> Option<Arc<File>> {
+    ) -> Result<Arc<File>, Missing> {
         self.0.file(grant.stream(), format, found).await
     }
 
@@ -64,7 +68,7 @@ impl Recordings {
     /// Deletes a recording at all origins.
     ///
     /// # Errors
-    /// There is none, or an origin does not answer.
+    /// There is none, or the origins do not answer.
     pub(crate) async fn delete(&self, grant: &Grant<Delete>) -> Result<(), NotFollowed> {
         let stream = grant.stream().path();
         self.0

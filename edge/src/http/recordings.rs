@@ -27,7 +27,7 @@ use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
 use super::visits::{self, Guest, Visits};
 use crate::access::{Gate, Grant, Play, Progress, Request};
-use crate::cluster::library::Found;
+use crate::cluster::library::{Found, Missing};
 use crate::egress;
 use crate::limits::{FILES_BEGUN, PLAYLISTS_BYTES};
 
@@ -167,7 +167,7 @@ impl Recordings {
     async fn playlist(&self, grant: &Grant<Play>, query: &str) -> Response {
         let found = self.store.find(grant).await;
         if found.timeline.entries().is_empty() {
-            return refuse(StatusCode::NOT_FOUND, nothing(&found));
+            return nothing(&found);
         }
         let (key, timeline) = (
             (grant.stream().clone(), found.is_growing),
@@ -222,10 +222,11 @@ impl Recordings {
     async fn segment(&self, grant: &Grant<Play>, name: &str, is_init: bool) -> Response {
         let loaded = match recording::read_name(name) {
             Some((piece, from)) => self.store.load(grant, &piece).await.map(|it| (it, from)),
-            None => None,
+            None => Err(Missing::Gone),
         };
-        let Some((content, from)) = loaded else {
-            return refuse(StatusCode::NOT_FOUND, "there is no such segment");
+        let (content, from) = match loaded {
+            Ok(loaded) => loaded,
+            Err(why) => return missing(why, "there is no such segment"),
         };
         let first = content.frames.partition_point(|item| item.at.seq < from);
         let frames = content.frames[first..].iter().map(|item| &item.frame);
@@ -253,7 +254,7 @@ impl Recordings {
         let (grant, range) = (&guest.grant, sender.headers.get(header::RANGE));
         let found = self.store.find_newest(grant).await;
         if found.timeline.entries().is_empty() {
-            return refuse(StatusCode::NOT_FOUND, nothing(&found));
+            return nothing(&found);
         }
         let is_first = range.is_none_or(|range| range.as_bytes().starts_with(b"bytes=0-"));
         let client = (sender.peer.ip(), grant.stream().clone(), format);
@@ -263,16 +264,16 @@ impl Recordings {
         };
         let begun = begun.and_then(|bytes| self.store.earlier_file(grant, format, bytes));
         let file = match begun {
-            Some(file) => Some(file),
+            Some(file) => Ok(file),
             None => {
                 self.begun.insert(client, found.newest.bytes());
                 self.store.file(grant, format, &found).await
             }
         };
-        let Some(file) = file else {
-            let why =
-                "the recording cannot be read, or MP4 cannot carry its codecs: load it as .flv";
-            return refuse(StatusCode::NOT_FOUND, why);
+        let gone = "the recording cannot be read, or MP4 cannot carry its codecs: load it as .flv";
+        let file = match file {
+            Ok(file) => file,
+            Err(why) => return missing(why, gone),
         };
         let len = file.len();
         let (status, range) = match range.map(|range| wanted(range, len)) {
@@ -343,7 +344,7 @@ impl Recordings {
                 (store.clone(), grant.clone(), file.clone(), range.clone());
             async move {
                 let piece = &reel.entry.piece;
-                let Some(content) = store.load_part(&grant, piece).await else {
+                let Ok(content) = store.load_part(&grant, piece).await else {
                     // The client must not take the rest for the file.
                     return vec![Err(std::io::Error::other("a piece was lost"))];
                 };
@@ -358,9 +359,28 @@ impl Recordings {
 }
 
 /// Why there is nothing to play.
-fn nothing(found: &Found) -> &str {
+fn nothing(found: &Found) -> Response {
     let why = found.unplayable.as_deref();
-    why.unwrap_or("nothing is recorded of this stream")
+    let why = why.unwrap_or("nothing is recorded of this stream");
+    match found.is_unavailable {
+        true => unavailable(why),
+        false => refuse(StatusCode::NOT_FOUND, why),
+    }
+}
+
+/// Why a segment or a file cannot be sent.
+fn missing(missing: Missing, gone: &str) -> Response {
+    match missing {
+        Missing::Gone => refuse(StatusCode::NOT_FOUND, gone),
+        Missing::Origin => unavailable("an origin that may have it does not answer: try again"),
+        Missing::Store => unavailable("the object store is unavailable: try again"),
+    }
+}
+
+fn unavailable(why: &str) -> Response {
+    let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    set(&mut response, header::RETRY_AFTER, "2");
+    response
 }
 
 /// The parts that are in a range of the file. The first begins at `at`.

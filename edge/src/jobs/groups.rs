@@ -1,7 +1,7 @@
 //! The cluster as a member of RTMFP groups: it feeds streams into them, and publishes streams of them.
 //!
-//! Every edge is configured with the same exchanges. The log gives the turn at each to one edge, and the others stand
-//! by ([`Places::turn`]). The edge with the turn is a member like any other: it has a socket and a certificate of its
+//! Every edge is configured with the same exchanges. One edge has the lease of each. Edges queue for it with a claim
+//! ([`Places::turn`]), which also excludes edges of releases without leases. The edge with the lease is a member like any other: it has a socket and a certificate of its
 //! own, and edges introduce it to the others.
 //!
 //! The next edge for a stream that comes from a group is a member already, and keeps what the lost one cannot publish. A
@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node::config::Secret;
+use node::lease::{Leases, Validity};
 use node::shutdown::Drain;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -43,6 +44,7 @@ pub(crate) struct Setup {
     /// Lets the edge recognise its own members.
     pub(crate) pass: Arc<Secret>,
     pub(crate) places: Places,
+    pub(crate) leases: Leases,
     pub(crate) readers: Readers,
     pub(crate) ingests: Ingests,
     /// Shown to operators.
@@ -103,6 +105,7 @@ pub(crate) async fn run(exchanges: Vec<Exchange>, setup: Setup, drain: Drain) {
     drain.draining().await;
     // The next edges have the turns at once.
     tasks.shutdown().await;
+    setup.leases.until_released().await;
 }
 
 /// Does one exchange whenever it is this edge's turn.
@@ -137,19 +140,30 @@ async fn keep(exchange: Exchange, setup: Setup, figures: Arc<Figures>) {
             sleep(PAUSE_MAX).await;
             continue;
         };
-        info!(%stream, direction, follows = turn.follows, "exchanging a stream with a group");
         let follows = turn.follows;
-        figures.set_active(true);
         let began = Instant::now();
-        tokio::select! {
-            error = work(&exchange, &setup, (role, follows), &figures) => {
-                let error = node::failure::chain(&error);
-                warn!(%stream, direction, error, "the exchange with a group is interrupted");
+        let lease = setup.leases.acquire(format!("group {what}"));
+        let under_lease = async {
+            lease.until(Validity::is_usable).await;
+            info!(%stream, direction, follows, "exchanging a stream with a group");
+            figures.set_active(true);
+            tokio::select! {
+                biased;
+                _ = lease.until(|validity| !validity.is_usable()) => {
+                    warn!(%stream, direction, "the exchange with a group stops: its lease is not confirmed");
+                }
+                error = work(&exchange, &setup, (role, follows), &figures) => {
+                    let error = node::failure::chain(&error);
+                    warn!(%stream, direction, error, "the exchange with a group is interrupted");
+                }
             }
+        };
+        tokio::select! {
+            () = under_lease => {}
             () = turn.lost() => info!(%stream, direction, "another edge exchanges the stream with the group"),
         }
         figures.set_active(false);
-        drop(turn);
+        drop((lease, turn));
         pauses.wait(began).await;
     }
 }

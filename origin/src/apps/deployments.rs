@@ -18,9 +18,9 @@ use model::{
 };
 use tonic::Status;
 
-use super::homes::VHOST;
 use super::objects::Objects;
 use super::writer::Writer;
+use crate::limits::APPS_VHOST as VHOST;
 
 /// Bytes of the text of a version. The largest public scripts have some hundred kilobytes.
 pub(crate) const TEXT_MAX: usize = 8 << 20;

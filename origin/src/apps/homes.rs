@@ -1,232 +1,103 @@
-//! Which origin runs an instance.
-//!
-//! For each instance there is a temporary shared object that no client can reach, with the name of its home in a slot. An
-//! origin that wants to run the instance reads it. If another origin is named, and says that it runs the instance, it does.
-//! Otherwise this one writes its own name. The log lets only one of several origins do so.
+//! Which origin runs an instance: the one that holds its lease.
 
+mod earlier;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use fabric::v1::apps_client::AppsClient;
-use model::object::{ObjectAsk, ObjectEvent, ObjectStatus};
-use model::{
-    AppInstance, NodeId, ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue,
-    Version, VhostName,
-};
-use tokio::sync::mpsc;
-use tracing::{debug, info};
+use model::AppInstance;
+use node::lease::{Lease, Leases, Validity};
+use tokio::task::JoinSet;
+use tracing::info;
 
-use super::objects::{Member, News, Objects};
+use super::objects::{Member, Objects};
 use super::{Inbox, ToInstance};
 use crate::raft::RaftHandle;
 
-/// Who runs instances.
+/// How long clients wait for a lease: that of a lost origin expires before, also if it was the leader.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long an instance is paused when its lease is not confirmed. Then it ends, so that its clients look for another origin.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Decides who runs instances.
 pub(super) struct Homes {
     raft: RaftHandle,
     objects: Objects,
+    pub(super) leases: Leases,
 }
 
 /// Where an instance runs.
 pub(super) enum Home {
     /// Here, as long as this is kept.
-    Here(Lease),
+    Here(Tenure),
     /// At the origin of this name.
     At(String),
 }
 
 /// The right to run an instance.
-pub(super) struct Lease {
-    _member: Member,
-}
-
-/// How long the named home has to answer. A process that was killed refuses at once.
-const FIND_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// How long the log may take for one step.
-pub(super) const LOG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Two origins that want the same instance settle it in two turns.
-const TURNS: usize = 8;
-
-const SLOT: &str = "home";
-
-/// The virtual host of objects that no client can reach: clients are always at the default one.
-pub(super) const VHOST: &str = "selvage.apps";
-
-/// A holder: its number in the cluster, and its name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Holder {
-    node: u64,
-    name: String,
-}
-
-impl Holder {
-    fn write(&self) -> SlotValue {
-        // An AMF0 string, as all slots have AMF values.
-        let text = format!("{} {}", self.node, self.name);
-        let len = u16::try_from(text.len()).unwrap_or_default();
-        let bytes = [&[2][..], &len.to_be_bytes()[..], text.as_bytes()].concat();
-        SlotValue(bytes.into())
-    }
-
-    fn read(value: &SlotValue) -> Option<Self> {
-        let text = std::str::from_utf8(value.0.get(3..)?).ok()?;
-        let (node, name) = text.split_once(' ')?;
-        Some(Self {
-            node: node.parse().ok()?,
-            name: name.to_owned(),
-        })
-    }
+pub(super) struct Tenure {
+    pub(super) lease: Arc<Lease>,
+    /// Tells an idle instance when it has lost the lease.
+    _watch: JoinSet<()>,
+    _earlier: Option<Member>,
 }
 
 impl Homes {
+    /// Must be called in a tokio runtime.
     pub(super) fn new(raft: RaftHandle, objects: Objects) -> Self {
-        Self { raft, objects }
+        let log = raft.clone();
+        let send = move |keep| {
+            let log = log.clone();
+            node::task::boxed(async move { log.keep_leases(keep).await })
+        };
+        Self {
+            leases: Leases::start(crate::chance(), raft.name().to_owned(), Box::new(send)),
+            raft,
+            objects,
+        }
     }
 
-    /// Makes this origin the home of an instance, unless another one is. When it is not any more, the instance is told.
+    /// Makes this origin the home of an instance, unless another one is.
     pub(super) async fn claim(&self, at: &AppInstance, inbox: Inbox) -> Result<Home, String> {
-        let (node, _) = self
-            .raft
-            .running()
-            .map_err(|status| status.message().to_owned())?;
-        let own = Holder {
-            node: node.0.get(),
-            name: self.raft.name().to_owned(),
-        };
-        let name = |error: model::NameError| error.to_string();
-        let key = ObjectKey {
-            name: ObjectName::new(SLOT).map_err(name)?,
-            at: AppInstance {
-                vhost: VhostName::new(VHOST).map_err(name)?,
-                ..at.clone()
-            },
-        };
-        let slot = SlotName::new(SLOT).map_err(name)?;
-        let (sink, mut news) = mpsc::unbounded_channel();
-        let member = self.objects.join(move |event| {
-            let _ = sink.send(event);
-        });
-        let kind = ObjectKind::Temporary;
-        let ask = |version, asks| {
-            member.ask(key.clone(), kind, (version, Policy::Optimistic), asks);
-        };
-        ask(Version(0), vec![ObjectAsk::Use]);
-        let mut holder = None;
-        let mut version = next(&mut news, &mut holder).await?;
-        for _ in 0..TURNS {
-            if let Some(holder) = holder.as_ref().filter(|holder| **holder != own)
-                && self.is_home(at, holder).await
-            {
-                return Ok(Home::At(holder.name.clone()));
-            }
-            if holder.as_ref().is_some_and(|holder| *holder != own) {
-                info!(instance = %at, from = ?holder, "taking an application over");
-            }
-            let value = own.write();
-            let set = SlotOp::Set {
-                slot: slot.clone(),
-                value,
-            };
-            ask(version, vec![ObjectAsk::Write(vec![set])]);
-            let before = holder.take();
-            version = next(&mut news, &mut holder).await?;
-            match &holder {
-                // It was written.
-                None => {
-                    node::task::spawn(watch(at.clone(), own, news, inbox));
-                    return Ok(Home::Here(Lease { _member: member }));
+        let lease = Arc::new(self.leases.acquire(format!("app {at}")));
+        let decided = tokio::time::timeout(LEASE_TIMEOUT, lease.until(Validity::is_decided)).await;
+        let _earlier = match decided.map_err(|_| "no majority of the origins answers")? {
+            Validity::Lost(origin) => return Ok(Home::At(origin)),
+            Validity::Unsupported => {
+                match earlier::claim(&self.raft, &self.objects, at, inbox.clone()).await? {
+                    Ok(member) => Some(member),
+                    Err(origin) => return Ok(Home::At(origin)),
                 }
-                Some(other) => debug!(instance = %at, ?before, ?other, "another origin was faster"),
             }
-        }
-        Err("the origins do not agree who runs it".to_owned())
-    }
-
-    /// Whether an origin says that it runs an instance.
-    async fn is_home(&self, at: &AppInstance, holder: &Holder) -> bool {
-        let node = std::num::NonZeroU64::new(holder.node).map(NodeId);
-        let Some(address) = node.and_then(|node| self.raft.addresses().find(node)) else {
-            return false;
+            Validity::Until(_) | Validity::Undecided | Validity::Suspended => None,
         };
-        let ask = async {
-            let channel = self.raft.connector().channel(&address).ok()?;
-            let at = fabric::v1::AppInstance {
-                vhost: at.vhost.to_string(),
-                app: at.app.to_string(),
-                instance: at.instance.to_string(),
-            };
-            let found = AppsClient::new(channel).find(at).await.ok()?;
-            Some(found.into_inner().here)
-        };
-        let answer = tokio::time::timeout(FIND_TIMEOUT, ask).await;
-        answer.ok().flatten().unwrap_or_default()
+        let (mut _watch, watched, at) = (JoinSet::new(), lease.clone(), at.clone());
+        _watch.spawn(node::task::boxed(async move {
+            loop {
+                watched.until(|validity| !validity.is_usable()).await;
+                info!(instance = %at, "an application pauses: its lease is not confirmed");
+                if let Err(origin) = until_usable(&watched).await {
+                    info!(instance = %at, to = origin, "an application has lost its lease");
+                    inbox.send(ToInstance::Lost(origin));
+                    return;
+                }
+                info!(instance = %at, "an application continues");
+            }
+        }));
+        Ok(Home::Here(Tenure {
+            lease,
+            _watch,
+            _earlier,
+        }))
     }
 }
 
-/// Waits for an answer, and notes who is named in it.
-async fn next(
-    news: &mut mpsc::UnboundedReceiver<News>,
-    holder: &mut Option<Holder>,
-) -> Result<Version, String> {
-    loop {
-        let next = tokio::time::timeout(LOG_TIMEOUT, news.recv()).await;
-        let Ok(Some(event)) = next else {
-            return Err("the log does not answer".to_owned());
-        };
-        let News::Update {
-            update, is_answer, ..
-        } = event
-        else {
-            continue;
-        };
-        for event in &update.events {
-            match event {
-                ObjectEvent::Change { value, .. } => *holder = Holder::read(value),
-                ObjectEvent::Success { .. } | ObjectEvent::Remove { .. } => *holder = None,
-                ObjectEvent::Status(status) => return Err(refused(*status).to_owned()),
-                ObjectEvent::UseSuccess
-                | ObjectEvent::Clear
-                | ObjectEvent::Send(_)
-                | ObjectEvent::Sent { .. } => {}
-            }
-        }
-        if is_answer {
-            return Ok(update.version);
-        }
-    }
-}
-
-pub(super) fn refused(status: ObjectStatus) -> &'static str {
-    match status {
-        ObjectStatus::Unavailable | ObjectStatus::Undecided => {
-            "no majority of the origins can be reached"
-        }
-        ObjectStatus::BadPersistence
-        | ObjectStatus::NoReadAccess
-        | ObjectStatus::NoWriteAccess
-        | ObjectStatus::CreationFailed => "the log has no room for it",
-    }
-}
-
-/// Tells an instance when another origin has taken it over.
-async fn watch(
-    at: AppInstance,
-    own: Holder,
-    mut news: mpsc::UnboundedReceiver<News>,
-    inbox: Inbox,
-) {
-    while let Some(event) = news.recv().await {
-        let News::Update { update, .. } = event else {
-            continue;
-        };
-        for event in &update.events {
-            if let ObjectEvent::Change { value, .. } = event
-                && let Some(other) = Holder::read(value).filter(|other| *other != own)
-            {
-                info!(instance = %at, to = other.name, "another origin has taken an application over");
-                inbox.send(ToInstance::Lost(other.name));
-                return;
-            }
-        }
+/// Waits while a lease is suspended. The error has the origin that runs the instance now, or is empty.
+pub(super) async fn until_usable(lease: &Lease) -> Result<(), String> {
+    match tokio::time::timeout(PAUSE_MAX, lease.until(Validity::is_decided)).await {
+        Ok(Validity::Lost(origin)) => Err(origin),
+        Ok(_) => Ok(()),
+        Err(_) => Err(String::new()),
     }
 }

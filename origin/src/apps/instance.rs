@@ -27,7 +27,7 @@ use self::changes::changes;
 use self::voice::Voice;
 use self::watch::Seen;
 pub(super) use self::watch::{Watched, watch};
-use super::homes::Lease;
+use super::homes::{Tenure, until_usable};
 use super::host::{AppHost, Used, read};
 use super::idle::IdleEntry;
 use super::outside::Outside;
@@ -40,7 +40,9 @@ use crate::config::Takeover;
 pub(super) struct Running {
     apps: Apps,
     at: AppInstance,
-    _lease: Lease,
+    tenure: Tenure,
+    /// Its requests to the log carry the epoch of its lease.
+    is_fenced: bool,
     inbox: Inbox,
     seen: Arc<Seen>,
     since: Instant,
@@ -82,7 +84,7 @@ const REST: Duration = Duration::from_secs(1);
 
 impl Running {
     /// Must be called in a tokio runtime.
-    pub(super) fn new(apps: Apps, at: AppInstance, lease: Lease, inbox: Inbox) -> Self {
+    pub(super) fn new(apps: Apps, at: AppInstance, tenure: Tenure, inbox: Inbox) -> Self {
         let outside = Outside::new(
             Handle::current(),
             at.clone(),
@@ -93,7 +95,8 @@ impl Running {
         Self {
             apps,
             at,
-            _lease: lease,
+            tenure,
+            is_fenced: false,
             inbox,
             seen: Arc::default(),
             since: Instant::now(),
@@ -170,6 +173,14 @@ impl Running {
                 Some(wait) => events.recv_timeout(wait),
                 None => events.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
+            // It need not wait for its lease in order to end.
+            let ends = matches!(event, Ok(ToInstance::Lost(_) | ToInstance::End));
+            if !ends && !self.may_act(&host) {
+                if let Ok(ToInstance::Enter { client, .. }) = event {
+                    client.moved("");
+                }
+                break;
+            }
             self.busy(true);
             let began = event.is_ok().then(Instant::now);
             match event {
@@ -210,6 +221,24 @@ impl Running {
             }
         }
         self.finish(events);
+    }
+
+    /// Waits while its lease is not confirmed. Returns false if the instance must end: another origin may run it.
+    fn may_act(&mut self, host: &AppHost) -> bool {
+        let lease = &self.tenure.lease;
+        if !lease.validity().is_usable() {
+            if self.end.is_some() {
+                return false;
+            }
+            self.busy(false);
+            if let Err(origin) = self.outside.runtime().block_on(until_usable(lease)) {
+                self.end = Some(End::Moved(origin));
+                return false;
+            }
+            self.busy(true);
+        }
+        self.is_fenced = self.is_fenced || host.member.fence(lease);
+        true
     }
 
     /// Keeps the instance on the origin's list of idle ones while it has no clients.

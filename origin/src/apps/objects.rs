@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ledger::Replica;
+use ledger::lease::Fence;
 use ledger::replica::{
     Access, CallId, CallResult, Output, Recipients, Setup, Subscriber, SubscriberId,
 };
 use ledger::wire::ToEdge;
 use model::object::{ObjectAsk, ObjectUpdate};
 use model::{EdgeId, ObjectKey, ObjectKind, Policy, SessionId, Version};
+use node::lease::Lease;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -42,6 +44,8 @@ type Sink = Box<dyn Fn(News) + Send>;
 
 enum Request {
     Join(SubscriberId, Sink),
+    /// The subscriber acts under this lease from now on.
+    Fence(SubscriberId, Fence, Arc<Lease>),
     Ask {
         by: SubscriberId,
         key: ObjectKey,
@@ -109,6 +113,15 @@ impl Objects {
 }
 
 impl Member {
+    /// The log refuses further requests once this lease has ended. The lease is kept until all requests are answered.
+    /// Returns false if it is not granted yet.
+    pub(super) fn fence(&self, lease: &Arc<Lease>) -> bool {
+        let request = lease
+            .fence()
+            .map(|it| Request::Fence(self.id, it, lease.clone()));
+        request.map(|it| self.objects.send(it)).is_some()
+    }
+
     /// Asks something of an object.
     pub(super) fn ask(
         &self,
@@ -153,6 +166,9 @@ struct Task {
     replica: Replica,
     sinks: HashMap<SubscriberId, Sink>,
     ready: Vec<Bytes>,
+    leases: HashMap<SubscriberId, (Fence, Arc<Lease>)>,
+    /// Leases of subscribers that have left, and whose last requests are under way.
+    draining: Vec<(Fence, Arc<Lease>)>,
 }
 
 impl Task {
@@ -172,6 +188,8 @@ impl Task {
             replica: Replica::new(setup, now()),
             sinks: HashMap::new(),
             ready: Vec::new(),
+            leases: HashMap::new(),
+            draining: Vec::new(),
         };
         while task.attach(&raft, &mut requests).await {
             task.ready.clear();
@@ -250,6 +268,10 @@ impl Task {
             Request::Join(id, sink) => {
                 self.sinks.insert(id, sink);
             }
+            Request::Fence(id, fence, lease) => {
+                self.replica.set_fence(id, Some(fence.clone()));
+                self.leases.insert(id, (fence, lease));
+            }
             Request::Ask {
                 by,
                 key,
@@ -284,11 +306,16 @@ impl Task {
             Request::Leave(id) => {
                 self.sinks.remove(&id);
                 self.replica.handle_left(id, now);
+                self.replica.set_fence(id, None);
+                self.draining.extend(self.leases.remove(&id));
             }
         }
     }
 
     fn carry_out(&mut self) {
+        let replica = &self.replica;
+        self.draining
+            .retain(|(fence, _)| replica.has_requests_under(fence));
         while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::ToOrigin(message) => self.ready.push(message.encode()),

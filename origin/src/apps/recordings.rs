@@ -1,7 +1,7 @@
 //! The recordings of an instance, as all origins have them.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use fabric::convert;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -9,12 +9,11 @@ use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, Recording
 use futures_util::future::join_all;
 use model::{AppInstance, StreamKey};
 use node::metrics::Timed;
-use recording::Timeline;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::raft::RaftHandle;
-use crate::recorder::Elsewhere;
+use crate::recorder::{Elsewhere, Order};
 
 /// How long origins may take.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -38,11 +37,12 @@ impl Recordings {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let addresses = self.raft.addresses().by_node();
-        let clients = addresses.values().filter_map(|address| {
-            let channel = self.raft.connector().channel(address).ok()?;
-            Some(RecordingsClient::new(channel))
-        });
+        let clients = Elsewhere::new(self.raft.clone())
+            .origins()
+            .filter_map(|address| {
+                let channel = self.raft.connector().channel(&address).ok()?;
+                Some(RecordingsClient::new(channel))
+            });
         let asked = clients.map(|client| tokio::time::timeout(PATIENCE, ask(client)));
         let answers = join_all(asked).await;
         answers.into_iter().filter_map(|it| it.ok()?.ok()).collect()
@@ -56,11 +56,8 @@ impl Recordings {
     /// Seconds and bytes of a recording; `None` if there is none.
     pub(super) async fn measure(&self, name: &str) -> Option<(f64, f64)> {
         let key = self.key(name)?;
-        let pieces = Elsewhere::new(self.raft.clone()).pieces(&key).await;
-        if pieces.is_empty() {
-            return None;
-        }
-        let timeline = Timeline::new(pieces);
+        let timeline = Elsewhere::new(self.raft.clone()).timeline(&key).await;
+        timeline.entries().first()?;
         #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
         let (seconds, bytes) = (
             timeline.duration_ms() as f64 / 1000.0,
@@ -74,10 +71,10 @@ impl Recordings {
         let Some(key) = self.key(name) else {
             return;
         };
-        let since = SystemTime::now().duration_since(UNIX_EPOCH);
-        let at_ms = since.map_or(0, |since| {
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-        });
+        // The command before may come from a clock that is ahead.
+        let _ = self.raft.barrier().await;
+        let before = self.raft.tables().get::<Order>(&key.to_string()).row;
+        let at_ms = node::clock::now_ms().max(before.map_or(0, |it| it.at_ms.saturating_add(1)));
         let orders = RecordingOrders {
             orders: vec![RecordingOrder {
                 key: Some((&key).into()),
@@ -109,8 +106,7 @@ impl Recordings {
             self.everywhere(|mut client| {
                 let query = RecordingQuery {
                     key: Some(key.into()),
-                    since_ms: 0,
-                    follows: false,
+                    ..RecordingQuery::default()
                 };
                 async move { client.delete(query).await }
             })

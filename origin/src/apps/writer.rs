@@ -5,8 +5,10 @@ use model::{ObjectKey, ObjectKind, Policy, SlotOp, Version};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::homes::{LOG_TIMEOUT, refused};
 use super::objects::{Member, News, Objects};
+
+/// How long the log may take for one step.
+pub(super) const LOG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// One step follows the other.
 pub(super) struct Writer {
@@ -55,5 +57,19 @@ impl Writer {
                 return Ok(());
             }
         }
+    }
+}
+
+/// Why the log has not taken a request.
+pub(super) fn refused(status: model::object::ObjectStatus) -> &'static str {
+    use model::object::ObjectStatus;
+    match status {
+        ObjectStatus::Unavailable | ObjectStatus::Undecided => {
+            "no majority of the origins can be reached"
+        }
+        ObjectStatus::BadPersistence
+        | ObjectStatus::NoReadAccess
+        | ObjectStatus::NoWriteAccess
+        | ObjectStatus::CreationFailed => "the log has no room for it",
     }
 }

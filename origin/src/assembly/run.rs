@@ -82,7 +82,13 @@ impl Origin {
             stopped.draining(),
         )));
 
-        let recorder = Recorder::start(&config, &hub, &raft).map_err(RunError::Recorder)?;
+        let mut enabling = JoinSet::new();
+        enabling.spawn(node::task::boxed(crate::raft::enable(
+            raft.clone(),
+            lead.clone(),
+        )));
+        let recorder = Recorder::start(&config, &hub, &raft, &lead).map_err(RunError::Recorder)?;
+        metrics::of_copies(&metrics, recorder.repair().clone());
         let apps = Apps::new(
             config.apps.clone(),
             config.folder().join("apps"),
@@ -115,6 +121,7 @@ impl Origin {
                 recorder.clone(),
             ))
             .add_service(service::recordings::Service::server(
+                raft.clone(),
                 hub.clone(),
                 recorder.clone(),
             ))
@@ -132,7 +139,12 @@ impl Origin {
             ))
             .add_service(service::shared::Service::server(raft.clone(), limits))
             .add_service(service::raft::Service::server(raft.clone(), limits))
-            .add_service(service::cluster::Service::server(raft.clone(), hub.clone()))
+            .add_service(service::cluster::Service::server(
+                raft.clone(),
+                hub.clone(),
+                recorder.repair().clone(),
+            ))
+            .add_service(service::leases::Service::server(raft.clone()))
             .add_service(service::access::Service::new(raft.clone(), lead.clone(), limits).server())
             .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
         tokio::pin!(grpc);
@@ -149,7 +161,7 @@ impl Origin {
             either(drain.draining(), admin_drain.draining()).await;
             apps.stop();
             shutdown.run().await;
-            recorder.stop().await;
+            tokio::join!(recorder.stop(), apps.until_released());
             stopped.start();
         };
         let mut member_ended = None;

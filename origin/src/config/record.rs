@@ -29,6 +29,9 @@ pub struct Record {
     pub files: Files,
     /// How many origins keep each piece of a recording. Default: 2 if there are at least three origins and no `store`, else 1.
     pub copies: Option<NonZeroU64>,
+    /// How long an origin may be away before the others make its copies again.
+    #[serde(with = "node::config::duration")]
+    pub repair_after: Duration,
     /// Space that is left on the disk. Below it nothing is recorded.
     #[serde(with = "node::config::bytes")]
     pub keep_free: u64,
@@ -52,6 +55,7 @@ impl Default for Record {
             notify_url: None,
             files: Files::default(),
             copies: None,
+            repair_after: Duration::from_secs(120),
             keep_free: 1 << 30,
             max_age: Duration::ZERO,
             max_size: 0,

@@ -26,6 +26,7 @@ use super::leadership::{Leadership, MemberState};
 use super::patience::Patience;
 use super::peers::{Peers, SnapshotSent};
 use super::queue::{Queue, QueueEnd};
+use super::tables::{Answer, Questions};
 use super::traces::Traces;
 use super::{Error, record, report};
 use crate::hub::Hub;
@@ -81,6 +82,7 @@ pub(super) struct Driver {
     pub(super) lead: watch::Sender<Leadership>,
     pub(super) edges: BTreeMap<AttachId, Queue>,
     pub(super) changes: Changes,
+    pub(super) questions: Questions,
     /// Whether it was logged that the cluster knows this number with another data folder.
     pub(super) foreign_folder_logged: bool,
     /// Set if this member has lost entries.
@@ -103,6 +105,7 @@ impl Driver {
         self.hub
             .ledger_restored(ledger.applied(), ledger.streams(), now());
         self.raft.set_access(self.member.ledger().access());
+        self.questions.restored(self.member.ledger(), &self.raft);
         self.handle_membership(self.membership.clone());
         self.handle_outputs();
         let mut batch = Vec::with_capacity(INPUTS_MAX);
@@ -284,6 +287,11 @@ impl Driver {
                 // It may be complete already.
                 self.changes.complete(&self.membership);
             }
+            Input::Read(read) => read(self.member.ledger()),
+            Input::Ask { question, answer } => {
+                self.questions
+                    .ask(&mut self.member, question, answer, now());
+            }
             Input::Leave => self.member.start_leaving(),
         }
     }
@@ -380,6 +388,8 @@ impl Driver {
                             self.raft.set_access(self.member.ledger().access());
                             self.changes.applied(effect);
                         }
+                        self.questions
+                            .applied(effect, self.member.ledger(), &self.raft);
                     }
                     self.hub.ledger_reached(applied.index);
                 }
@@ -388,7 +398,9 @@ impl Driver {
                     self.hub
                         .ledger_restored(index, self.member.ledger().streams(), now);
                     self.raft.set_access(self.member.ledger().access());
+                    self.questions.restored(self.member.ledger(), &self.raft);
                 }
+                Output::Read(number) => self.questions.answer(number, Answer::Reached),
                 Output::Membership(membership) => self.handle_membership(membership),
                 Output::Role { role, term, leader } => self.handle_role(role, term, leader),
             }
@@ -464,7 +476,7 @@ impl Driver {
         );
         let addresses = known
             .iter()
-            .map(|(id, (_, address))| (*id, (*address).to_owned()));
+            .map(|(id, (name, address))| (*id, *name, *address));
         self.raft.addresses().set_members(addresses);
         self.peers.retain(|id| membership.has(id));
         self.membership = membership;

@@ -5,17 +5,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fabric::v1;
+use ledger::Ledger;
 use ledger::access::{self, Access};
 use ledger::effect::StreamState;
+use ledger::tables::Tables;
 use ledger::watchers::AttachId;
 use member::{Snapshot, State};
 use model::{LogIndex, NodeId, StreamKey};
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, broadcast, mpsc, oneshot, watch};
 use tonic::Status;
 
 use super::expulsion::REMOVED;
 use super::peers::{AddressBook, Connector};
 use super::queue::Queue;
+use super::tables::{Answer, Question, Update};
+
+/// Updates that a slow follower of the tables may miss before it must look at everything.
+const UPDATES_KEPT: usize = 4096;
 
 /// An input of the member's task.
 pub(crate) enum Input {
@@ -59,6 +65,13 @@ pub(crate) enum Input {
     Change {
         change: Change,
         answer: oneshot::Sender<Result<Changed, Refused>>,
+    },
+    /// Reads the current state.
+    Read(Box<dyn FnOnce(&Ledger) + Send>),
+    /// Asks the log under a number. Without `answer` it repeats the question.
+    Ask {
+        question: (u64, Question),
+        answer: Option<oneshot::Sender<Answer>>,
     },
     /// The process shuts down: another origin should lead.
     Leave,
@@ -129,6 +142,20 @@ pub(crate) struct ProblemChanges {
     problem: watch::Receiver<String>,
 }
 
+/// See [`RaftHandle::updates`].
+pub(crate) struct Updates(broadcast::Receiver<Update>);
+
+impl Updates {
+    /// The next change. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Update {
+        match self.0.recv().await {
+            Ok(update) => update,
+            Err(broadcast::error::RecvError::Lagged(_)) => Update::All,
+            Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
+        }
+    }
+}
+
 /// See the [module](self). Clones refer to the same member.
 #[derive(Clone)]
 pub(crate) struct RaftHandle(Arc<Inner>);
@@ -140,6 +167,8 @@ struct Inner {
     stage: watch::Sender<Stage>,
     problem: watch::Sender<String>,
     access: watch::Sender<Access>,
+    tables: watch::Sender<Arc<Tables>>,
+    updates: broadcast::Sender<Update>,
     attachments: AtomicU64,
     /// The last digest and the entry it belongs to.
     digest: Mutex<Option<(LogIndex, u128)>>,
@@ -162,6 +191,8 @@ impl RaftHandle {
             stage: watch::Sender::new(Stage::Starting),
             problem: watch::Sender::new(String::new()),
             access: watch::Sender::default(),
+            tables: watch::Sender::default(),
+            updates: broadcast::Sender::new(UPDATES_KEPT),
             attachments: AtomicU64::new(1),
             digest: Mutex::new(None),
             book,
@@ -259,6 +290,25 @@ impl RaftHandle {
     /// Sets what [`access`](Self::access) returns.
     pub(crate) fn set_access(&self, access: &Access) {
         self.0.access.send_replace(access.clone());
+    }
+
+    /// The replicated tables, as this origin has them.
+    pub(crate) fn tables(&self) -> Arc<Tables> {
+        self.0.tables.borrow().clone()
+    }
+
+    pub(super) fn set_tables(&self, tables: &Tables) {
+        self.0.tables.send_replace(Arc::new(tables.clone()));
+    }
+
+    /// The changes of the state from now on.
+    pub(crate) fn updates(&self) -> Updates {
+        Updates(self.0.updates.subscribe())
+    }
+
+    pub(super) fn announce(&self, update: Update) {
+        // There may be no follower.
+        let _ = self.0.updates.send(update);
     }
 
     /// The member's status, with a digest of its state on request.

@@ -56,6 +56,8 @@ struct Addresses {
     configured: BTreeMap<NodeId, Address>,
     reported: BTreeMap<NodeId, Address>,
     members: BTreeMap<NodeId, Address>,
+    /// The names of all members, also of those without an address.
+    names: BTreeMap<NodeId, String>,
 }
 
 impl AddressBook {
@@ -90,12 +92,19 @@ impl AddressBook {
         reported.insert(node, address);
     }
 
-    /// Replaces the addresses of the membership.
-    pub(crate) fn set_members(&self, members: impl IntoIterator<Item = (NodeId, String)>) {
-        self.lock().members = members
-            .into_iter()
-            .filter_map(|(node, address)| Some((node, Address::from_str(&address).ok()?)))
-            .collect();
+    /// Replaces the membership: numbers, names and addresses.
+    pub(crate) fn set_members<'a>(
+        &self,
+        members: impl IntoIterator<Item = (NodeId, &'a str, &'a str)>,
+    ) {
+        let mut known = self.lock();
+        (known.members, known.names) = Default::default();
+        for (node, name, address) in members {
+            known.names.insert(node, name.to_owned());
+            if let Ok(address) = Address::from_str(address) {
+                known.members.insert(node, address);
+            }
+        }
     }
 
     pub(crate) fn find(&self, node: NodeId) -> Option<Address> {
@@ -109,20 +118,12 @@ impl AddressBook {
         .find_map(|known| known.get(&node).cloned())
     }
 
-    /// Every known origin with its address.
-    pub(crate) fn by_node(&self) -> BTreeMap<NodeId, Address> {
-        let addresses = self.lock();
-        let known = [
-            &addresses.members,
-            &addresses.reported,
-            &addresses.configured,
-        ];
-        // Later ones replace earlier ones.
-        known
-            .into_iter()
-            .flatten()
-            .map(|(node, address)| (*node, address.clone()))
-            .collect()
+    /// The members with their names and addresses. Numbers that have left the cluster are not among them, although their
+    /// addresses may be configured.
+    pub(crate) fn members(&self) -> Vec<(NodeId, String, Option<Address>)> {
+        let names = self.lock().names.clone();
+        let member = |(node, name)| (node, name, self.find(node));
+        names.into_iter().map(member).collect()
     }
 
     /// All known addresses.

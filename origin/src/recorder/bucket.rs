@@ -1,59 +1,70 @@
 //! Recordings in an object store, such as S3, under the same names as in the folder. So origins that upload a piece twice
 //! write the same.
 
-use std::collections::{BTreeSet, HashMap};
-use std::env;
+mod index;
+mod listing;
+
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path as FilePath;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use std::{env, io};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use model::{StreamKey, VhostName};
+use model::StreamKey;
 use node::failure::Failure;
 use node::http::ClientSettings;
 use node::tls::Trust;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::{Path, PathPart};
 use object_store::{ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use recording::Piece;
 
+pub(super) use self::index::may_be_indexed;
+use self::listing::Listing;
+pub(crate) use self::listing::{Age, Problem};
+use super::lock;
+use super::repair::stream_named;
 use crate::config::parse_store;
-use crate::limits::STREAMS_LISTED;
 
-/// For how long a list counts.
-const FRESH: Duration = Duration::from_secs(2);
+/// A refresh lists segments that began up to this long before the newest known one, in milliseconds.
+pub(super) const LATE_MS: u64 = 60_000;
 
-/// How often everything is listed: others may have removed pieces, or uploaded late ones.
-const WHOLE_EVERY: Duration = Duration::from_secs(600);
+/// How often a name that the catalog lacks may be looked up in the store.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
 
-/// A refresh lists pieces that began up to this long before the newest known one, in milliseconds.
-const LATE_MS: u64 = 60_000;
+/// How much of an error is logged. Servers may answer with whole pages.
+const ERROR_MAX: usize = 300;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a piece may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long requests are retried. Uploads are retried for ever.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long requests are retried: less than edges wait for a segment. Uploads are retried for ever.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Recordings below a prefix of a bucket.
 pub(crate) struct Bucket {
     store: AmazonS3,
     /// The folders above the recordings.
     prefix: String,
-    listed: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Listed>>>>,
+    /// Tells it from other stores. It has no credentials.
+    address: String,
+    listings: Mutex<HashMap<StreamKey, Arc<Listing>>>,
+    probed: Mutex<Option<Instant>>,
 }
 
-/// What the bucket has of a stream.
+/// How far a listing of the whole store has come.
 #[derive(Default)]
-struct Listed {
-    pieces: BTreeSet<Piece>,
-    at: Option<Instant>,
-    whole_at: Option<Instant>,
+pub(super) struct Scan {
+    token: Option<String>,
+    is_over: bool,
+    /// The folders that may have more segments.
+    open: BTreeMap<String, Vec<Piece>>,
 }
 
 /// Connects with the roots and the cryptography of all other connections.
@@ -90,7 +101,10 @@ impl Bucket {
             Some(path) => Trust::from_file(FilePath::new(&path)),
             None => Trust::public(),
         };
-        let store = AmazonS3Builder::from_env()
+        let builder = AmazonS3Builder::from_env();
+        let endpoint = builder.get_config_value(&AmazonS3ConfigKey::Endpoint);
+        let endpoint = crc32c::crc32c(endpoint.unwrap_or_default().as_bytes());
+        let store = builder
             .with_bucket_name(bucket)
             .with_http_connector(Connector(trust.map_err(invalid)?))
             .with_retry(RetryConfig {
@@ -101,7 +115,9 @@ impl Bucket {
         Ok(Self {
             store,
             prefix: prefix.trim_matches('/').to_owned(),
-            listed: Mutex::default(),
+            address: format!("{address} {endpoint:x}"),
+            listings: Mutex::default(),
+            probed: Mutex::default(),
         })
     }
 
@@ -118,121 +134,182 @@ impl Bucket {
         self.folder(&key.to_string()).join(piece.to_string())
     }
 
-    fn listed(&self, key: &StreamKey) -> Arc<tokio::sync::Mutex<Listed>> {
-        let mut all = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= STREAMS_LISTED {
-            // Those that nobody asks about at this moment.
-            all.retain(|_, listed| Arc::strong_count(listed) > 1);
-        }
-        all.entry(key.clone()).or_default().clone()
+    pub(super) fn address(&self) -> &str {
+        &self.address
     }
 
-    /// The pieces of a stream that began at this time or later, and the oldest of all.
-    pub(crate) async fn pieces(
-        &self,
-        key: &StreamKey,
-        since_ms: u64,
-    ) -> Result<(Vec<Piece>, Option<Piece>), Error> {
-        let listed = self.listed(key);
-        // Whoever comes meanwhile waits for the same answer.
-        let mut listed = listed.lock().await;
-        if listed.at.is_none_or(|at| at.elapsed() >= FRESH) {
-            let is_whole = listed.whole_at.is_none_or(|at| at.elapsed() >= WHOLE_EVERY);
-            let newest = listed.pieces.last().map_or(0, |piece| piece.wall_ms);
-            let from = if is_whole {
-                0
-            } else {
-                newest.saturating_sub(LATE_MS)
-            };
-            let found = self.list(key, from).await?;
-            let now = Some(Instant::now());
-            if is_whole {
-                listed.pieces.clear();
-                listed.whole_at = now;
-            }
-            listed.pieces.extend(found);
-            listed.at = now;
+    /// Whether a name that the catalog lacks may be looked up now. People may copy recordings into the store.
+    pub(crate) fn may_probe(&self) -> bool {
+        let mut probed = lock(&self.probed);
+        let may = probed.is_none_or(|at| at.elapsed() >= PROBE_EVERY);
+        if may {
+            *probed = Some(Instant::now());
         }
-        let newest = listed.pieces.iter().rev();
-        let newest = newest.take_while(|piece| piece.wall_ms >= since_ms);
-        Ok((newest.copied().collect(), listed.pieces.first().copied()))
+        may
     }
 
-    async fn list(&self, key: &StreamKey, since_ms: u64) -> Result<Vec<Piece>, Error> {
-        let folder = format!("{}/", self.folder(&key.to_string()));
-        let mut pieces = Vec::new();
+    /// The oldest segments of a stream, and whether there may be more.
+    async fn first_page(&self, key: &StreamKey) -> io::Result<(Vec<Piece>, bool)> {
+        let folder = self.folder(&key.to_string());
+        let (objects, token) = self.page(&folder, PaginatedListOptions::default()).await?;
+        Ok((pieces(&objects), token.is_some()))
+    }
+
+    async fn list_since(&self, key: &StreamKey, since_ms: u64) -> io::Result<Vec<Piece>> {
+        let folder = self.folder(&key.to_string());
+        // Names sort by time.
+        let offset = (since_ms > 0).then(|| format!("{folder}/{since_ms:013}"));
+        Ok(pieces(&self.objects(&folder, offset).await?))
+    }
+
+    /// The objects in a folder after `offset`.
+    async fn objects(&self, folder: &Path, offset: Option<String>) -> io::Result<Vec<Path>> {
+        let mut all = Vec::new();
         let mut options = PaginatedListOptions {
-            // Names sort by time.
-            offset: (since_ms > 0).then(|| format!("{folder}{since_ms:013}")),
+            offset,
             ..PaginatedListOptions::default()
         };
         loop {
-            // Streams below this one are not part of it.
-            options.delimiter = Some("/".into());
-            let page = self.store.list_paginated(Some(&folder), options).await?;
-            let names = page.result.objects.iter();
-            let names = names.filter_map(|object| object.location.filename());
-            pieces.extend(names.filter_map(|name| name.parse::<Piece>().ok()));
-            if page.page_token.is_none() {
-                return Ok(pieces);
+            let (objects, page_token) = self.page(folder, options).await?;
+            all.extend(objects);
+            if page_token.is_none() {
+                return Ok(all);
             }
             options = PaginatedListOptions {
-                page_token: page.page_token,
+                page_token,
                 ..PaginatedListOptions::default()
             };
         }
     }
 
-    /// The streams that have a recording. Reads the names of all pieces.
-    pub(crate) async fn streams(&self) -> Result<BTreeSet<StreamKey>, Error> {
-        let root = self.folder("");
-        let mut objects = self.store.list(Some(&root));
-        let mut streams = BTreeSet::new();
-        let mut last = String::new();
-        while let Some(object) = objects.try_next().await? {
-            let location = object.location.as_ref();
-            let Some((folder, name)) = location.rsplit_once('/') else {
-                continue;
-            };
-            if folder == last || name.parse::<Piece>().is_err() {
-                continue;
+    async fn page(
+        &self,
+        folder: &Path,
+        mut options: PaginatedListOptions,
+    ) -> io::Result<(Vec<Path>, Option<String>)> {
+        // Streams below this one are not part of it.
+        options.delimiter = Some("/".into());
+        let prefix = format!("{folder}/");
+        let page = self.store.list_paginated(Some(&prefix), options).await;
+        let page = page.map_err(plain)?;
+        let objects = page.result.objects.into_iter();
+        Ok((
+            objects.map(|object| object.location).collect(),
+            page.page_token,
+        ))
+    }
+
+    /// Lists the next page of the whole store. Returns the recordings that are complete with it; `None` after the last.
+    pub(super) async fn scan(
+        &self,
+        scan: &mut Scan,
+    ) -> io::Result<Option<Vec<(StreamKey, Vec<Piece>)>>> {
+        if scan.is_over {
+            return Ok(None);
+        }
+        let root = self.folder("").to_string();
+        let root = if root.is_empty() {
+            root
+        } else {
+            format!("{root}/")
+        };
+        let options = PaginatedListOptions {
+            page_token: scan.token.clone(),
+            ..PaginatedListOptions::default()
+        };
+        let prefix = Some(root.as_str()).filter(|root| !root.is_empty());
+        let page = self.store.list_paginated(prefix, options).await;
+        let page = page.map_err(plain)?;
+        let mut last = "";
+        for object in &page.result.objects {
+            last = object
+                .location
+                .as_ref()
+                .strip_prefix(&root)
+                .unwrap_or_default();
+            if let Some((folder, name)) = last.rsplit_once('/')
+                && let Ok(piece) = name.parse()
+            {
+                scan.open
+                    .entry(format!("{folder}/"))
+                    .or_default()
+                    .push(piece);
             }
-            folder.clone_into(&mut last);
-            let path = folder.strip_prefix(root.as_ref()).unwrap_or(folder);
-            let path = path.trim_start_matches('/');
-            streams.extend(StreamKey::at_path(VhostName::default_vhost(), path));
+        }
+        scan.is_over = page.page_token.is_none();
+        scan.token = page.page_token;
+        let has_more =
+            |folder: &str| !scan.is_over && (last.is_empty() || last.starts_with(folder));
+        let complete = scan.open.extract_if(.., |folder, _| !has_more(folder));
+        let named = |(folder, mut pieces): (String, Vec<Piece>)| {
+            pieces.sort();
+            Some((stream_named(folder.trim_end_matches('/'))?, pieces))
+        };
+        Ok(Some(complete.filter_map(named).collect()))
+    }
+
+    /// The streams that have a recording. Reads the names of all segments.
+    pub(crate) async fn streams(&self) -> io::Result<Vec<StreamKey>> {
+        let (mut scan, mut streams) = (Scan::default(), Vec::new());
+        while let Some(found) = self.scan(&mut scan).await? {
+            streams.extend(found.into_iter().map(|(key, _)| key));
         }
         Ok(streams)
     }
 
-    /// Uploads a piece.
-    pub(super) async fn put(
-        &self,
-        key: &StreamKey,
-        piece: Piece,
-        file: Bytes,
-    ) -> Result<(), Error> {
-        self.store.put(&self.path(key, &piece), file.into()).await?;
-        self.listed(key).lock().await.pieces.insert(piece);
+    /// Uploads a segment.
+    pub(super) async fn put(&self, key: &StreamKey, piece: Piece, file: Bytes) -> io::Result<()> {
+        let path = self.path(key, &piece);
+        self.store.put(&path, file.into()).await.map_err(plain)?;
+        self.note_uploaded(key, piece);
         Ok(())
     }
 
-    /// The file of a piece.
-    pub(crate) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Error> {
-        self.store.get(&self.path(key, piece)).await?.bytes().await
+    /// The file of a segment.
+    pub(crate) async fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Bytes> {
+        self.get(&self.path(key, piece)).await
     }
 
-    /// Removes pieces of a stream. Returns how many.
-    pub(crate) async fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> Result<u64, Error> {
-        let paths: Vec<_> = pieces
-            .iter()
-            .map(|piece| Ok(self.path(key, piece)))
-            .collect();
-        let removed = self.store.delete_stream(stream::iter(paths).boxed());
-        let removed = removed.try_fold(0, |sum, _| async move { Ok(sum + 1) });
-        let removed = removed.await;
+    async fn get(&self, path: &Path) -> io::Result<Bytes> {
+        let object = self.store.get(path).await.map_err(plain)?;
+        object.bytes().await.map_err(plain)
+    }
+
+    /// Removes segments of a stream, and the index that has their names.
+    pub(crate) async fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
+        if pieces.is_empty() {
+            return Ok(());
+        }
+        let mut paths = self.index_objects(key).await?;
+        paths.extend(pieces.iter().map(|piece| self.path(key, piece)));
+        let removed = self.delete(paths).await;
         // What is left is listed again.
-        *self.listed(key).lock().await = Listed::default();
+        lock(&self.listings).remove(key);
         removed
     }
+
+    async fn delete(&self, paths: Vec<Path>) -> io::Result<()> {
+        let removed = self
+            .store
+            .delete_stream(stream::iter(paths).map(Ok).boxed());
+        let removed = removed.try_for_each(|_| async { Ok(()) });
+        removed.await.map_err(plain)
+    }
+}
+
+fn pieces(objects: &[Path]) -> Vec<Piece> {
+    let names = objects.iter().filter_map(Path::filename);
+    let mut pieces: Vec<Piece> = names.filter_map(|name| name.parse().ok()).collect();
+    pieces.sort();
+    pieces
+}
+
+/// An error of the object store, in one line.
+pub(super) fn plain(error: Error) -> io::Error {
+    if matches!(error, Error::NotFound { .. }) {
+        return io::ErrorKind::NotFound.into();
+    }
+    let text = error.to_string();
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    io::Error::other(line.chars().take(ERROR_MAX).collect::<String>())
 }

@@ -7,7 +7,7 @@ use fabric::v1::{PieceQuery, RecordingQuery};
 use futures_util::future::join_all;
 use model::StreamKey;
 use node::link::Address;
-use recording::Piece;
+use recording::{Piece, Timeline};
 use tonic::{Code, Status};
 
 use crate::raft::RaftHandle;
@@ -27,9 +27,22 @@ impl Elsewhere {
         Self(raft)
     }
 
+    /// The addresses of all members.
+    pub(crate) fn origins(&self) -> impl Iterator<Item = Address> + use<> {
+        let members = self.0.addresses().members().into_iter();
+        members.filter_map(|(_, _, address)| address)
+    }
+
+    /// The recording of a stream, without what only origins have that do not answer.
+    pub(crate) async fn timeline(&self, key: &StreamKey) -> Timeline {
+        let pieces = self.pieces(key).await;
+        let row = super::catalog::read(&self.0, key).await.ok().flatten();
+        Timeline::of(&row.map(|row| row.catalog).unwrap_or_default(), pieces)
+    }
+
     /// The pieces of a stream. Those of origins that do not answer are missing.
     pub(crate) async fn pieces(&self, key: &StreamKey) -> Vec<Piece> {
-        let origins = self.0.addresses().by_node().into_values();
+        let origins = self.origins();
         let asked = origins.map(|address| {
             let listed = self.list(address, key);
             async move { tokio::time::timeout(PATIENCE, listed).await }
@@ -38,10 +51,40 @@ impl Elsewhere {
         answers.flatten().flatten().flatten().collect()
     }
 
+    /// The segment that the origin of this name is making of a stream, if it records it.
+    pub(super) async fn open_piece(
+        &self,
+        origin: &str,
+        key: &StreamKey,
+    ) -> Result<Option<Piece>, Status> {
+        let mut members = self.0.addresses().members().into_iter();
+        let Some((_, _, Some(address))) = members.find(|member| member.1 == origin) else {
+            return Ok(None);
+        };
+        let query = RecordingQuery {
+            key: Some(key.into()),
+            since_ms: u64::MAX,
+            follows: true,
+            ..RecordingQuery::default()
+        };
+        let asked = async {
+            let channel = self.0.connector().channel(&address).ok()?;
+            let lists = RecordingsClient::new(channel).list(query).await;
+            lists.ok()?.into_inner().message().await.ok()?
+        };
+        let list = tokio::time::timeout(PATIENCE, asked).await.ok().flatten();
+        let why = || {
+            Status::unavailable(format!(
+                "{origin} carries the stream, and does not answer: try again"
+            ))
+        };
+        Ok(list.ok_or_else(why)?.newest.parse().ok())
+    }
+
     /// The file of a piece, from any origin that has it.
     pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Vec<u8>, Status> {
         let mut refused = Status::not_found("no origin has this piece");
-        for address in self.0.addresses().by_node().into_values() {
+        for address in self.origins() {
             let read = tokio::time::timeout(PIECE_PATIENCE, self.load(address, key, piece)).await;
             match read.unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow"))) {
                 Ok(file) => return Ok(file),
@@ -63,6 +106,7 @@ impl Elsewhere {
         let query = PieceQuery {
             key: Some(key.into()),
             piece: piece.to_string(),
+            ..PieceQuery::default()
         };
         let mut messages = RecordingsClient::new(channel)
             .read(query)
@@ -80,8 +124,7 @@ impl Elsewhere {
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let query = RecordingQuery {
             key: Some(key.into()),
-            since_ms: 0,
-            follows: false,
+            ..RecordingQuery::default()
         };
         let mut lists = RecordingsClient::new(channel)
             .list(query)

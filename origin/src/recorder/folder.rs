@@ -3,6 +3,7 @@
 //! A file has the name of a piece only when it is whole. What a crash leaves behind has another name, or not the length
 //! that its name says.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, Write as _};
 use std::ops::RangeInclusive;
@@ -70,6 +71,16 @@ impl Folder {
         &self.root
     }
 
+    /// Works with the files without holding up the runtime.
+    pub(crate) async fn in_thread<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let folder = self.clone();
+        let done = node::task::spawn_blocking(move || act(&folder)).await;
+        done.map_err(io::Error::other)?
+    }
+
     fn of(&self, key: &StreamKey) -> PathBuf {
         // Names have no `..`.
         self.root.join(key.to_string())
@@ -79,7 +90,8 @@ impl Folder {
     pub(crate) fn put(&self, key: &StreamKey, piece: &Piece, data: &[Bytes]) -> io::Result<()> {
         let folder = self.of(key);
         let path = folder.join(piece.to_string());
-        let unfinished = folder.join(format!("{piece}{UNFINISHED}"));
+        // Two origins may send the same piece at the same time.
+        let unfinished = folder.join(format!("{piece}.{:x}{UNFINISHED}", crate::chance()));
         let mut written = Err(io::ErrorKind::NotFound.into());
         for _ in 0..ATTEMPTS {
             fs::create_dir_all(&folder)?;
@@ -133,15 +145,39 @@ impl Folder {
 
     /// The pieces of a stream, in no order.
     pub(crate) fn pieces(&self, key: &StreamKey) -> io::Result<Vec<Piece>> {
+        self.pieces_by(key, piece)
+    }
+
+    /// Those of them that have the length that their names say, in order. A damaged copy counts as missing.
+    pub(crate) fn whole_pieces(&self, key: &StreamKey) -> io::Result<Vec<Piece>> {
+        let mut pieces = self.pieces_by(key, |entry| {
+            let len = fs::metadata(entry.path()).ok()?.len();
+            piece(entry).filter(|piece| piece.bytes == len)
+        })?;
+        pieces.sort();
+        Ok(pieces)
+    }
+
+    fn pieces_by(
+        &self,
+        key: &StreamKey,
+        read: fn(&fs::DirEntry) -> Option<Piece>,
+    ) -> io::Result<Vec<Piece>> {
         let entries = match fs::read_dir(self.of(key)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
         let mut pieces = Vec::new();
         for entry in entries {
-            pieces.extend(piece(&entry?));
+            pieces.extend(read(&entry?));
         }
         Ok(pieces)
+    }
+
+    /// How long ago a piece was written.
+    pub(crate) fn age(&self, key: &StreamKey, piece: &Piece) -> io::Result<Duration> {
+        let written = fs::metadata(self.of(key).join(piece.to_string()))?.modified()?;
+        Ok(written.elapsed().unwrap_or_default())
     }
 
     /// The file of a piece.
@@ -177,15 +213,28 @@ impl Folder {
         let mut all = Vec::new();
         self.walk(|folder, files| {
             let pieces: Vec<Piece> = files.iter().filter_map(piece).collect();
-            let path = folder.strip_prefix(&self.root).ok().and_then(Path::to_str);
-            let key =
-                path.and_then(|path| StreamKey::at_path(VhostName::default_vhost(), path).ok());
-            if let Some(key) = key.filter(|_| !pieces.is_empty()) {
+            if let Some(key) = self.stream_in(folder).filter(|_| !pieces.is_empty()) {
                 all.push((key, pieces));
             }
         })?;
         all.sort();
         Ok(all)
+    }
+
+    /// All streams with a recording.
+    pub(crate) fn streams(&self) -> io::Result<BTreeSet<StreamKey>> {
+        let mut all = BTreeSet::new();
+        self.walk(|folder, files| {
+            if files.iter().any(|file| piece(file).is_some()) {
+                all.extend(self.stream_in(folder));
+            }
+        })?;
+        Ok(all)
+    }
+
+    fn stream_in(&self, folder: &Path) -> Option<StreamKey> {
+        let path = folder.strip_prefix(&self.root).ok()?.to_str()?;
+        StreamKey::at_path(VhostName::default_vhost(), path).ok()
     }
 
     /// Removes what crashes have left: files that were being written, and were not for so long.
@@ -194,6 +243,7 @@ impl Folder {
             for file in files {
                 let is_unfinished = file.file_name().to_str().is_some_and(|name| {
                     let name = name.strip_suffix(UNFINISHED);
+                    let name = name.and_then(|name| name.split_inclusive(".flv").next());
                     name.is_some_and(|name| name.parse::<Piece>().is_ok())
                 });
                 let changed = || file.metadata()?.modified();

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use fabric::v1::recorded::State;
-use model::{Epoch, RecordMode, StreamKey};
+use model::{Epoch, StreamKey};
 use recording::{Finished, Piece};
 use tracing::{info, warn};
 
@@ -63,6 +63,8 @@ pub(super) trait Told: Send {
     fn ended(&self, key: &StreamKey, epoch: Epoch);
     /// Pieces of this stream can, or cannot, be written.
     fn state(&self, key: &StreamKey, state: State);
+    /// The oldest piece was removed for lack of space.
+    fn evicted(&self, piece: &Piece);
 }
 
 impl Storing {
@@ -164,9 +166,6 @@ impl<T: Told> Writer<T> {
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
                     self.told.state(&key, State::Recording);
                 }
-                if piece.mode == RecordMode::Replace {
-                    self.replace(&key, &piece);
-                }
                 self.told.stored(&key, finished);
             }
             Err(error) => {
@@ -184,26 +183,13 @@ impl<T: Told> Writer<T> {
         }
     }
 
-    /// A publish replaces what was recorded before it.
-    fn replace(&self, key: &StreamKey, by: &Piece) {
-        let removed = self.folder.pieces(key).and_then(|pieces| {
-            let old = pieces.iter().filter(|piece| piece.is_replaced_by(by));
-            self.folder.remove(key, old)
-        });
-        if let Err(error) = removed {
-            warn!(%error, stream = %key, "cannot remove the recording that was replaced");
-        }
-    }
-
     /// Removes what is too old for its stream, and then the oldest pieces if there are too many.
     fn clean(&self) -> io::Result<()> {
         let max_size = self.settings.max_size;
         if max_size == 0 && !self.rules.any(|rule| !rule.max_age.is_zero()) {
             return Ok(());
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now = node::clock::since_1970();
         let mut removed = 0;
         let mut kept: Vec<(Piece, StreamKey)> = Vec::new();
         for (key, pieces) in self.folder.all()? {
@@ -228,6 +214,7 @@ impl<T: Told> Writer<T> {
             }
             removed += self.folder.remove(key, [piece])?;
             bytes -= piece.bytes;
+            self.told.evicted(piece);
         }
         if removed > 0 {
             info!(pieces = removed, "removed old recordings");
@@ -242,7 +229,7 @@ fn millis(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use model::{MediaTime, VhostName};
+    use model::{MediaTime, RecordMode, VhostName};
 
     use super::*;
     use crate::config::{RuleSettings, Time};
@@ -254,13 +241,14 @@ mod tests {
         fn stored(&self, _: &StreamKey, _: Finished) {}
         fn ended(&self, _: &StreamKey, _: Epoch) {}
         fn state(&self, _: &StreamKey, _: State) {}
+        fn evicted(&self, _: &Piece) {}
     }
 
     const DAY: Duration = Duration::from_secs(86_400);
 
     /// A piece of 1,000 bytes and this age in days.
     fn piece(days: u32) -> Piece {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let now = node::clock::since_1970();
         Piece {
             wall_ms: millis(now - days * DAY),
             epoch: Epoch(1),

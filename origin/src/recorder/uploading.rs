@@ -1,28 +1,39 @@
-//! Moves pieces from the folder to the bucket. While the bucket cannot be reached, they stay in the folder.
+//! Moves segments from the folder to the object store. While that fails for a stream, its segments stay in the folder.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{TryStreamExt as _, stream};
-use model::{RecordMode, StreamKey};
+use futures_util::future::join_all;
+use model::StreamKey;
 use recording::Piece;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use super::bucket::Bucket;
+use super::bucket::{Age, Bucket, LATE_MS, may_be_indexed};
+use super::catalog::{self, Row};
 use super::folder::Folder;
+use super::lock;
+use super::repair::Repair;
+use crate::raft::RaftHandle;
 
-/// How long the next attempt waits after a failure.
+/// How long a stream waits after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// How many pieces are uploaded at a time. Each is in memory.
+/// How often the log is tried while this origin starts.
+const STARTING_PAUSE: Duration = Duration::from_millis(200);
+
+/// How many segments are uploaded at a time. Each is in memory.
 const UPLOADS: usize = 8;
 
-/// How much of an error is logged. Servers may answer with whole pages.
-const ERROR_MAX: usize = 300;
+/// Segments of one stream in a round. A stream with a backlog does not hold up the others for longer.
+const ROUND: usize = 64;
+
+/// The index of a recording is brought up to date once in so many milliseconds of media.
+const INDEX_EVERY_MS: u64 = 3_600_000;
 
 /// Uploads until it is stopped.
 pub(super) struct Uploading {
@@ -31,123 +42,217 @@ pub(super) struct Uploading {
 }
 
 struct Mover {
+    raft: RaftHandle,
     folder: Folder,
     bucket: Arc<Bucket>,
+    repair: Repair,
+    uploads: Semaphore,
     wake: Notify,
+    /// The streams whose last upload failed, and when.
+    failed: Mutex<BTreeMap<StreamKey, Instant>>,
 }
 
 impl Uploading {
     /// Must be called in a tokio runtime.
-    pub(super) fn start(folder: Folder, bucket: Arc<Bucket>) -> Self {
+    pub(super) fn start(
+        raft: RaftHandle,
+        folder: Folder,
+        bucket: Arc<Bucket>,
+        repair: Repair,
+    ) -> Self {
         let mover = Arc::new(Mover {
+            raft,
             folder,
             bucket,
+            repair,
+            uploads: Semaphore::new(UPLOADS),
             wake: Notify::new(),
+            failed: Mutex::default(),
         });
-        let task = node::task::spawn(run(mover.clone()));
+        let task = node::task::spawn(mover.clone().run());
         Self {
             mover,
             task: Mutex::new(Some(task)),
         }
     }
 
-    /// There is a new piece in the folder.
+    /// There is a new segment in the folder.
     pub(super) fn wake(&self) {
         self.mover.wake.notify_one();
     }
 
     /// Uploads what is left, and ends.
     pub(super) async fn finish(&self) {
-        let task = {
-            let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
-            task.take()
-        };
+        let task = lock(&self.task).take();
         if let Some(task) = task {
             task.abort();
         }
-        if let Err(error) = self.mover.upload_all().await {
+        lock(&self.mover.failed).clear();
+        while self.mover.round().await > 0 {}
+        if !lock(&self.mover.failed).is_empty() {
             let folder = self.mover.folder.path().display();
-            warn!(%folder, %error, "the last pieces of recordings are uploaded after the next start");
-        }
-    }
-}
-
-async fn run(mover: Arc<Mover>) {
-    let mut is_failing = false;
-    loop {
-        let folder = mover.folder.path().display();
-        match mover.upload_all().await {
-            Ok(()) => {
-                if std::mem::take(&mut is_failing) {
-                    info!(%folder, "recordings are uploaded again");
-                }
-                mover.wake.notified().await;
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut is_failing, true) {
-                    warn!(%folder, %error, "cannot upload recordings: they stay in the folder until it is possible");
-                }
-                tokio::time::sleep(RETRY_AFTER).await;
-            }
+            warn!(%folder, "the last recording segments are uploaded after the next start");
         }
     }
 }
 
 impl Mover {
-    async fn upload_all(&self) -> io::Result<()> {
-        let folder = self.folder.clone();
-        let all = in_thread(move || folder.all()).await?;
-        let mut pieces: Vec<(Piece, StreamKey)> = Vec::new();
-        for (key, of) in all {
-            pieces.extend(of.into_iter().map(|piece| (piece, key.clone())));
+    async fn run(self: Arc<Self>) {
+        // The catalog says what must not be uploaded.
+        while self.raft.running().is_err() {
+            tokio::time::sleep(STARTING_PAUSE).await;
         }
-        // The oldest first.
-        pieces.sort();
-        let uploads = pieces
-            .into_iter()
-            .map(|(piece, key)| Ok(self.upload(key, piece)));
-        let uploads = stream::iter(uploads).try_buffer_unordered(UPLOADS);
-        uploads.try_for_each(|()| async { Ok(()) }).await
-    }
-
-    async fn upload(&self, key: StreamKey, piece: Piece) -> io::Result<()> {
-        let (folder, of) = (self.folder.clone(), key.clone());
-        let read = in_thread(move || folder.read(&of, &piece)).await;
-        let file = match read {
-            // A crash of the machine left it behind, and it cannot be played.
-            Ok(file) if file.len() as u64 != piece.bytes => return Ok(()),
-            // It was deleted.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            read => Bytes::from(read?),
-        };
-        let bucket = &self.bucket;
-        bucket.put(&key, piece, file).await.map_err(plain)?;
-        if piece.mode == RecordMode::Replace {
-            let (mut old, _) = bucket.pieces(&key, 0).await.map_err(plain)?;
-            old.retain(|old| old.is_replaced_by(&piece));
-            if !old.is_empty() {
-                bucket.remove(&key, &old).await.map_err(plain)?;
+        loop {
+            if self.round().await == 0 {
+                let _ = tokio::time::timeout(RETRY_AFTER, self.wake.notified()).await;
             }
         }
-        let folder = self.folder.clone();
-        in_thread(move || folder.remove(&key, [&piece])).await?;
-        Ok(())
     }
-}
 
-/// An error of the object store, in one line.
-pub(crate) fn plain(error: object_store::Error) -> io::Error {
-    if matches!(error, object_store::Error::NotFound { .. }) {
-        return io::ErrorKind::NotFound.into();
+    /// Returns how many segments were moved.
+    async fn round(&self) -> usize {
+        let mut all = self.folder.in_thread(Folder::all).await.unwrap_or_default();
+        let waiting: usize = all.iter().map(|(_, pieces)| pieces.len()).sum();
+        self.repair.set_uploading(waiting);
+        {
+            let mut failed = lock(&self.failed);
+            failed.retain(|key, _| all.binary_search_by(|it| it.0.cmp(key)).is_ok());
+            all.retain(|(key, _)| failed.get(key).is_none_or(|at| at.elapsed() >= RETRY_AFTER));
+        }
+        let streams = all.into_iter().map(|(key, pieces)| {
+            node::task::boxed(async move {
+                let (moved, result) = self.upload_stream(&key, pieces).await;
+                self.note(&key, result);
+                moved
+            })
+        });
+        let streams: Vec<_> = streams.collect();
+        join_all(streams).await.into_iter().sum()
     }
-    let text = error.to_string();
-    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    io::Error::other(line.chars().take(ERROR_MAX).collect::<String>())
-}
 
-async fn in_thread<T: Send + 'static>(
-    act: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    let done = node::task::spawn_blocking(act).await;
-    done.map_err(io::Error::other)?
+    /// Only changes are logged.
+    fn note(&self, key: &StreamKey, result: io::Result<()>) {
+        let (mut failed, folder) = (lock(&self.failed), self.folder.path().display());
+        match result {
+            Err(error) if failed.insert(key.clone(), Instant::now()).is_none() => {
+                warn!(stream = %key, %folder, %error, "cannot upload recordings: they stay in the folder until it is possible");
+            }
+            Ok(()) if failed.remove(key).is_some() => {
+                info!(stream = %key, %folder, "recordings are uploaded again");
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+
+    async fn upload_stream(
+        &self,
+        key: &StreamKey,
+        mut pieces: Vec<Piece>,
+    ) -> (usize, io::Result<()>) {
+        let row = match self.prepare(key, &mut pieces).await {
+            Ok(row) => row,
+            Err(error) => return (0, Err(error)),
+        };
+        let (mut moved, mut result) = (Vec::new(), Ok(()));
+        for some in pieces.chunks(UPLOADS) {
+            let before = moved.len();
+            for uploaded in join_all(some.iter().map(|piece| self.upload(key, *piece))).await {
+                match uploaded {
+                    Ok(piece) => moved.extend(piece),
+                    Err(error) => result = Err(error),
+                }
+            }
+            if result.is_err() && moved.len() == before {
+                break;
+            }
+        }
+        if let Some(row) = row.filter(|_| !moved.is_empty()) {
+            self.follow_up(key, row, moved.clone());
+        }
+        (moved.len(), result)
+    }
+
+    /// Chooses the segments of this round, and sees to it that others will find them.
+    async fn prepare(&self, key: &StreamKey, pieces: &mut Vec<Piece>) -> io::Result<Option<Row>> {
+        let failed = |status: tonic::Status| io::Error::other(status.message().to_owned());
+        pieces.sort();
+        let Some(mut row) = catalog::read(&self.raft, key).await.map_err(failed)? else {
+            pieces.truncate(ROUND);
+            return Ok(None);
+        };
+        let mut garbage = row.catalog.garbage(pieces.iter().copied());
+        if !garbage.is_empty() {
+            self.repair.check(key);
+            garbage.sort();
+            pieces.retain(|piece| garbage.binary_search(piece).is_err());
+        }
+        if row.catalog.recording.summary().is_none() && !pieces.is_empty() {
+            // Nobody looks in the store for a recording that the catalog lacks.
+            row = catalog::adopt(&self.raft, key, pieces)
+                .await
+                .map_err(failed)?;
+        }
+        pieces.truncate(ROUND);
+        let recording = &row.catalog.recording;
+        if let (true, Some(summary), Some(oldest)) = (
+            may_be_indexed(recording),
+            recording.summary(),
+            pieces.first().copied(),
+        ) {
+            let of = key.clone();
+            let age = self
+                .folder
+                .in_thread(move |folder| folder.age(&of, &oldest));
+            let has_waited = age
+                .await
+                .is_ok_and(|age| age.as_millis() > (LATE_MS / 2).into());
+            if has_waited || oldest.wall_ms + LATE_MS / 2 < summary.ended_ms {
+                self.bucket.write_index(key, pieces, false).await?;
+            }
+        }
+        Ok(Some(row))
+    }
+
+    /// Returns the segment if it was moved.
+    async fn upload(&self, key: &StreamKey, piece: Piece) -> io::Result<Option<Piece>> {
+        let _turn = self.uploads.acquire().await;
+        let of = key.clone();
+        let file = match self
+            .folder
+            .in_thread(move |folder| folder.read(&of, &piece))
+            .await
+        {
+            // It was deleted.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => Bytes::from(read?),
+        };
+        if file.len() as u64 != piece.bytes {
+            let why = format!("the file {piece} has another length than its name says");
+            return Err(io::Error::other(why));
+        }
+        self.bucket.put(key, piece, file).await?;
+        let of = key.clone();
+        let removed = self
+            .folder
+            .in_thread(move |folder| folder.remove(&of, [&piece]));
+        removed.await.map(|_| Some(piece))
+    }
+
+    /// The recording may have been deleted during the upload, after which the store was already purged.
+    fn follow_up(&self, key: &StreamKey, row: Row, moved: Vec<Piece>) {
+        let (raft, repair) = (self.raft.clone(), self.repair.clone());
+        let (bucket, key) = (self.bucket.clone(), key.clone());
+        node::task::spawn(async move {
+            let now = async { raft.barrier().await.and(catalog::read(&raft, &key).await) };
+            let recording = &row.catalog.recording;
+            let is_same = |now: Row| now.catalog.recording.revision() == recording.revision();
+            let hour = |time: u64| time / INDEX_EVERY_MS;
+            let ends_hour = |it: &Piece| hour(it.wall_ms) != hour(it.wall_ms + it.duration_ms);
+            if !now.await.ok().flatten().is_some_and(is_same) {
+                repair.check(&key);
+            } else if may_be_indexed(recording) && moved.iter().any(ends_hour) {
+                bucket.list(&key, Some(recording), Age::Now).await;
+            }
+        });
+    }
 }

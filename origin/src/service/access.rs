@@ -1,6 +1,5 @@
 //! The access service: tells edges the keys and bans of operators, and changes them.
 
-use std::num::NonZeroU64;
 use std::pin::Pin;
 use std::str::FromStr as _;
 use std::time::Duration;
@@ -16,7 +15,6 @@ use fabric::v1::{
 };
 use ledger::access::{Access, Change, Key, Outcome, PEER, PLAY, PUBLISH, READ, WRITE};
 use ledger::limits::TEXT_BYTES_MAX;
-use model::NodeId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::Stream;
@@ -27,7 +25,7 @@ use tonic::{Code, Request, Response, Status};
 use super::forward::{forwarded, is_forwarded, leader};
 use super::slots::Slots;
 use crate::limits::Limits;
-use crate::raft::{self, Changed, Leadership, RaftHandle, ask, unix_seconds};
+use crate::raft::{self, Changed, Leadership, RaftHandle, unix_seconds};
 
 /// The access service.
 #[derive(Clone)]
@@ -100,34 +98,7 @@ impl Service {
         if self.raft.access().borrow().changed().0 != 0 {
             return Ok(());
         }
-        let status = self.raft.status(false).await?;
-        for member in &status.members {
-            if member.node == status.node {
-                continue;
-            }
-            let node = NonZeroU64::new(member.node).map(NodeId);
-            let address = node.and_then(|node| self.raft.addresses().find(node));
-            let answer = match address {
-                Some(address) => ask(&address, &self.raft).await,
-                None => None,
-            };
-            match answer {
-                Some(answer) if answer.known > 0 => {}
-                Some(_) => {
-                    return Err(Status::failed_precondition(format!(
-                        "{} runs an earlier release: update it first",
-                        member.name
-                    )));
-                }
-                None => {
-                    return Err(Status::unavailable(format!(
-                        "{} does not answer: for the first key or ban, all origins must run",
-                        member.name
-                    )));
-                }
-            }
-        }
-        Ok(())
+        self.raft.check_known(1, "the first key or ban").await
     }
 }
 

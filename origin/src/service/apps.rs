@@ -75,7 +75,8 @@ impl Service {
         let apps = AppList {
             origin: self.apps.origin().to_owned(),
             names: names.into_iter().collect(),
-            ending: *self.apps.ending().borrow(),
+            // Edges look for instances at other origins in both cases.
+            ending: *self.apps.ending().borrow() || *self.apps.cut_off().borrow(),
         };
         FromApps {
             apps: Some(apps),
@@ -174,6 +175,7 @@ impl AppsService for Service {
         let (service, incoming) = (self.clone(), request.into_inner());
         let mut names = self.apps.library().names();
         let mut ending = self.apps.ending();
+        let mut cut_off = self.apps.cut_off();
         let writing = self.clone();
         let write = async move {
             writing.apps.until_known().await;
@@ -196,6 +198,7 @@ impl AppsService for Service {
                     }
                     Ok(()) = names.changed() => writing.introduce(),
                     Ok(()) = ending.changed() => writing.introduce(),
+                    Ok(()) = cut_off.changed() => writing.introduce(),
                 };
                 sent = out.send(Ok(message)).await;
             }

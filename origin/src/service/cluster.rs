@@ -20,12 +20,14 @@ use tonic::{Request, Response, Status};
 use super::forward::{forwarded, leader};
 use crate::hub::Hub;
 use crate::raft::{Change, Changed, RaftHandle, ask};
+use crate::recorder::Repair;
 
 /// The cluster service.
 #[derive(Clone)]
 pub(crate) struct Service {
     raft: RaftHandle,
     hub: Arc<Hub>,
+    repair: Repair,
 }
 
 /// Streams in one answer: as many as a person looks through, and some 100 KiB.
@@ -35,8 +37,8 @@ const STREAMS_MAX: usize = 1000;
 const MEMBERS_EVERY: Duration = Duration::from_millis(500);
 
 impl Service {
-    pub(crate) fn server(raft: RaftHandle, hub: Arc<Hub>) -> ClusterServer<Self> {
-        ClusterServer::new(Self { raft, hub })
+    pub(crate) fn server(raft: RaftHandle, hub: Arc<Hub>, repair: Repair) -> ClusterServer<Self> {
+        ClusterServer::new(Self { raft, hub, repair })
     }
 
     /// An origin with the name of a member and another data folder replaces that member, which has
@@ -114,8 +116,14 @@ impl Cluster for Service {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<ClusterStatus>, Status> {
-        let StatusRequest { digest, live } = request.into_inner();
+        let StatusRequest {
+            digest,
+            live,
+            fresh_copies,
+        } = request.into_inner();
+        let copies = self.repair.copies(fresh_copies).await;
         let mut status = self.raft.status(digest).await?;
+        status.copies = Some(copies);
         if live {
             status.streams = self.hub.live(STREAMS_MAX);
             let edges = self.hub.links().edges().into_iter();

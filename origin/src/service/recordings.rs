@@ -1,17 +1,19 @@
 //! Recordings for edges, and copies from other origins.
 
-use std::collections::BTreeSet;
+mod listing;
+
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use fabric::limits::{PIECE_DATA_BYTES, RECORDING_NAMES_MAX};
+use fabric::v1::piece_query::Purpose;
 use fabric::v1::recordings_server::{Recordings, RecordingsServer};
 use fabric::v1::{
-    PieceData, PieceQuery, PieceStored, RecordingDeleted, RecordingList, RecordingNames,
-    RecordingNamesQuery, RecordingOrders, RecordingQuery,
+    InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted, RecordingList,
+    RecordingNames, RecordingNamesQuery, RecordingOrders, RecordingQuery, RecordingSummaries,
+    StoreHealth, StoreHealthQuery,
 };
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
@@ -21,21 +23,15 @@ use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use crate::films::Found;
 use crate::hub::Hub;
 use crate::limits::{FILE_CALLS, PIECES_READ};
-use crate::recorder::{Recorder, from_wire, plain, to_wire};
-
-/// How long the object store may take to list pieces. Edges wait for 2 s.
-const STORE_PATIENCE: Duration = Duration::from_millis(1_500);
-
-/// How often the recorder is asked for the newest piece, and how long it has each time.
-const NEWEST_ATTEMPTS: usize = 10;
-const NEWEST_AGAIN: Duration = Duration::from_millis(10);
+use crate::raft::RaftHandle;
+use crate::recorder::{Age, Recorder, from_wire, to_wire};
 
 /// The recordings of this origin.
 #[derive(Clone)]
 pub(crate) struct Service {
+    raft: RaftHandle,
     hub: Arc<Hub>,
     recorder: Recorder,
     /// Bounds the memory of pieces that are read.
@@ -47,29 +43,20 @@ pub(crate) struct Service {
 type Answer<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
-    pub(crate) fn server(hub: Arc<Hub>, recorder: Recorder) -> RecordingsServer<Self> {
+    pub(crate) fn server(
+        raft: RaftHandle,
+        hub: Arc<Hub>,
+        recorder: Recorder,
+    ) -> RecordingsServer<Self> {
         let reads = Arc::new(Semaphore::new(PIECES_READ));
         RecordingsServer::new(Self {
+            raft,
             hub,
             recorder,
             reads,
             threads: Arc::new(Semaphore::new(FILE_CALLS)),
         })
         .max_decoding_message_size(GRPC_MESSAGE_MAX)
-    }
-
-    /// What there is of the piece that is being made. The recorder prepares it for whoever asks first.
-    async fn newest(&self, key: &StreamKey) -> Option<Piece> {
-        for _ in 0..NEWEST_ATTEMPTS {
-            if !self.recorder.records(key) {
-                return None;
-            }
-            if let Some(newest) = self.recorder.newest(key) {
-                return Some(newest);
-            }
-            tokio::time::sleep(NEWEST_AGAIN).await;
-        }
-        None
     }
 
     /// Runs something with the files, without holding up the runtime.
@@ -102,8 +89,11 @@ fn status(error: &io::Error) -> Status {
 }
 
 /// Why the object store did not do it.
-fn refusal(error: object_store::Error) -> Status {
-    status(&plain(error))
+fn refusal(error: io::Error) -> Status {
+    if error.kind() == io::ErrorKind::NotFound {
+        return status(&error);
+    }
+    Status::failed_precondition(error.to_string())
 }
 
 fn key(query: Option<fabric::v1::StreamKey>) -> Result<StreamKey, Status> {
@@ -132,71 +122,42 @@ impl Recordings for Service {
     type ListStream = Answer<RecordingList>;
     type ReadStream = Answer<PieceData>;
     type NamesStream = Answer<RecordingNames>;
+    type SummariesStream = Answer<RecordingSummaries>;
+    type InventoryStream = Answer<RecordingList>;
 
     async fn list(
         &self,
         request: Request<RecordingQuery>,
     ) -> Result<Response<Self::ListStream>, Status> {
-        let RecordingQuery {
-            key: of,
-            since_ms,
-            follows,
-        } = request.into_inner();
-        let key = key(of)?;
-        let (published, recording) = (self.hub.is_claimed(&key), self.recorder.records(&key));
-        // Before the others: what is complete meanwhile is among them.
-        let newest = match follows {
-            true => self.newest(&key).await,
-            false => None,
-        };
-        let newest = newest.map(|newest| newest.to_string()).unwrap_or_default();
-        let of = key.clone();
-        let mut pieces = self
-            .with_files(move |recorder| recorder.folder().pieces(&of))
-            .await?;
-        let mut oldest = pieces.iter().min().copied();
-        pieces.retain(|piece| piece.wall_ms >= since_ms);
-        if let Some(bucket) = self.recorder.bucket() {
-            let stored = tokio::time::timeout(STORE_PATIENCE, bucket.pieces(&key, since_ms)).await;
-            match stored {
-                Ok(Ok((stored, first))) => {
-                    pieces.extend(stored);
-                    oldest = oldest.into_iter().chain(first).min();
-                }
-                // What is here can be played.
-                Ok(Err(error)) => {
-                    let error = plain(error);
-                    tracing::debug!(stream = %key, %error, "cannot list what is uploaded");
-                }
-                Err(_) => tracing::debug!(stream = %key, "the object store does not answer"),
-            }
+        let query = request.into_inner();
+        let key = key(query.key.clone())?;
+        Ok(answer(self.lists(&key, &query).await?.into_iter()))
+    }
+
+    async fn summaries(
+        &self,
+        _: Request<RecordingNamesQuery>,
+    ) -> Result<Response<Self::SummariesStream>, Status> {
+        Ok(answer(self.summarize().await?.into_iter()))
+    }
+
+    async fn inventory(
+        &self,
+        request: Request<InventoryQuery>,
+    ) -> Result<Response<Self::InventoryStream>, Status> {
+        let InventoryQuery { key: of, tidy } = request.into_inner();
+        let (key, repair) = (key(of)?, self.recorder.repair());
+        let _thread = self.threads.acquire().await;
+        if tidy {
+            repair.tidy(&key, true).await?;
         }
-        let (mut unplayable, mut preparing) = (String::new(), false);
-        if let Some(films) = self.recorder.films() {
-            match films.find(&key).await {
-                Found::Film(film) => {
-                    oldest = oldest.into_iter().chain(film.pieces().next()).min();
-                    pieces.extend(film.pieces().filter(|piece| piece.wall_ms >= since_ms));
-                }
-                Found::Unplayable(why) => unplayable = why.to_string(),
-                Found::Preparing => preparing = true,
-                Found::Nothing => {}
-            }
-        }
-        let list = |pieces: &[Piece]| RecordingList {
-            newest: newest.clone(),
-            pieces: pieces.iter().map(Piece::to_string).collect(),
-            published,
-            recording,
-            oldest_ms: oldest.map_or(0, |piece| piece.wall_ms),
-            unplayable: unplayable.clone(),
-            preparing,
-        };
-        let mut lists: Vec<_> = pieces.chunks(RECORDING_NAMES_MAX).map(list).collect();
-        if lists.is_empty() {
-            lists.push(list(&[]));
-        }
+        let pieces = repair.inventory(&key).await?;
+        let lists = listing::in_messages(&RecordingList::default(), &pieces, true);
         Ok(answer(lists.into_iter()))
+    }
+
+    async fn health(&self, _: Request<StoreHealthQuery>) -> Result<Response<StoreHealth>, Status> {
+        Ok(Response::new(self.recorder.repair().health()))
     }
 
     async fn read(
@@ -239,7 +200,9 @@ impl Recordings for Service {
     ) -> Result<Response<PieceStored>, Status> {
         let mut messages = request.into_inner();
         let first = messages.message().await?.and_then(|first| first.piece);
-        let (key, piece) = piece(first.unwrap_or_default())?;
+        let first = first.unwrap_or_default();
+        let purpose = first.purpose();
+        let (key, piece) = piece(first)?;
         let _place = self.reads.clone().acquire_owned().await;
         let mut file = BytesMut::new();
         while let Some(PieceData { data, .. }) = messages.message().await? {
@@ -256,7 +219,11 @@ impl Recordings for Service {
             ));
         }
         let file = file.freeze();
-        self.with_files(move |recorder| recorder.keep_copy(&key, &piece, file))
+        if purpose == Purpose::Unspecified && piece.is_imported() {
+            self.recorder.repair().import(&key, &piece).await?;
+        }
+        let is_repair = purpose == Purpose::Repair;
+        self.with_files(move |recorder| recorder.keep_copy((&key, &piece), file, is_repair))
             .await?;
         Ok(Response::new(PieceStored {}))
     }
@@ -265,11 +232,7 @@ impl Recordings for Service {
         &self,
         _: Request<RecordingNamesQuery>,
     ) -> Result<Response<Self::NamesStream>, Status> {
-        let all = self.with_files(|recorder| recorder.folder().all()).await?;
-        let mut all: BTreeSet<StreamKey> = all.into_iter().map(|(key, _)| key).collect();
-        if let Some(bucket) = self.recorder.bucket() {
-            all.extend(bucket.streams().await.map_err(refusal)?);
-        }
+        let all = self.streams().await?;
         let keys: Vec<_> = all.iter().map(Into::into).collect();
         let names = keys.chunks(RECORDING_NAMES_MAX).map(|keys| RecordingNames {
             keys: keys.to_vec(),
@@ -283,6 +246,10 @@ impl Recordings for Service {
         request: Request<RecordingQuery>,
     ) -> Result<Response<RecordingDeleted>, Status> {
         let key = key(request.into_inner().key)?;
+        if self.raft.running().is_err() || self.raft.tables().enabled().is_some() {
+            let pieces = self.recorder.repair().delete(&key).await?;
+            return Ok(Response::new(RecordingDeleted { pieces }));
+        }
         let of = key.clone();
         let here = self.with_files(move |recorder| {
             let pieces = recorder.folder().pieces(&of)?;
@@ -290,8 +257,12 @@ impl Recordings for Service {
         });
         let mut pieces = here.await?;
         if let Some(bucket) = self.recorder.bucket() {
-            let (stored, _) = bucket.pieces(&key, 0).await.map_err(refusal)?;
-            pieces += bucket.remove(&key, &stored).await.map_err(refusal)?;
+            let listed = bucket.list(&key, None, Age::Now).await;
+            if let Some(problem) = listed.problem {
+                return Err(Status::unavailable(problem.to_string()));
+            }
+            bucket.remove(&key, &listed.pieces).await.map_err(refusal)?;
+            pieces += listed.pieces.len() as u64;
         }
         tracing::info!(stream = %key, pieces, "recording deleted");
         Ok(Response::new(RecordingDeleted { pieces }))
@@ -302,11 +273,9 @@ impl Recordings for Service {
         request: Request<RecordingOrders>,
     ) -> Result<Response<RecordingOrders>, Status> {
         let orders: Vec<_> = from_wire(request.into_inner()).collect();
-        let hub = self.hub.clone();
-        let followed = self.with_files(move |recorder| {
-            recorder.order(&hub, orders)?;
-            Ok(recorder.orders())
-        });
-        Ok(Response::new(to_wire(&followed.await?)))
+        // Before it has read its log, it cannot know whether there is a table for them.
+        self.raft.running()?;
+        self.recorder.order(&self.hub, &orders).await?;
+        Ok(Response::new(to_wire(&self.recorder.orders())))
     }
 }

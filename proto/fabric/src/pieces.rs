@@ -1,9 +1,12 @@
 //! Pieces of recordings on their way to an origin.
 
+use std::num::NonZeroU64;
+
 use bytes::{Bytes, BytesMut};
 use model::StreamKey;
 
 use crate::limits::PIECE_DATA_BYTES;
+use crate::v1::piece_query::Purpose;
 use crate::v1::{PieceData, PieceQuery};
 
 /// Origins from which on each piece has two copies.
@@ -15,16 +18,25 @@ pub const fn copies(origins: usize) -> usize {
     if origins >= ORIGINS_FOR_COPIES { 2 } else { 1 }
 }
 
+/// The same, with the setting `record.copies`.
+#[must_use]
+pub fn copies_of(configured: Option<NonZeroU64>, origins: usize) -> usize {
+    let configured = configured.map(|it| usize::try_from(it.get()).unwrap_or(usize::MAX));
+    configured.unwrap_or(copies(origins))
+}
+
 /// The messages of `Recordings.Store`: the name of a piece, and its file in messages of a useful size.
 pub fn store(
     key: &StreamKey,
     piece: String,
     parts: &[Bytes],
+    purpose: Purpose,
 ) -> impl Iterator<Item = PieceData> + Send + use<> {
     let first = PieceData {
         piece: Some(PieceQuery {
             key: Some(key.into()),
             piece,
+            purpose: purpose.into(),
         }),
         data: Bytes::new(),
     };

@@ -5,7 +5,7 @@ use model::{AppInstance, EdgeLife, ObjectKey, OriginId, SessionId};
 
 use crate::codec::{Coded as _, Error, FORMAT, Reader, decode, encode, layout};
 use crate::limits::{COMMAND_BYTES_MAX, TRACE_BYTES_MAX};
-use crate::{access, claim, edge, object};
+use crate::{access, claim, edge, lease, object, tables};
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,13 +27,19 @@ pub enum Command {
     /// An operator changes keys or bans. It may be proposed only if all origins know it, see
     /// [`KNOWN`].
     Access(access::Entry),
+    /// An origin changes a row of a table. The first of these may be proposed only if all origins know it.
+    Tables(tables::Entry),
+    /// A node renews, acquires or releases leases. It may be proposed only once tables are
+    /// [enabled](tables::Tables::enabled).
+    Lease(lease::Entry),
 }
 
 /// What this release knows of the log, which origins tell each other. An origin skips entries that it does not know,
 /// and would then have another state than the others.
 ///
 /// * 1: [`Command::Access`]
-pub const KNOWN: u32 = 1;
+/// * 2: [`Command::Tables`], [`Command::Lease`] and [`Request::Fenced`]
+pub const KNOWN: u32 = 2;
 
 /// A numbered request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +70,13 @@ pub enum Request {
     Object(object::Request),
     /// A publisher claims a stream's name, or gives it back.
     Claim(claim::Request),
+    /// A request of a lease's holder. After the lease has ended it is like [`Self::Void`].
+    Fenced {
+        /// The lease.
+        fence: lease::Fence,
+        /// The request.
+        request: object::Request,
+    },
     /// Uses up the number and does nothing, unless the request that had the number is committed
     /// first. So an undecided request does not block the later ones of its session.
     Void,
@@ -128,12 +141,15 @@ layout! {
         2 => LockExpired { key, token },
         3 => OriginRemoved(origin),
         4 => Access(entry),
+        5 => Tables(entry),
+        6 => Lease(entry),
     }
     struct Proposal { session, seq, edge, durable, trace: bytes(TRACE_BYTES_MAX), request }
     enum Request {
         8 => Home { at, origin },
         13 => Void,
-        // New types have tags from 14 on.
+        14 => Fenced { fence, request },
+        // New types have tags from 15 on.
         _ => Edge(edge::Request),
         _ => Object(object::Request),
         _ => Claim(claim::Request),

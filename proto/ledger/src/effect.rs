@@ -8,7 +8,7 @@ use model::{EdgeLife, LogIndex, SessionId};
 use crate::codec::layout;
 use crate::limits::{LIMIT_NAMES, MESSAGE_BYTES_MAX, TRACE_BYTES_MAX};
 use crate::outcome::Outcome;
-use crate::{access, claim, edge, object};
+use crate::{access, claim, edge, lease, object, tables};
 
 pub use crate::claim::{Decision, StreamState};
 pub use crate::object::{ObjectChange, ObjectSync};
@@ -47,6 +47,10 @@ pub enum Effect {
     Claim(claim::Effect),
     /// An operator changed keys or bans.
     Access(access::Effect),
+    /// An origin changed a row, or tried to.
+    Tables(tables::Effect),
+    /// A node renewed its leases.
+    Lease(lease::Effect),
 }
 
 impl Effect {
@@ -59,6 +63,8 @@ impl Effect {
             Self::Object(effect) => effect.audience(),
             Self::Claim(effect) => effect.audience(),
             Self::Access(effect) => effect.audience(),
+            Self::Tables(effect) => effect.audience(),
+            Self::Lease(effect) => effect.audience(),
         }
     }
 }
@@ -117,11 +123,13 @@ layout! {
     struct Applied { index, trace: bytes(TRACE_BYTES_MAX), effects: several(MESSAGE_BYTES_MAX) }
     enum Effect {
         0 => Answer { to, session, seq, answer },
-        // New types have tags from 10 on.
+        // New types have tags from 12 on.
         _ => Edge(edge::Effect),
         _ => Object(object::Effect),
         _ => Claim(claim::Effect),
         _ => Access(access::Effect),
+        _ => Tables(tables::Effect),
+        _ => Lease(lease::Effect),
     }
     enum Answer {
         0 => Done,

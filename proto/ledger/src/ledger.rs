@@ -13,10 +13,12 @@ use crate::claim::Claims;
 use crate::command::{Command, Proposal, Request};
 use crate::edge::Edges;
 use crate::effect::{Answer, Applied, Effect, ObjectSync, StreamState};
+use crate::lease::Leases;
 use crate::limits::EDGES_MAX;
 use crate::name::LogName;
 use crate::object::{Event, Events, Objects};
 use crate::session::{Kept, Place, Sessions};
+use crate::tables::Tables;
 use crate::{edge, object};
 pub use snapshot::Snapshot;
 
@@ -33,6 +35,8 @@ pub struct Ledger {
     pub(crate) objects: Objects,
     claims: Claims,
     access: Access,
+    tables: Tables,
+    leases: Leases,
 }
 
 /// The number of rows of each kind.
@@ -106,6 +110,8 @@ impl Ledger {
             Command::Access(entry) => {
                 pass_on(&mut effects, |own| self.access.apply(entry, index, own));
             }
+            Command::Tables(entry) => effects.push(self.tables.apply(entry, index).into()),
+            Command::Lease(entry) => effects.push(self.leases.apply(entry, index).into()),
         }
         Applied {
             index,
@@ -234,6 +240,30 @@ impl Ledger {
         &self.access
     }
 
+    /// The replicated tables.
+    #[must_use]
+    pub const fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    /// The leases.
+    #[must_use]
+    pub const fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    /// No publish of the stream has a greater epoch yet, and every later one will.
+    #[must_use]
+    pub fn epoch_bound(&self, key: &StreamKey) -> Epoch {
+        let known = key.cuts().any(|key| self.claims.all().contains_key(&key));
+        let last = if known {
+            self.claims.state(key).epoch
+        } else {
+            self.claims.floor()
+        };
+        last.max(Epoch(self.applied.0))
+    }
+
     // ----- requests
 
     fn propose(&mut self, proposal: &Proposal, effects: &mut Vec<Effect>) {
@@ -311,7 +341,8 @@ impl Ledger {
         let moved = self.sessions.begin((*session, *seq), edge, *durable, index);
         self.follow(*session, moved, edge);
         match &proposal.request {
-            Request::Object(request) => {
+            Request::Fenced { fence, .. } if !self.leases.admits(fence) => Some(Answer::Nothing),
+            Request::Object(request) | Request::Fenced { request, .. } => {
                 let mut events = Events::new(index);
                 let by = (*session, *seq);
                 let outcome = self.objects.apply(request, by, edge, &mut events);

@@ -12,13 +12,14 @@
 //! * [`edge`], [`object`], [`claim`] and [`access`] are the replicated types: edges, shared objects, who
 //!   publishes which stream, and the keys that operators have issued. Each has its requests, answers and effects, their encoding, its state
 //!   and its part of a snapshot. No type imports another or the ledger.
+//! * [`tables`] has rows of settings and jobs, and [`lease`] decides which node does a job.
 //! * [`Request`], [`Answer`] and [`Effect`] have a variant for each type. [`command`] has the
 //!   entries of the log, and [`effect`] what an applied entry did.
 //! * [`Watchers`](watchers) is the origin's end of the links to edges: it knows which edges are
 //!   attached here, and sends each the effects that concern it, in the order of the log.
 //! * [`Replica`](replica) is the edge's end: it turns requests of clients into proposals, and
 //!   effects into updates for each subscriber, in order.
-//! * [`leases`] belong to the leader: edges without contact and locks that are not given back end
+//! * [`expiry`] belongs to the leader: edges without contact and locks that are not given back end
 //!   by an entry of the log, never by a clock.
 //!
 //! # Guarantees
@@ -35,10 +36,11 @@ pub mod codec;
 pub mod command;
 pub mod edge;
 pub mod effect;
+pub mod expiry;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod leases;
+pub mod lease;
 mod ledger;
 pub mod limits;
 mod name;
@@ -47,12 +49,13 @@ mod outcome;
 pub mod replica;
 mod session;
 mod table;
+pub mod tables;
 pub mod watchers;
 pub mod wire;
 
 pub use command::{Command, Proposal, Request};
 pub use effect::{Answer, Applied, Effect};
-pub use leases::Leases;
+pub use expiry::Expiry;
 pub use ledger::{Counts, Ledger, Snapshot};
 pub use name::LogName;
 pub use replica::Replica;

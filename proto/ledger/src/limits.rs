@@ -89,6 +89,18 @@ pub const KEYS_MAX: usize = 100_000;
 /// Bans of operators. The oldest makes room.
 pub const BANS_MAX: usize = 1024;
 
+/// Bytes of one row of a table.
+pub const ROW_BYTES_MAX: usize = 64 * 1024;
+
+/// Bytes of all tables in memory: about a million recordings.
+pub const TABLES_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Leases in the cluster: one for each running instance of an application.
+pub const LEASES_MAX: usize = 100_000;
+
+/// Leases that one entry acquires, and that it releases. With the longest names they fill half a command.
+pub const LEASE_NAMES_MAX: usize = 120;
+
 /// Bytes of a text that an operator has written: a path, or a pattern for paths.
 pub const TEXT_BYTES_MAX: usize = 1024;
 

@@ -116,6 +116,8 @@ pub struct Replica {
     /// Sessions whose clients left and may reconnect, here or elsewhere.
     departed: Departed,
     subscribers: BTreeMap<SubscriberId, Client>,
+    /// Subscribers that act under a lease.
+    fences: BTreeMap<SubscriberId, crate::lease::Fence>,
     /// Subscribers whose connections are being closed.
     dismissed: BTreeSet<SubscriberId>,
     objects: BTreeMap<ObjectKey, Object>,
@@ -180,6 +182,7 @@ impl Replica {
             ending: Vec::new(),
             departed: Departed::default(),
             subscribers: BTreeMap::new(),
+            fences: BTreeMap::new(),
             dismissed: BTreeSet::new(),
             objects: BTreeMap::new(),
             closing: BTreeSet::new(),

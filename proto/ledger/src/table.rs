@@ -108,6 +108,17 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         Some(Arc::unwrap_or_clone(removed))
     }
 
+    /// The rows from this key on, in order.
+    pub(crate) fn iter_from(&self, key: &K) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
+        let (chunk, Ok(row) | Err(row)) = self.find(key);
+        let rows = self
+            .chunks
+            .iter()
+            .skip(chunk)
+            .flat_map(|chunk| chunk.iter());
+        rows.skip(row).map(|(key, value)| (key, value.as_ref()))
+    }
+
     /// All rows in the order of their keys.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         let rows = self.chunks.iter().flat_map(|chunk| chunk.iter());

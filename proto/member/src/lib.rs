@@ -5,7 +5,7 @@
 //!   edges ◀══ ToEdge ══ Watchers ◀── Applied ── Ledger ◀─ committed ─ consensus::Node ◀═▶ peers
 //!         ══ handle_edge ══▶ │                                           ▲   │
 //!                            └────────── pending commands ───────────────┘   └─▶ Persist
-//!                                 Leases (at the leader) ──┘
+//!                                 Expiry (at the leader) ──┘
 //! ```
 //!
 //! # How a member is driven

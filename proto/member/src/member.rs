@@ -11,7 +11,7 @@ use bytes::Bytes;
 use consensus::{Change, Membership, Node, Role, SnapshotMeta, Ticket};
 use ledger::watchers::{AttachId, Watchers};
 use ledger::wire::ToOrigin;
-use ledger::{Command, Leases, Ledger};
+use ledger::{Command, Expiry, Ledger};
 use model::{LogIndex, NodeId, OriginId};
 
 use crate::about;
@@ -21,19 +21,22 @@ use crate::output::{Output, Restored, Setup, Status};
 use crate::peer::{self, Kind, Stamps};
 use crate::state::State;
 
+/// Distinguishes the reads of the shell from those of edges and of [`Freshness`].
+const READ_MARK: u64 = 1 << 62;
+
 /// One origin as a member of the cluster. The crate's manual says how it is driven.
 #[derive(Debug)]
 pub struct Member {
     setup: Setup,
     now: Instant,
-    /// Time without any contact because this process was stopped. Leases do not run then.
+    /// Time without any contact because this process was stopped. Expiry do not run then.
     stopped: Duration,
     node: Node,
     ledger: Ledger,
     /// The index of the ledger. The node is ahead while its outputs are being taken.
     at: SnapshotMeta,
     watchers: Watchers,
-    leases: Leases,
+    leases: Expiry,
     outputs: VecDeque<Output>,
     waiting: VecDeque<Bytes>,
     waiting_bytes: usize,
@@ -83,7 +86,7 @@ impl Member {
             ledger,
             at,
             watchers: Watchers::new(),
-            leases: Leases::new(setup.edge_lease),
+            leases: Expiry::new(setup.edge_lease),
             outputs: VecDeque::new(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
@@ -285,6 +288,19 @@ impl Member {
         self.queue(command.encode());
         self.drain();
         Ok(())
+    }
+
+    /// Proposes a command through the leader, whoever that is. It may be lost, or applied much later.
+    pub fn handle_proposal(&mut self, command: &Command) {
+        self.queue(command.encode());
+        self.drain();
+    }
+
+    /// Requests [`Output::Read`] with this number, which is below 2^62. There may be no answer.
+    pub fn handle_read(&mut self, number: u64) {
+        // The caller repeats it.
+        let _ = self.node.handle_read(READ_MARK | number);
+        self.drain();
     }
 
     /// Changes the membership of the cluster. A learner that was added becomes a voter when it has

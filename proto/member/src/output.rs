@@ -38,7 +38,7 @@ impl Setup {
         Self {
             consensus: consensus::Setup::new(id, seed),
             stamp,
-            edge_lease: ledger::leases::EDGE_LEASE,
+            edge_lease: ledger::expiry::EDGE_LEASE,
             contacts_every: Duration::from_millis(500),
             snapshot_entries: 100_000,
             snapshot_bytes: 64 << 20,
@@ -188,6 +188,8 @@ pub enum Output {
         /// The reason.
         why: Refusal,
     },
+    /// The ledger has everything that was committed before this [read](crate::Member::handle_read) was requested.
+    Read(u64),
     /// An entry had effects.
     Applied(Arc<Applied>),
     /// The state was replaced by the leader's, up to this entry. The effects in between are not

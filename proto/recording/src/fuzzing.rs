@@ -23,6 +23,7 @@ const START: u64 = 1_766_000_000_000;
 /// An invariant is violated.
 pub fn run(input: &[u8], start: Instant) -> usize {
     read_as_piece(input);
+    read_as_list_and_row(input);
     let published = publish(input);
     let mut writer = Writer::new(RecordMode::Append);
     let mut finished = Vec::new();
@@ -148,5 +149,18 @@ fn play(recorded: &BTreeMap<Piece, Arc<Content>>, start: Instant) {
             Next::Complete => return,
             Next::Grow | Next::Renew | Next::Paused => panic!("nobody has asked for it"),
         }
+    }
+}
+
+/// What is read as a list of segments, or as a row of the catalog, is written and read again unchanged.
+fn read_as_list_and_row(input: &[u8]) {
+    use ledger::tables::Schema as _;
+
+    use crate::packed::{pack, unpack};
+    if let Some(pieces) = unpack(input) {
+        assert_eq!(unpack(&pack(&pieces)), Some(pieces));
+    }
+    if let Some(row) = crate::Recording::decode(input) {
+        assert_eq!(crate::Recording::decode(&row.encode()), Some(row));
     }
 }

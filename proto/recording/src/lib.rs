@@ -12,12 +12,14 @@
 //!
 //! Files that people have are cut into pieces, too, without being copied: [`film`](mod@film).
 //!
-//! The name of a [`Piece`] says what is in it. So a [`Timeline`] is made of names alone, and there is no index that
-//! could be wrong.
+//! The name of a [`Piece`] says what is in it. A [`Timeline`] is made of these names and of the recording's row in the
+//! [`Catalog`], which orders sessions and says what was deleted. [`repair`] compares the stores with the catalog.
 
 #![forbid(unsafe_code)]
 
+mod catalog;
 mod content;
+mod continuation;
 mod export;
 pub mod film;
 #[cfg(feature = "fuzzing")]
@@ -26,14 +28,18 @@ pub mod fuzzing;
 mod import;
 pub mod limits;
 mod metadata;
+pub mod packed;
 mod piece;
 mod player;
 mod playlist;
+pub mod repair;
 mod span;
 mod timeline;
 mod writer;
 
+pub use catalog::{Catalog, Recording, Summary};
 pub use content::{Content, Damage};
+pub use continuation::Session;
 pub use export::{Exporter, File, Format, Plan, Reel};
 pub use import::Importer;
 pub use piece::{NotAPiece, Piece};

@@ -40,9 +40,11 @@ pub const FILM_PIECE_MS: u64 = 2_000;
 /// are no key frames, or the publisher's edge is of an earlier release.
 pub const START_MS: u64 = 12_000;
 
-/// Streams about which operators have said whether they are recorded. Each takes up to 600 bytes in the messages between
-/// origins. Beyond, the oldest orders are forgotten.
-pub const ORDERS_MAX: usize = 1_000;
+/// Sessions in the catalog's row of a recording. The row is written with every segment, so older ones are added up.
+pub const SESSIONS_MAX: usize = 16;
+
+/// Groups of sessions of other logs that such a row remembers: one for each time that the cluster was restored.
+pub const ERAS_MAX: usize = 16;
 
 /// Key frames in the index of an FLV file: two hours with one every two seconds. Longer files list fewer.
 pub const KEYS_MAX: usize = 4096;

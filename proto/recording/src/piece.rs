@@ -37,16 +37,6 @@ pub struct Piece {
     pub mode: RecordMode,
 }
 
-impl Piece {
-    /// Whether the publish of `newer` replaces the one that this piece belongs to.
-    #[must_use]
-    pub fn is_replaced_by(&self, newer: &Self) -> bool {
-        newer.mode == RecordMode::Replace
-            && self.epoch != newer.epoch
-            && self.wall_ms < newer.wall_ms
-    }
-}
-
 /// A name is not that of a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAPiece;

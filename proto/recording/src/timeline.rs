@@ -1,10 +1,8 @@
 //! Where pieces are in a recording.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
 use model::{MediaTime, RecordMode};
 
+use crate::catalog::Catalog;
 use crate::piece::Piece;
 
 /// A recording, as the names of its pieces describe it.
@@ -46,15 +44,18 @@ impl Entry {
 }
 
 impl Timeline {
-    /// Joins pieces, which may be in any order.
+    /// Joins the pieces of one publish or one file, which may be in any order. Several publishes are ordered by wall time.
     #[must_use]
     pub fn new(pieces: impl IntoIterator<Item = Piece>) -> Self {
-        let publishes = publishes(pieces);
-        let replaced = |publish: &Vec<Piece>| publish[0].mode == RecordMode::Replace;
-        let begin = publishes.iter().rposition(replaced).unwrap_or_default();
+        Self::of(&Catalog::default(), pieces)
+    }
+
+    /// Joins the pieces of a recording as its catalog says.
+    #[must_use]
+    pub fn of(catalog: &Catalog, pieces: impl IntoIterator<Item = Piece>) -> Self {
         let mut this = Self::default();
-        for publish in publishes.into_iter().skip(begin) {
-            this.append(&publish);
+        for session in catalog.arrange(pieces) {
+            this.append(&session.pieces);
         }
         this
     }
@@ -112,32 +113,6 @@ impl Timeline {
         let behind = |entry: &Entry| entry.position_ms <= position_ms;
         self.entries.partition_point(behind).saturating_sub(1)
     }
-}
-
-/// The pieces of each publish, in order, and the publishes in order. None is empty.
-fn publishes(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
-    let mut epochs: BTreeMap<_, Vec<Piece>> = BTreeMap::new();
-    for piece in pieces {
-        epochs.entry(piece.epoch).or_default().push(piece);
-    }
-    let mut publishes: Vec<Vec<Piece>> = Vec::new();
-    for mut pieces in epochs.into_values() {
-        pieces.sort_by_key(|piece| (piece.wall_ms, piece.first, Reverse(piece.next)));
-        pieces.dedup();
-        let mut last = None;
-        for piece in pieces {
-            // A cluster that was founded anew counts its publishes from 1 again.
-            match publishes.last_mut() {
-                Some(publish) if last.is_some_and(|last| last <= piece.first) => {
-                    publish.push(piece);
-                }
-                Some(_) | None => publishes.push(vec![piece]),
-            }
-            last = Some(piece.first);
-        }
-    }
-    publishes.sort_by_key(|publish| (publish[0].wall_ms, publish[0].epoch));
-    publishes
 }
 
 #[cfg(test)]

@@ -135,6 +135,7 @@ impl World {
                 | Output::Compacted { .. }
                 | Output::Restored { .. }
                 | Output::Discarded(_)
+                | Output::Read(_)
                 | Output::Membership(_)
                 | Output::Role { .. } => {}
             }

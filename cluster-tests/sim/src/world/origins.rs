@@ -81,7 +81,7 @@ impl World {
                 let state = state.map(|state| Saved::of(&state));
                 self.origins[place].disk.write(ticket, write, state);
             }
-            Output::Discarded(_) => {}
+            Output::Discarded(_) | Output::Read(_) => {}
             Output::SaveSnapshot { state } => {
                 let saved = Saved::of(&state);
                 let life = self.origins[place].life;

@@ -269,9 +269,8 @@ fn an_operator_has_a_stream_recorded_whichever_origin_carries_it() {
             recorded().is_some_and(|(pieces, _)| pieces > before)
         });
         cluster.origins[origin].start_again();
-        until("the origin is back, and has all orders", PLAYER, || {
-            let orders = cluster.origins[origin].data_file("record-orders");
-            cluster.origins[origin].is_ready() && orders.lines().count() == 2
+        until("the origin is back", PLAYER, || {
+            cluster.origins[origin].is_ready()
         });
     }
     let said = record(&admin, &["stop", "live/a"]);

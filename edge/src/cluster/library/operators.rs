@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use fabric::pieces;
-use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery};
-use futures_util::future::join_all;
+use fabric::v1::piece_query::Purpose;
+use fabric::v1::{
+    RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery, RecordingSummary,
+};
+use futures_util::future::{join_all, select_ok};
 use model::{StreamKey, VhostName};
 use node::admin::{NotFollowed, RecordingAnswer, RecordingCommand};
 use recording::limits::FILE_BYTES_MAX;
@@ -13,7 +16,7 @@ use recording::{Content, Piece};
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::{Client, Library};
+use super::{Client, Library, Missing};
 
 /// How long origins may take to name all recordings: an object store lists a thousand pieces at a time.
 const LIST_PATIENCE: Duration = Duration::from_secs(30);
@@ -21,8 +24,14 @@ const LIST_PATIENCE: Duration = Duration::from_secs(30);
 /// How often an order is given again because of a newer one.
 const ORDER_ATTEMPTS: usize = 3;
 
-/// Listed recordings.
-const LISTED_MAX: usize = 10_000;
+/// How long an origin may take for what needs the log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After this the next origin is asked for the catalog, too.
+const NEXT_AFTER: Duration = Duration::from_millis(200);
+
+/// Listed recordings: about 10 MB of JSON.
+const LISTED_MAX: usize = 100_000;
 
 impl Library {
     /// Carries out a command.
@@ -73,13 +82,16 @@ impl Library {
             let file = self.fetch(&key, &piece, whole).await;
             return file
                 .map(RecordingAnswer::Part)
-                .ok_or_else(|| NotFollowed::Unknown("no origin has this part".into()));
+                .map_err(|missing| match missing {
+                    Missing::Gone => NotFollowed::Unknown("no origin has this part".into()),
+                    Missing::Origin | Missing::Store => incomplete(),
+                });
         }
-        let (found, is_complete) = self.ask_all(&key, None, false).await;
-        if !is_complete {
-            let why = "an origin does not answer, which may have a part: try again";
-            return Err(NotFollowed::Late(why.into()));
+        let listing = self.ask_all(&key, None, true, false).await;
+        if !listing.is_complete && listing.is_short {
+            return Err(incomplete());
         }
+        let found = listing.found;
         let entries = found.timeline.entries();
         if entries.is_empty() {
             return Err(nothing());
@@ -93,23 +105,61 @@ impl Library {
     }
 
     async fn list(&self) -> Result<String, NotFollowed> {
+        let asked = self
+            .all_origins()
+            .into_iter()
+            .zip(0..)
+            .map(|(origin, nth)| {
+                node::task::boxed(async move {
+                    tokio::time::sleep(NEXT_AFTER * nth).await;
+                    let all = tokio::time::timeout(LOG_TIMEOUT, summaries(origin)).await;
+                    all.ok().and_then(Result::ok).ok_or(())
+                })
+            });
+        let asked: Vec<_> = asked.collect();
+        let listed = match asked.is_empty() {
+            true => None,
+            false => select_ok(asked).await.ok().map(|(all, _)| all),
+        };
+        let all = match listed {
+            Some(all) => all,
+            None => self.list_stores().await?,
+        };
+        let recordings = all.iter().take(LISTED_MAX).map(|it| {
+            json!({
+                "stream": it.stream,
+                "began": it.began_ms / 1_000,
+                "seconds": it.duration_ms / 1_000,
+                "bytes": it.bytes,
+                "recording": it.recording,
+            })
+        });
+        let mut list = json!({ "recordings": recordings.collect::<Vec<_>>() });
+        if all.len() > LISTED_MAX {
+            list["left_out"] = (all.len() - LISTED_MAX).into();
+        }
+        Ok(format!("{list}\n"))
+    }
+
+    /// Without a complete catalog, every origin is asked about every recording.
+    async fn list_stores(&self) -> Result<Vec<RecordingSummary>, NotFollowed> {
         let all = self.everywhere(LIST_PATIENCE, names).await?;
         let mut keys: Vec<StreamKey> = all.into_iter().flatten().collect();
         keys.sort();
         keys.dedup();
         let mut recordings = Vec::new();
-        for key in keys.into_iter().take(LISTED_MAX) {
-            let (found, _) = self.ask_all(&key, None, false).await;
-            let began = found.timeline.entries().first();
-            recordings.push(json!({
-                "stream": key.path(),
-                "began": began.map(|first| first.piece.wall_ms / 1_000),
-                "seconds": found.timeline.duration_ms() / 1_000,
-                "bytes": found.timeline.bytes(),
-                "recording": found.is_recorded,
+        for key in keys {
+            let found = self.ask_all(&key, None, true, false).await.found;
+            let first = found.timeline.entries().first();
+            recordings.extend(first.map(|first| RecordingSummary {
+                stream: key.path(),
+                began_ms: first.piece.wall_ms,
+                duration_ms: found.timeline.duration_ms(),
+                bytes: found.timeline.bytes(),
+                recording: found.is_recorded,
             }));
         }
-        Ok(format!("{}\n", json!({ "recordings": recordings })))
+        Ok(recordings)
     }
 
     /// Stores a piece at as many origins as keep those that they make.
@@ -133,7 +183,8 @@ impl Library {
             if copies == wanted {
                 break;
             }
-            let messages = pieces::store(&key, piece.to_string(), std::slice::from_ref(&file));
+            let (name, data) = (piece.to_string(), std::slice::from_ref(&file));
+            let messages = pieces::store(&key, name, data, Purpose::Unspecified);
             let stored = origin.store(futures_util::stream::iter(messages));
             match tokio::time::timeout(super::PIECE_TIMEOUT, stored).await {
                 Ok(Ok(_)) => copies += 1,
@@ -152,7 +203,7 @@ impl Library {
         let mut order = RecordingOrder {
             key: Some((&key).into()),
             record,
-            at_ms: super::now_ms(),
+            at_ms: node::clock::now_ms(),
         };
         let mut why = String::from("there is no origin");
         for _ in 0..ORDER_ATTEMPTS {
@@ -178,7 +229,7 @@ impl Library {
             let newest = known.into_iter().max_by_key(|it| (it.at_ms, it.record));
             let Some(newest) = newest else { break };
             if newest == order {
-                let (found, _) = self.ask_all(&key, None, false).await;
+                let found = self.ask_all(&key, None, true, false).await.found;
                 let answer = json!({ "live": found.is_live, "recording": found.is_recorded });
                 return Ok(format!("{answer}\n"));
             }
@@ -189,9 +240,22 @@ impl Library {
     }
 
     async fn delete(&self, key: &StreamKey) -> Result<String, NotFollowed> {
-        let removed = self
-            .everywhere(super::PATIENCE, |origin| delete(origin, key))
-            .await?;
+        // An origin that is paused would carry out the request when it wakes, and delete a later recording.
+        let removed = match self.ask_all(key, None, true, false).await.keeper {
+            Some(origin) => match tokio::time::timeout(LOG_TIMEOUT, delete(origin, key)).await {
+                Ok(Ok(pieces)) => vec![pieces],
+                Ok(Err(why)) => return Err(NotFollowed::Late(why.message().to_owned())),
+                Err(_) => {
+                    return Err(NotFollowed::Late(
+                        "the origins take too long: try again".into(),
+                    ));
+                }
+            },
+            None => {
+                self.everywhere(super::PATIENCE, |origin| delete(origin, key))
+                    .await?
+            }
+        };
         super::lock(&self.0.known).remove(key);
         // Whoever knows the address of a segment must not get it from here any more.
         self.0.pieces.retain(|(of, _), _| of != key);
@@ -216,10 +280,7 @@ impl Library {
             match answer {
                 Ok(Ok(answer)) => answers.push(answer),
                 Ok(Err(status)) if status.code() == Code::Unimplemented => {}
-                Ok(Err(_)) | Err(_) => {
-                    let why = "an origin does not answer, which may have a part: try again";
-                    return Err(NotFollowed::Late(why.into()));
-                }
+                Ok(Err(_)) | Err(_) => return Err(incomplete()),
             }
         }
         Ok(answers)
@@ -228,6 +289,20 @@ impl Library {
 
 fn ends() -> NotFollowed {
     NotFollowed::Late("this edge ends".into())
+}
+
+fn incomplete() -> NotFollowed {
+    let why = "an origin or the object store does not answer, and may have a segment: try again";
+    NotFollowed::Late(why.into())
+}
+
+async fn summaries(mut origin: Client) -> Result<Vec<RecordingSummary>, Status> {
+    let mut messages = origin.summaries(RecordingNamesQuery {}).await?.into_inner();
+    let mut all = Vec::new();
+    while let Some(message) = messages.message().await? {
+        all.extend(message.recordings);
+    }
+    Ok(all)
 }
 
 fn nothing() -> NotFollowed {
@@ -247,8 +322,7 @@ async fn names(mut origin: Client) -> Result<Vec<StreamKey>, Status> {
 async fn delete(mut origin: Client, key: &StreamKey) -> Result<u64, Status> {
     let query = RecordingQuery {
         key: Some(key.into()),
-        since_ms: 0,
-        follows: false,
+        ..RecordingQuery::default()
     };
     Ok(origin.delete(query).await?.into_inner().pieces)
 }

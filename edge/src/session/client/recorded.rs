@@ -16,7 +16,7 @@ use super::Client;
 use super::requests::describe;
 use super::state::{Role, State};
 use crate::access::{Grant, Play};
-use crate::cluster::library::Found;
+use crate::cluster::library::{Found, Missing};
 use crate::cluster::streams::CUT_OFF;
 use crate::egress::viewers::{Recorded, Step};
 
@@ -53,7 +53,15 @@ impl Client {
         let client = Rc::downgrade(self);
         let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
-            let content = recordings.load(&grant, &piece).await;
+            let content = loop {
+                match recordings.load(&grant, &piece).await {
+                    // The player waits, as it does for a slow network.
+                    Err(Missing::Store) if client.strong_count() > 0 => {
+                        tokio::time::sleep(GROW_EVERY).await;
+                    }
+                    loaded => break loaded.ok(),
+                }
+            };
             let Some(client) = client.upgrade() else {
                 return;
             };
@@ -105,6 +113,7 @@ impl State {
                 return;
             }
             let is_nothing = found.timeline.entries().is_empty();
+            let may_be_live = found.unplayable.is_none() || found.is_live;
             let wanted = wanted(window);
             match state.streams.get_mut(&id) {
                 Some(Role::Recorded(play)) if !is_nothing => play.append(grant, found, wanted),
@@ -112,7 +121,7 @@ impl State {
                     let play = Recorded::new(id, grant, found, wanted);
                     state.streams.insert(id, Role::Recorded(Box::new(play)));
                 }
-                None if wanted.start_ms == 0 && found.unplayable.is_none() => {
+                None if wanted.start_ms == 0 && may_be_live => {
                     drop(phase);
                     return state.play_live(own, (request, id), grant, window, now);
                 }

@@ -22,7 +22,7 @@ impl Running {
         // Changes of an object that follow each other are one.
         let mut written: Option<(u32, Changes)> = None;
         while let Some((action, bytes)) = isolate.poll_action_with_size() {
-            if self.seen.is_given_up() {
+            if self.seen.is_given_up() || !self.may_act(host) {
                 return;
             }
             if let Action::Write { object, changes } = action {

@@ -205,17 +205,16 @@ impl Session {
             trace: phase.place(),
         };
         let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
-        // The first epoch keeps its mode while it is completed.
-        let is_first = completes == Some(claimed.began);
-        let record = convert::record_mode(if is_first { requested } else { record });
+        // Earlier releases send only `record`.
+        let record = convert::record_mode(requested).or(convert::record_mode(record));
         match self.hub.publish(self.on_link(id), key, claimed) {
             Ok((stream, grant)) => {
                 span.in_scope(|| tracing::info!(next = grant.next, "granted"));
                 phase.count("selvage.frame.next", grant.next);
                 self.grant(id, stream.clone(), (grant, completes), &phase);
                 let (epoch, by) = (frame_epoch, self.on_link(id));
-                self.recorder
-                    .begin(&self.hub, stream.key(), epoch, by, record);
+                let publish = (stream.key(), epoch, Epoch(publish.began));
+                self.recorder.begin_publish(&self.hub, publish, by, record);
             }
             Err(Refusal { reason, text }) => {
                 span.in_scope(|| tracing::info!(reason = reason.as_str_name(), "refused"));

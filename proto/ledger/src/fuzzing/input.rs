@@ -9,7 +9,7 @@ use model::{
 
 use crate::command::{Command, Proposal, Request};
 use crate::ledger::Ledger;
-use crate::{access, claim, edge, object};
+use crate::{access, claim, edge, lease, object, tables};
 
 pub(super) struct Input<'a> {
     bytes: &'a [u8],
@@ -51,6 +51,8 @@ impl<'a> Input<'a> {
                 Command::LockExpired { key, token }
             }
             2 if who & 0x80 != 0 => Command::Access(self.access(who)),
+            2 if who & 0x60 == 0x60 => Command::Tables(self.row(who, ledger)),
+            2 if who & 0x60 == 0x40 => Command::Lease(self.lease(who, ledger)),
             2 => Command::OriginRemoved(self.origin()),
             kind @ 3..=15 => self.own(kind, life, ledger),
             kind => {
@@ -59,6 +61,38 @@ impl<'a> Input<'a> {
                 self.propose(session, life, who & 8 != 0, request, ledger)
             }
         })
+    }
+
+    fn row(&mut self, who: u8, ledger: &Ledger) -> tables::Entry {
+        let (key, value) = (format!("row{}", who % 3), self.byte());
+        let read = ledger.tables().get::<Byte>(&key).version;
+        let version = model::LogIndex(read.0 + u64::from(value % 5 == 0));
+        let row = (value % 3 != 0).then_some(Byte(value));
+        tables::Entry {
+            number: who.into(),
+            write: (who & 0x10 != 0).then(|| tables::Write::new(&key, version, row.as_ref())),
+        }
+    }
+
+    fn lease(&mut self, who: u8, ledger: &Ledger) -> lease::Entry {
+        let (names, age) = (self.byte(), self.byte());
+        let chosen = |bits: u8| {
+            let numbers = (0..3).filter(move |bit| bits >> bit & 1 != 0);
+            numbers.map(|number| format!("lease{number}")).collect()
+        };
+        let ago = |entries: u8| model::LogIndex(ledger.applied().0.saturating_sub(entries.into()));
+        lease::Entry {
+            number: who.into(),
+            keep: lease::Keep {
+                holder: (who % 3).into(),
+                node: "node".into(),
+                seq: ago(age >> 6).0,
+                since: ago(age & 7),
+                acquire: chosen(names),
+                release: chosen(names >> 4),
+            },
+            expired: vec![((who >> 2 & 3).into(), ago(age >> 3 & 7))],
+        }
     }
 
     fn access(&mut self, who: u8) -> access::Entry {
@@ -277,4 +311,17 @@ fn at(number: u8) -> AppInstance {
 /// One of the four slots.
 pub(super) fn slot(number: u8) -> SlotName {
     SlotName::new(&format!("slot{number}")).unwrap()
+}
+
+/// A row of a table.
+struct Byte(u8);
+
+impl tables::Schema for Byte {
+    const TABLE: &'static str = "bytes";
+    fn encode(&self) -> Bytes {
+        vec![self.0].into()
+    }
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.first().copied().map(Self)
+    }
 }

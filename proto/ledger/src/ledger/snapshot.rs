@@ -18,10 +18,12 @@ use crate::claim::{self, Claims};
 use crate::codec::pieces::{PieceReader, PieceWriter};
 use crate::codec::{Error, FORMAT};
 use crate::edge::{self, Edges};
+use crate::lease::Leases;
 use crate::name::LogName;
 use crate::object::{self, Objects};
 use crate::session::{Session, Sessions};
 use crate::table::Table;
+use crate::tables::Tables;
 
 /// Ends a state.
 ///
@@ -31,6 +33,12 @@ const END: u8 = 0;
 
 /// Begins the keys and bans of operators.
 const ACCESS: u8 = 1;
+
+/// Begins the replicated tables.
+const TABLES: u8 = 2;
+
+/// Begins the leases.
+const LEASES: u8 = 3;
 
 /// The state as of one entry. See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +50,8 @@ pub struct Snapshot {
     objects: object::Saved,
     claims: claim::Saved,
     access: Access,
+    tables: Tables,
+    leases: Leases,
 }
 
 impl Snapshot {
@@ -61,6 +71,14 @@ impl Snapshot {
         if !self.access.is_unused() {
             out.byte(ACCESS);
             self.access.write(&mut out)?;
+        }
+        if self.tables.enabled().is_some() {
+            out.byte(TABLES);
+            self.tables.write(&mut out)?;
+        }
+        if !self.leases.is_empty() {
+            out.byte(LEASES);
+            self.leases.write(&mut out)?;
         }
         out.byte(END);
         out.flush()
@@ -122,6 +140,14 @@ impl Snapshot {
             read.access = Access::read(&mut from)?;
             tag = from.byte()?;
         }
+        if tag == TABLES {
+            read.tables = Tables::read(&mut from)?;
+            tag = from.byte()?;
+        }
+        if tag == LEASES {
+            read.leases = Leases::read(&mut from)?;
+            tag = from.byte()?;
+        }
         if tag != END {
             return Err(Error::Tag { of: "state", tag });
         }
@@ -143,6 +169,8 @@ impl Ledger {
             objects: self.objects.save(),
             claims: self.claims.save(),
             access: self.access.clone(),
+            tables: self.tables.clone(),
+            leases: self.leases.clone(),
         }
     }
 
@@ -196,6 +224,8 @@ impl Ledger {
             objects,
             claims: Claims::restored(read.claims)?,
             access: read.access,
+            tables: read.tables,
+            leases: read.leases,
             edges,
             sessions,
         })

@@ -327,6 +327,7 @@ impl Replica {
                 Request::Edge(_)
                 | Request::Object(_)
                 | Request::Claim(claim::Request::Release { .. })
+                | Request::Fenced { .. }
                 | Request::Void
                 | Request::Home { .. },
                 _,

@@ -107,6 +107,8 @@ impl Replica {
                 }
                 Effect::Edge(_)
                 | Effect::Access(_)
+                | Effect::Tables(_)
+                | Effect::Lease(_)
                 | Effect::Object(object::Effect::Locked { .. } | object::Effect::Unlocked { .. }) =>
                     {}
             }

@@ -12,10 +12,26 @@ use super::session::{Content, Session};
 use super::timers::Timer;
 use super::{Link, Replica, limits};
 use crate::command::{Command, Proposal, Request};
+use crate::lease::Fence;
 use crate::wire::ToOrigin;
 use crate::{edge, object};
 
 impl Replica {
+    /// The subscriber's requests from now on are refused once this lease has ended. Set `None` after it has left.
+    pub fn set_fence(&mut self, subscriber: SubscriberId, fence: Option<Fence>) {
+        match fence {
+            Some(fence) => self.fences.insert(subscriber, fence),
+            None => self.fences.remove(&subscriber),
+        };
+    }
+
+    /// Whether requests under this lease wait for their answers. They are refused if the lease is released before.
+    #[must_use]
+    pub fn has_requests_under(&self, fence: &Fence) -> bool {
+        let mut sessions = self.sessions.values();
+        sessions.any(|it| it.fence.as_ref() == Some(fence) && !it.requests.is_empty())
+    }
+
     /// Adds a request of the edge itself. Returns its number.
     pub(super) fn push_own(&mut self, request: Request, trace: Bytes) -> u64 {
         let own = self.own;
@@ -59,6 +75,13 @@ impl Replica {
 
     /// Sends the requests of a session that may be sent.
     pub(super) fn pump(&mut self, id: SessionId, now: Instant) {
+        if !self.fences.is_empty()
+            && let Some(session) = self.sessions.get_mut(&id)
+            && session.fence.is_none()
+        {
+            let fence = session.subscriber.and_then(|it| self.fences.get(&it));
+            session.fence = fence.cloned();
+        }
         // An origin without a leader gets no requests: a request that no origin received has
         // certainly not been applied.
         if !self.is_connected() || !(self.registered || id == self.own) {
@@ -70,6 +93,7 @@ impl Replica {
         };
         let subscriber = session.subscriber;
         let durable = session.durable;
+        let fence = session.fence.clone();
         while let Some(pending) = session.next_to_send() {
             let seq = pending.seq;
             if !self.registered
@@ -103,7 +127,7 @@ impl Replica {
                         edge: self.life.clone(),
                         durable,
                         trace: pending.trace.clone(),
-                        request: pending.content.request(),
+                        request: fenced(pending.content.request(), fence.as_ref()),
                     };
                     session.sent(seq);
                     let bytes = Command::Propose(proposal).encode();
@@ -176,6 +200,16 @@ impl Replica {
         self.timers.cancel(&Timer::Retry(id));
         self.timers.cancel(&Timer::Due(id));
         self.sessions.remove(&id)
+    }
+}
+
+fn fenced(request: Request, fence: Option<&Fence>) -> Request {
+    match (request, fence) {
+        (Request::Object(request), Some(fence)) => Request::Fenced {
+            fence: fence.clone(),
+            request,
+        },
+        (request, _) => request,
     }
 }
 

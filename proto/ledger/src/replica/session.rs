@@ -10,6 +10,7 @@ use super::interface::{CallId, SubscriberId};
 use super::limits::RETRY_FIRST;
 use crate::command::Request;
 use crate::effect::Answer;
+use crate::lease::Fence;
 use crate::limits::WINDOW;
 use crate::object;
 
@@ -35,6 +36,8 @@ pub(super) struct Session {
     gap: Option<u64>,
     /// The pause before requests are proposed again.
     pub(super) pause: Duration,
+    /// The lease under which its requests are made.
+    pub(super) fence: Option<Fence>,
 }
 
 /// One request.
@@ -172,6 +175,7 @@ impl Session {
             floor: 1,
             gap: None,
             pause: RETRY_FIRST,
+            fence: None,
         }
     }
 

@@ -17,13 +17,13 @@ use model::{
 use selvage_ledger::effect::Effect;
 use selvage_ledger::watchers::{AttachId, Output, Refusal};
 use selvage_ledger::wire::{ToEdge, ToOrigin};
-use selvage_ledger::{Command, Leases, Ledger, LogName, Proposal, Request, Watchers, edge, object};
+use selvage_ledger::{Command, Expiry, Ledger, LogName, Proposal, Request, Watchers, edge, object};
 
 struct Origin {
     now: Instant,
     ledger: Ledger,
     watchers: Watchers,
-    leases: Leases,
+    leases: Expiry,
 }
 
 impl Origin {
@@ -34,7 +34,7 @@ impl Origin {
         )]
         let now = Instant::now();
         let ledger = Ledger::new();
-        let mut leases = Leases::default();
+        let mut leases = Expiry::default();
         leases.handle_role(true, &ledger, now);
         Self {
             now,
@@ -368,7 +368,7 @@ fn a_lock_that_is_not_given_back_expires_and_a_new_leader_begins_a_full_lease() 
     origin.apply(&propose(1, 3, lock));
     let end = start + Duration::from_secs(2);
     assert_eq!(origin.leases.deadline(), Some(end));
-    let mut next = Leases::default();
+    let mut next = Expiry::default();
     next.handle_role(true, &origin.ledger, start + Duration::from_secs(1));
     assert_eq!(next.deadline(), Some(end + Duration::from_secs(1)));
     next.handle_role(false, &origin.ledger, start);

@@ -8,7 +8,7 @@ use consensus::{Membership, Role};
 use ledger::{Command, watchers};
 use model::LogIndex;
 
-use super::Member;
+use super::{Member, READ_MARK};
 use crate::about;
 use crate::limits::{STATE_BYTES_PER_SECOND, STATE_PATIENCE, WAITING_BYTES_MAX, WAITING_MAX};
 use crate::output::Output;
@@ -109,6 +109,9 @@ impl Member {
             }
             O::Restore { snapshot } => self.restore(snapshot),
             O::ReadReady { ctx, .. } if self.freshness.handle_answer(ctx, self.now) => {}
+            O::ReadReady { ctx, .. } if ctx & READ_MARK != 0 => {
+                self.outputs.push_back(Output::Read(ctx & !READ_MARK));
+            }
             O::ReadReady { ctx, index } => {
                 self.watchers.handle_read_index(ctx, index, self.now);
             }
@@ -146,6 +149,10 @@ impl Member {
 
     pub(super) fn apply(&mut self, index: LogIndex, term: u64, command: &Command, bytes: usize) {
         let applied = self.ledger.apply(index, command);
+        if self.ledger.tables().enabled() == Some(index) {
+            // An earlier release would skip these entries silently. It refuses a snapshot with tables.
+            self.since_saved.0 = self.setup.snapshot_entries.saturating_sub(1);
+        }
         self.watchers.handle_applied(&self.ledger, &applied);
         self.leases.handle_applied(&applied, self.lease_time());
         if let Command::OriginRemoved(origin) = command {

@@ -275,6 +275,7 @@ impl Cluster {
                 Output::Applied(_)
                 | Output::Restored { .. }
                 | Output::Discarded(_)
+                | Output::Read(_)
                 | Output::Membership(_)
                 | Output::Role { .. } => {}
             }

@@ -339,6 +339,7 @@ fn show(effect: &Effect) -> String {
             format!("{to} <- {publication} of {}: {decision}", key.name)
         }
         Effect::Edge(edge::Effect::Lost { edge }) => format!("{edge} is lost"),
+        Effect::Tables(_) | Effect::Lease(_) => format!("{effect:?}"),
         Effect::Access(access::Effect::Changed { number, outcome }) => {
             format!("{number}: {outcome:?}")
         }

@@ -22,14 +22,14 @@ pub const AGAIN: Duration = Duration::from_secs(1);
 
 /// The leader's leases.
 #[derive(Debug)]
-pub struct Leases {
+pub struct Expiry {
     edge_lease: Duration,
     leader: bool,
     edges: BTreeMap<EdgeLife, Instant>,
     locks: BTreeMap<(ObjectKey, u64), Instant>,
 }
 
-impl Leases {
+impl Expiry {
     /// The leases of a follower.
     #[must_use]
     pub fn new(edge_lease: Duration) -> Self {
@@ -101,7 +101,9 @@ impl Leases {
                 }
                 Effect::Object(object::Effect::Changed { .. })
                 | Effect::Claim(_)
-                | Effect::Access(_) => {}
+                | Effect::Access(_)
+                | Effect::Tables(_)
+                | Effect::Lease(_) => {}
             }
         }
     }
@@ -139,7 +141,7 @@ impl Leases {
     }
 }
 
-impl Default for Leases {
+impl Default for Expiry {
     fn default() -> Self {
         Self::new(EDGE_LEASE)
     }

@@ -1,0 +1,84 @@
+//! Sends the lease requests of this edge to an origin.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use fabric::v1::LeaseMessage;
+use fabric::v1::leases_client::LeasesClient;
+use ledger::lease::{Keep, Reply};
+use node::lease::{Leases, NoReply};
+use node::link::Address;
+use node::resolve::Addresses;
+use tokio::sync::watch;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use super::library::Dialling;
+
+struct Sender {
+    dialling: Dialling,
+    addresses: watch::Receiver<Addresses>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    channels: BTreeMap<Address, Channel>,
+    /// The origin that was asked last, and whether it has answered. If it has not, the next one is asked.
+    last: Option<(Address, bool)>,
+}
+
+/// The leases of the edge with this name. Must be called in a tokio runtime.
+pub(crate) fn start(
+    name: String,
+    dialling: Dialling,
+    addresses: watch::Receiver<Addresses>,
+) -> Leases {
+    let sender = Arc::new(Sender {
+        dialling,
+        addresses,
+        state: Mutex::default(),
+    });
+    let id = u64::from_be_bytes(client::random_bytes());
+    let send = move |keep| node::task::boxed(sender.clone().send(keep));
+    Leases::start(id, name, Box::new(send))
+}
+
+impl Sender {
+    async fn send(self: Arc<Self>, keep: Keep) -> Result<Reply, NoReply> {
+        let (address, channel) = self.choose().ok_or(NoReply::Failed)?;
+        let mut origin = LeasesClient::new(self.dialling.calls.timed(channel));
+        let data = keep.encode();
+        match origin.keep(LeaseMessage { data }).await {
+            Ok(answer) => {
+                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                state.last = Some((address, true));
+                Reply::decode(&answer.get_ref().data).map_err(|_| NoReply::Failed)
+            }
+            Err(why) if [Code::Unimplemented, Code::FailedPrecondition].contains(&why.code()) => {
+                Err(NoReply::Unsupported)
+            }
+            Err(_) => Err(NoReply::Failed),
+        }
+    }
+
+    fn choose(&self) -> Option<(Address, Channel)> {
+        let mut known: Vec<Address> = self.addresses.borrow().iter().cloned().collect();
+        known.sort();
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.channels.retain(|address, _| known.contains(address));
+        let is_next = |address: &&Address| match &state.last {
+            Some((last, has_answered)) => *address > last || *has_answered && *address == last,
+            None => true,
+        };
+        let address = known.iter().find(is_next).or(known.first())?.clone();
+        state.last = Some((address.clone(), false));
+        if !state.channels.contains_key(&address) {
+            let Dialling { settings, tls, .. } = &self.dialling;
+            let channel = node::link::connect_tls(&address, settings, tls.as_ref()).ok()?;
+            state.channels.insert(address.clone(), channel);
+        }
+        let channel = state.channels.get(&address)?.clone();
+        Some((address, channel))
+    }
+}

@@ -1,0 +1,274 @@
+//! Asks all origins for the segments of a recording, and joins their answers by the catalog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use ledger::tables::Schema as _;
+use model::{Epoch, StreamKey};
+use recording::limits::PIECE_MS_MAX;
+use recording::{Catalog, Piece, Recording, Timeline, packed};
+use tokio::time::Instant;
+use tonic::{Code, Status};
+use tracing::debug;
+
+use super::{Client, Found, Library, PATIENCE};
+
+/// How long other origins may take once the answers have what the catalog lists.
+const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
+const LATE_MS: u64 = 60_000;
+
+/// After a publish ends, its last segment may take this long to be written, in milliseconds.
+const WRITTEN_MS: u64 = 3_000;
+
+/// What the origins have said about a recording.
+#[derive(Clone, Default)]
+pub(super) struct Listing {
+    pub(super) found: Found,
+    /// All origins and the object store have answered.
+    pub(super) is_complete: bool,
+    /// The timeline lacks something that the catalog lists. Without a catalog, it may.
+    pub(super) is_short: bool,
+    /// An origin is still reading what is needed: ask again.
+    pub(super) is_preparing: bool,
+    /// An origin that has answered with the catalog.
+    pub(super) keeper: Option<Client>,
+    revision: Option<u64>,
+}
+
+/// The answers of some origins together.
+#[derive(Default)]
+struct Answers {
+    head: RecordingList,
+    pieces: Vec<Piece>,
+    bytes: u64,
+    newest: Option<Piece>,
+    catalog: Option<(u64, Catalog)>,
+    keeper: Option<Client>,
+    unanswered: usize,
+    has_answer: bool,
+}
+
+impl Library {
+    /// Lists a recording. Unless `is_whole`, the origins are asked only for what is newer than `before`.
+    pub(super) async fn ask_all(
+        &self,
+        key: &StreamKey,
+        before: Option<Listing>,
+        is_whole: bool,
+        follows: bool,
+    ) -> Listing {
+        let before = before.unwrap_or_default();
+        let known = before.found.timeline.entries();
+        let last = known.last().filter(|_| !is_whole);
+        let mut since_ms = last.map_or(0, |last| last.piece.wall_ms.saturating_sub(LATE_MS));
+        let bytes = if since_ms > 0 {
+            before.found.timeline.bytes()
+        } else {
+            0
+        };
+        let mut answers = self.collect(key, (since_ms, bytes), follows).await;
+        if since_ms > 0 && answers.catalog.is_some() && answers.revision() != before.revision {
+            // A new session may have any wall time.
+            since_ms = 0;
+            answers = self.collect(key, (0, 0), follows).await;
+        }
+        // What was known counts unless all stores have said that it is gone.
+        let still_there = match (answers.is_complete(), answers.head.oldest_ms) {
+            (false, _) => 0..u64::MAX,
+            (true, 0) => 0..0,
+            (true, oldest_ms) => oldest_ms..since_ms,
+        };
+        if since_ms > 0 || answers.catalog.is_some() {
+            let known = known.iter().map(|entry| entry.piece);
+            let known = known.filter(|piece| still_there.contains(&piece.wall_ms));
+            answers.pieces.extend(known);
+        }
+        if !answers.has_answer && !known.is_empty() {
+            return Listing {
+                is_complete: false,
+                keeper: None,
+                ..before
+            };
+        }
+        answers.join()
+    }
+
+    /// `known` has the time from which segments are asked for, and the bytes of those before.
+    async fn collect(&self, key: &StreamKey, known: (u64, u64), follows: bool) -> Answers {
+        let query = RecordingQuery {
+            key: Some(key.into()),
+            since_ms: known.0,
+            follows,
+            packed: true,
+        };
+        let asked = self.origins(key).into_iter().map(|origin| {
+            let query = query.clone();
+            async move { (list(origin.clone(), query).await, origin) }
+        });
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        let mut answers = Answers {
+            unanswered: asked.len(),
+            bytes: known.1,
+            ..Answers::default()
+        };
+        let mut until = Instant::now() + PATIENCE;
+        while let Ok(Some((answer, origin))) = tokio::time::timeout_at(until, asked.next()).await {
+            match answer {
+                Ok(lists) => {
+                    answers.add(lists, origin);
+                    if answers
+                        .listed()
+                        .is_none_or(|listed| answers.bytes >= listed.bytes)
+                    {
+                        until = until.min(Instant::now() + OTHERS_TIMEOUT);
+                    }
+                }
+                // Origins of an earlier release have none.
+                Err(status) if status.code() == Code::Unimplemented => answers.unanswered -= 1,
+                Err(status) => {
+                    debug!(stream = %key, why = status.message(), "an origin does not say what it has recorded");
+                }
+            }
+        }
+        answers
+    }
+}
+
+impl Answers {
+    fn add(&mut self, lists: Vec<RecordingList>, origin: Client) {
+        self.unanswered -= 1;
+        self.has_answer = true;
+        for list in lists {
+            let named = list
+                .pieces
+                .iter()
+                .filter_map(|name| name.parse::<Piece>().ok());
+            for piece in named.chain(packed::unpack(&list.packed).unwrap_or_default()) {
+                self.bytes = self.bytes.saturating_add(piece.bytes);
+                self.pieces.push(piece);
+            }
+            self.newest = self.newest.max(list.newest.parse().ok());
+            if let Some(row) = &list.catalog {
+                self.add_catalog(row);
+                self.keeper.get_or_insert_with(|| origin.clone());
+            }
+            let head = &mut self.head;
+            if list.oldest_ms > 0 && (head.oldest_ms == 0 || list.oldest_ms < head.oldest_ms) {
+                head.oldest_ms = list.oldest_ms;
+            }
+            head.published |= list.published;
+            head.recording |= list.recording;
+            head.preparing |= list.preparing;
+            head.is_file |= list.is_file;
+            head.store_is_slow |= list.store_is_slow;
+            head.unplayable = list.unplayable.max(std::mem::take(&mut head.unplayable));
+            head.store_error = list.store_error.max(std::mem::take(&mut head.store_error));
+        }
+    }
+
+    /// An origin may be behind: the newest row counts, and the greatest bound.
+    fn add_catalog(&mut self, row: &CatalogRow) {
+        let Some(recording) = Recording::decode(&row.row) else {
+            return;
+        };
+        let (since, bound) = (Epoch(row.since), Epoch(row.bound));
+        let other = Catalog {
+            recording,
+            since,
+            bound,
+        };
+        let (version, known) = self
+            .catalog
+            .get_or_insert_with(|| (row.version, other.clone()));
+        known.bound = known.bound.max(bound);
+        if row.version > *version {
+            (*version, known.recording) = (row.version, other.recording);
+        }
+    }
+
+    fn listed(&self) -> Option<recording::Summary> {
+        self.catalog.as_ref()?.1.recording.summary()
+    }
+
+    fn revision(&self) -> Option<u64> {
+        Some(self.catalog.as_ref()?.1.recording.revision())
+    }
+
+    fn store_fails(&self) -> bool {
+        self.head.store_is_slow || !self.head.store_error.is_empty()
+    }
+
+    fn is_complete(&self) -> bool {
+        self.unanswered == 0 && !self.store_fails()
+    }
+
+    fn join(self) -> Listing {
+        let (listed, revision) = (self.listed(), self.revision());
+        let (is_complete, store_fails) = (self.is_complete(), self.store_fails());
+        let head = self.head;
+        let has_catalog = self.catalog.is_some();
+        let catalog = self.catalog.filter(|_| !head.is_file);
+        let catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
+        let timeline = Arc::new(Timeline::of(&catalog, self.pieces));
+        let is_empty = timeline.entries().is_empty();
+        // The catalog of one origin may have a segment that another one had not written when it answered.
+        let slack_ms = if head.recording && !is_empty {
+            PIECE_MS_MAX
+        } else {
+            0
+        };
+        let lacks = listed.is_some_and(|it| it.duration_ms > timeline.duration_ms() + slack_ms);
+        let lacks = lacks && !head.is_file;
+        let why = if store_fails && (lacks || is_empty && (!has_catalog || head.store_is_slow)) {
+            Some("the object store with this recording is unavailable: try again")
+        } else if self.unanswered > 0 && lacks && is_empty {
+            Some("the origins with this recording do not answer: try again")
+        } else {
+            None
+        };
+        let mut found = Found {
+            is_live: head.published,
+            is_recorded: head.recording,
+            is_unavailable: why.is_some(),
+            unplayable: why
+                .or(Some(&*head.unplayable).filter(|it| !it.is_empty()))
+                .map(Arc::from),
+            ..Found::default()
+        };
+        if why.is_none() {
+            let last = timeline.entries().last().map(|last| last.piece);
+            let ended_ms = last.map(|last| last.wall_ms + last.duration_ms + WRITTEN_MS);
+            found.is_growing =
+                head.recording || ended_ms.is_some_and(|end| node::clock::now_ms() < end);
+            let with_newest = self.newest.map(|newest| {
+                let all = timeline.entries().iter().map(|entry| entry.piece);
+                Arc::new(Timeline::of(&catalog, all.chain([newest])))
+            });
+            found.newest = with_newest.unwrap_or_else(|| timeline.clone());
+            found.timeline = timeline;
+        }
+        let is_slow = why.is_some() && head.store_is_slow && head.store_error.is_empty();
+        Listing {
+            found,
+            is_complete,
+            is_short: lacks || !has_catalog,
+            is_preparing: is_slow || is_empty && head.preparing,
+            keeper: self.keeper,
+            revision,
+        }
+    }
+}
+
+async fn list(mut origin: Client, query: RecordingQuery) -> Result<Vec<RecordingList>, Status> {
+    let mut messages = origin.list(query).await?.into_inner();
+    let mut lists = Vec::new();
+    while let Some(list) = messages.message().await? {
+        lists.push(list);
+    }
+    Ok(lists)
+}

@@ -1,0 +1,149 @@
+//! Indexes of long recordings in the object store: listing 30 days of segments takes 432 requests, one after the other.
+//!
+//! A recording has any number of index objects, which are never changed. Each lists segments, and its name says up to which
+//! wall time it has all. What is newer is listed from the store. A segment that is uploaded late gets an index object of its
+//! own. So the segments of a recording are the union of all that, and origins need not agree on who writes an index.
+
+use std::io;
+
+use futures_util::future::try_join_all;
+use model::StreamKey;
+use object_store::ObjectStoreExt as _;
+use object_store::path::Path;
+use recording::{Piece, Recording, packed};
+
+use super::{Bucket, LATE_MS, plain};
+
+/// The folder of all indexes, beside the applications.
+const INDEXES: &str = "selvage-index";
+
+/// Recordings of this length have an index.
+const INDEXED_MS: u64 = 3_600_000;
+
+/// The index is written anew when so many segments are newer, or it has so many objects.
+const UNINDEXED_MAX: usize = 500;
+const OBJECTS_MAX: usize = 8;
+
+/// What the index objects of a recording say together.
+#[derive(Default)]
+struct Index {
+    objects: Vec<Path>,
+    pieces: Vec<Piece>,
+    through_ms: u64,
+}
+
+/// Whether a recording is long enough for an index.
+pub(super) fn is_indexed(recording: &Recording) -> bool {
+    recording
+        .summary()
+        .is_some_and(|it| it.duration_ms >= INDEXED_MS)
+}
+
+/// Whether it may have one by now, for an origin whose catalog may be behind.
+pub(in crate::recorder) fn may_be_indexed(recording: &Recording) -> bool {
+    recording
+        .summary()
+        .is_some_and(|it| it.duration_ms >= INDEXED_MS / 2)
+}
+
+impl Bucket {
+    /// All segments of a stream, in order.
+    pub(super) async fn list_whole(
+        &self,
+        key: &StreamKey,
+        may_index: bool,
+    ) -> io::Result<Vec<Piece>> {
+        let (mut pieces, has_more) = self.first_page(key).await?;
+        if !has_more {
+            return Ok(pieces);
+        }
+        // Another origin may replace the objects while they are read.
+        let index = match self.read_index(key).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.read_index(key).await?,
+            read => read?,
+        };
+        // A lifecycle rule removes the oldest segments, but not their names from the index.
+        let listed_ms = pieces.last().map_or(0, |piece| piece.wall_ms);
+        let indexed = index.pieces.into_iter();
+        pieces.extend(indexed.filter(|piece| piece.wall_ms >= listed_ms));
+        let since_ms = listed_ms.max(index.through_ms.saturating_sub(LATE_MS));
+        let newer = self.list_since(key, since_ms).await?;
+        let is_due = newer.len() > UNINDEXED_MAX || index.objects.len() > OBJECTS_MAX;
+        pieces.extend(newer);
+        pieces.sort();
+        pieces.dedup();
+        if may_index && is_due {
+            // The list is right without it.
+            if let Ok(written) = self.write_index(key, &pieces, true).await {
+                let replaced = index.objects.into_iter().filter(|path| *path != written);
+                let _ = self.delete(replaced.collect()).await;
+            }
+        }
+        Ok(pieces)
+    }
+
+    /// Writes the index of a recording whose segments were all listed, if it is long enough.
+    pub(in crate::recorder) async fn index(
+        &self,
+        key: &StreamKey,
+        recording: &Recording,
+        pieces: &[Piece],
+    ) -> io::Result<()> {
+        if pieces.len() > UNINDEXED_MAX && is_indexed(recording) {
+            self.write_index(key, pieces, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes an index object. `is_all`: the store has no other segment up to the last of these.
+    pub(in crate::recorder) async fn write_index(
+        &self,
+        key: &StreamKey,
+        pieces: &[Piece],
+        is_all: bool,
+    ) -> io::Result<Path> {
+        let last = pieces.last().filter(|_| is_all);
+        let (through_ms, data) = (last.map_or(0, |last| last.wall_ms), packed::pack(pieces));
+        let name = format!(
+            "{through_ms:013}-{}-{:08x}",
+            pieces.len(),
+            crc32c::crc32c(&data)
+        );
+        let path = self.index_folder(key).join(name);
+        self.store.put(&path, data.into()).await.map_err(plain)?;
+        Ok(path)
+    }
+
+    /// The paths of the index objects of a stream.
+    pub(super) async fn index_objects(&self, key: &StreamKey) -> io::Result<Vec<Path>> {
+        self.objects(&self.index_folder(key), None).await
+    }
+
+    async fn read_index(&self, key: &StreamKey) -> io::Result<Index> {
+        let objects = self.index_objects(key).await?;
+        let mut index = Index::default();
+        for some in objects.chunks(OBJECTS_MAX) {
+            let read = some.iter().map(|path| self.get(path));
+            for (path, data) in some.iter().zip(try_join_all(read).await?) {
+                let mut fields = path.filename().unwrap_or_default().split('-');
+                let through_ms = fields.next().and_then(|field| field.parse().ok());
+                let is_whole = fields.nth(1) == Some(&format!("{:08x}", crc32c::crc32c(&data)));
+                // What a damaged one has is listed from the store.
+                if let (Some(through_ms), true) = (through_ms, is_whole)
+                    && let Some(pieces) = packed::unpack(&data)
+                {
+                    index.pieces.extend(pieces);
+                    index.through_ms = index.through_ms.max(through_ms);
+                }
+            }
+        }
+        Ok(Index { objects, ..index })
+    }
+
+    /// It is named by a hash, since the name of a stream may be a prefix of another.
+    fn index_folder(&self, key: &StreamKey) -> Path {
+        let hash = access::issued::hash(&key.to_string());
+        let hash = hash.first_chunk().copied().map_or(0, u128::from_be_bytes);
+        self.folder(&format!("{INDEXES}/{hash:032x}"))
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads and writes the catalog of recordings in the log.
+
+use std::collections::BTreeMap;
+
+use futures_util::StreamExt as _;
+use ledger::tables::Write;
+use model::{Epoch, LogIndex, OriginId, StreamKey};
+use recording::{Catalog, Piece, Recording};
+use tokio::sync::mpsc;
+use tonic::Status;
+use tracing::debug;
+
+use crate::raft::{RaftHandle, not_enabled};
+
+/// Rows that are written at a time. The log commits them together.
+pub(super) const WRITES: usize = 64;
+
+/// The row of a recording in the state of this origin.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) catalog: Catalog,
+    pub(crate) version: LogIndex,
+    /// The publish that holds the name.
+    pub(crate) live: Option<Epoch>,
+    /// The origin that carries it.
+    pub(crate) carrier: Option<OriginId>,
+}
+
+/// Reads a row, which may be behind the log. `None` if the cluster has no catalog yet.
+pub(crate) async fn read(raft: &RaftHandle, key: &StreamKey) -> Result<Option<Row>, Status> {
+    let key = key.clone();
+    raft.read(move |ledger| {
+        let since = Epoch(ledger.tables().enabled()?.0);
+        let found = ledger.tables().get::<Recording>(&key.to_string());
+        let stream = ledger.stream(&key);
+        Some(Row {
+            catalog: Catalog {
+                recording: found.row.unwrap_or_default(),
+                since,
+                bound: ledger.epoch_bound(&key),
+            },
+            version: found.version,
+            live: stream.holder.map(|_| stream.epoch),
+            carrier: stream.origin,
+        })
+    })
+    .await
+}
+
+/// Changes a row, and returns it. `change` is called again if another origin was faster.
+pub(super) async fn update(
+    raft: &RaftHandle,
+    key: &StreamKey,
+    change: &mut (dyn FnMut(&mut Row) + Send),
+) -> Result<Row, Status> {
+    loop {
+        let mut row = read(raft, key).await?.ok_or_else(not_enabled)?;
+        let before = row.catalog.recording.clone();
+        change(&mut row);
+        let after = &row.catalog.recording;
+        let stored = Some(after).filter(|after| !after.is_blank());
+        let write = Write::new(&key.to_string(), row.version, stored);
+        if *after == before || raft.write(write).await? {
+            return Ok(row);
+        }
+    }
+}
+
+/// Lists segments that were found in a store.
+pub(super) async fn adopt(
+    raft: &RaftHandle,
+    key: &StreamKey,
+    pieces: &[Piece],
+) -> Result<Row, Status> {
+    raft.barrier().await?;
+    let adopt = &mut |row: &mut Row| row.catalog.adopt(pieces.iter().copied(), false);
+    update(raft, key, adopt).await
+}
+
+/// What the recorder of this origin has done.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Note {
+    Stored(Piece),
+    /// See [`Catalog::note_replaced`].
+    Replaced(Epoch),
+}
+
+/// Writes notes until the queue is closed. `missed` gets the streams whose rows must be compared with the stores.
+pub(super) async fn write_notes(
+    raft: RaftHandle,
+    mut queue: mpsc::Receiver<(StreamKey, Note)>,
+    missed: impl Fn(&StreamKey) + Sync,
+) {
+    let mut batch = Vec::new();
+    // The names of segments do not say this, so it is kept until the log has it.
+    let mut replaced: BTreeMap<StreamKey, Epoch> = BTreeMap::new();
+    while queue.recv_many(&mut batch, queue.max_capacity()).await > 0 {
+        let mut stored: BTreeMap<StreamKey, Vec<Piece>> = BTreeMap::new();
+        for (key, note) in batch.drain(..) {
+            match note {
+                Note::Stored(piece) => stored.entry(key).or_default().push(piece),
+                Note::Replaced(began) => drop(replaced.insert(key, began)),
+            }
+        }
+        if raft.tables().enabled().is_none() {
+            replaced.clear();
+            continue;
+        }
+        let writes = stored.into_iter().map(|(key, pieces)| {
+            let began = replaced.get(&key).copied();
+            node::task::boxed(write_note(&raft, key, began, pieces))
+        });
+        let writes: Vec<_> = writes.collect();
+        let mut written = futures_util::stream::iter(writes).buffer_unordered(WRITES);
+        while let Some((key, is_whole)) = written.next().await {
+            if is_whole.is_some() {
+                replaced.remove(&key);
+            }
+            if is_whole != Some(true) {
+                missed(&key);
+            }
+        }
+    }
+}
+
+/// Returns whether the row had all segments before these; `None` if it was not written.
+async fn write_note(
+    raft: &RaftHandle,
+    key: StreamKey,
+    began: Option<Epoch>,
+    pieces: Vec<Piece>,
+) -> (StreamKey, Option<bool>) {
+    let mut is_whole = true;
+    let note = &mut |row: &mut Row| {
+        if let Some(began) = began {
+            row.catalog.note_replaced(began);
+        }
+        for piece in &pieces {
+            is_whole &= row.catalog.note_stored(piece);
+        }
+    };
+    let written = update(raft, &key, note).await;
+    if let Err(why) = &written {
+        debug!(stream = %key, why = why.message(), "the catalog lacks a segment for now");
+    }
+    (key, written.ok().map(|_| is_whole))
+}

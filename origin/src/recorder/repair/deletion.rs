@@ -1,0 +1,94 @@
+//! Deletes a recording, or replaces it by an import.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use model::StreamKey;
+use recording::{Piece, Timeline};
+use tonic::Status;
+use tracing::info;
+
+use super::Repair;
+use crate::raft::not_enabled;
+use crate::recorder::Elsewhere;
+use crate::recorder::catalog::{self, Row};
+
+/// How long a deletion waits for the stores to list the recording, and then to remove it. The log makes it final.
+const STORES_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Repair {
+    /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
+    pub(crate) async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
+        let setup = &self.0.setup;
+        let before = catalog::read(&setup.raft, key).await?;
+        let before = before.ok_or_else(not_enabled)?;
+        if setup
+            .stores
+            .peers()
+            .iter()
+            .flatten()
+            .any(|it| it.health.is_none())
+        {
+            // It may have returned a moment ago.
+            setup.stores.poll().await;
+        }
+        let gathered = tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before)).await;
+        let gathered = gathered.ok().and_then(Result::ok);
+        let pieces = || gathered.iter().flat_map(super::stream::Gathered::pieces);
+        let is_all = gathered
+            .as_ref()
+            .is_some_and(|it| it.folders.iter().all(Option::is_some));
+        setup.raft.barrier().await?;
+        // Only that origin knows where the new recording begins.
+        let open = match catalog::read(&setup.raft, key)
+            .await?
+            .and_then(|row| row.carrier)
+        {
+            Some(carrier) => {
+                Elsewhere::new(setup.raft.clone())
+                    .open_piece(carrier.as_str(), key)
+                    .await?
+            }
+            None => None,
+        };
+        let mut segments = 0;
+        let delete = &mut |row: &mut Row| {
+            let is_listed = row.catalog.recording.summary().is_some();
+            let found = Timeline::of(&row.catalog, pieces()).entries().len() as u64;
+            segments = found.max(is_listed.into());
+            if segments > 0 || !is_all {
+                let open = open.filter(|open| Some(open.epoch) == row.live);
+                let open = open.map_or(0..0, |open| open.first..open.next);
+                row.catalog.adopt(pieces(), false);
+                row.catalog.delete(row.live, open, node::clock::now_ms());
+            }
+        };
+        catalog::update(&setup.raft, key, delete).await?;
+        if segments > 0 {
+            info!(stream = %key, segments, "recording deleted");
+            let (this, key) = (self.clone(), key.clone());
+            let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
+            let _ = tokio::time::timeout(STORES_TIMEOUT, removing).await;
+        }
+        Ok(segments)
+    }
+
+    /// What fails here is done by the sweep.
+    async fn remove_everywhere(&self, key: &StreamKey) {
+        let mut peers = self.0.setup.stores.peers().unwrap_or_default();
+        peers.retain(|peer| peer.health.is_some());
+        let others = join_all(peers.iter().map(|peer| peer.inventory(key, true)));
+        let _ = tokio::join!(others, self.tidy(key, true), self.purge(key, true));
+    }
+
+    /// Lists a segment of an import before it is stored. Its date alone would put it before a deletion.
+    pub(crate) async fn import(&self, key: &StreamKey, piece: &Piece) -> Result<(), Status> {
+        let raft = &self.0.setup.raft;
+        if raft.tables().enabled().is_none() {
+            return Ok(());
+        }
+        raft.barrier().await?;
+        let import = &mut |row: &mut Row| row.catalog.import(piece, row.live);
+        catalog::update(raft, key, import).await.map(drop)
+    }
+}

@@ -1,0 +1,276 @@
+//! The catalog: the row that the Raft log has for each recording.
+//!
+//! Segments are written without waiting for the log, so the stores may have sessions that the row does not list yet. The row
+//! is therefore a rule that places *any* segment: it gives its session a [`Rank`], or says that it was deleted or replaced.
+//!
+//! | session | recognized by | rank |
+//! |---|---|---|
+//! | of this log | its epoch is after the catalog began, and was already granted | its epoch |
+//! | from before the catalog | its epoch is not after the catalog began | before all others, by wall time |
+//! | foreign: an import, or of a log that was lost | its epoch was not granted yet when it was found | between the others, by wall time |
+//!
+//! A [`Catalog`] that is behind the log takes new sessions for foreign ones. So remove segments, and
+//! [`adopt`](Catalog::adopt) them, only with a catalog that was read *after* they were listed, behind a read barrier.
+
+mod changes;
+mod codec;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use model::{Epoch, MediaTime, RecordMode};
+
+use crate::piece::Piece;
+
+/// An import has its wall time as its epoch. No log grants such an epoch.
+const IMPORTS: Epoch = Epoch(1_000_000_000_000);
+
+/// The row of one recording, with what is needed to read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Catalog {
+    /// The row.
+    pub recording: Recording,
+    /// Publishes with a greater epoch began when the log had a catalog.
+    pub since: Epoch,
+    /// No publish of the stream has a greater epoch yet, and every later one will.
+    pub bound: Epoch,
+}
+
+/// A row of the catalog.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recording {
+    /// Grows with every change except the growth of a session.
+    revision: u64,
+    floor: Floor,
+    eras: Vec<Era>,
+    /// In order. The first may stand for all earlier ones, too.
+    sessions: Vec<Session>,
+    /// Segments were deleted or replaced, and the object store may still have them.
+    pub has_garbage: bool,
+}
+
+/// The position of a session in its recording.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// Its own epoch, or that of the session of this log before it.
+    epoch: Epoch,
+    /// 0 for sessions of this log.
+    wall_ms: u64,
+}
+
+/// Where the recording begins. What is before it was deleted or replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Floor {
+    rank: Rank,
+    /// Foreign sessions that began earlier are before it.
+    wall_ms: u64,
+    /// The session that has this rank, whatever is known of it, and its first frame that counts.
+    keeps: Epoch,
+    from: u64,
+}
+
+/// Foreign sessions. They stay foreign when the log reaches their epochs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Era {
+    epochs: RangeInclusive<u64>,
+    walls: RangeInclusive<u64>,
+    /// [`Rank::epoch`] of all of them.
+    after: Epoch,
+}
+
+/// What is recorded of one publish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Session {
+    epoch: Epoch,
+    rank: Rank,
+    began_ms: u64,
+    ended_ms: u64,
+    /// The frame after its last one, and the media time there.
+    next: u64,
+    ends: MediaTime,
+    duration_ms: u64,
+    bytes: u64,
+}
+
+/// A recording in a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// When it began: milliseconds since 1970.
+    pub began_ms: u64,
+    /// When its newest segment ended, by the clock that is furthest ahead.
+    pub ended_ms: u64,
+    /// Milliseconds of media.
+    pub duration_ms: u64,
+    /// Bytes of its segments.
+    pub bytes: u64,
+    /// Its last session.
+    pub epoch: Epoch,
+}
+
+/// The segments of one session in order. There is at least one.
+#[derive(Debug)]
+pub(crate) struct Run {
+    rank: Rank,
+    pub(crate) pieces: Vec<Piece>,
+}
+
+impl Default for Catalog {
+    /// For a cluster without a catalog: sessions are ordered by wall time.
+    fn default() -> Self {
+        Self {
+            recording: Recording::default(),
+            since: Epoch(u64::MAX),
+            bound: Epoch(u64::MAX),
+        }
+    }
+}
+
+impl Recording {
+    /// Differs if sessions were added, moved or removed.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// `None` if nothing is recorded.
+    #[must_use]
+    pub fn summary(&self) -> Option<Summary> {
+        let sessions = || self.sessions.iter();
+        let sum = |of: fn(&Session) -> u64| sessions().map(of).fold(0, u64::saturating_add);
+        Some(Summary {
+            began_ms: self.sessions.first()?.began_ms,
+            ended_ms: sessions().map(|it| it.ended_ms).max()?,
+            duration_ms: sum(|it| it.duration_ms),
+            bytes: sum(|it| it.bytes),
+            epoch: self.sessions.last()?.epoch,
+        })
+    }
+
+    /// Whether the row says nothing, and need not be stored.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.sessions.is_empty() && self.floor == Floor::default() && !self.has_garbage
+    }
+}
+
+impl Catalog {
+    /// The segments that were deleted or replaced.
+    #[must_use]
+    pub fn garbage(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
+        self.sort(pieces).1
+    }
+
+    /// The sessions that are played, in order.
+    pub(crate) fn arrange(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Run> {
+        let (mut runs, _) = self.sort(pieces);
+        // The row may not know of this session yet.
+        if let Some(rank) = last_replacing(&runs).map(|run| run.rank) {
+            runs.retain(|run| run.rank >= rank);
+        }
+        runs
+    }
+
+    /// The sessions above the floor in order, and the segments below it.
+    fn sort(&self, pieces: impl IntoIterator<Item = Piece>) -> (Vec<Run>, Vec<Piece>) {
+        let floor = &self.recording.floor;
+        let (mut runs, mut garbage) = (Vec::new(), Vec::new());
+        for mut pieces in sessions(pieces) {
+            let Some(rank) = self.rank(&pieces) else {
+                garbage.append(&mut pieces);
+                continue;
+            };
+            if rank == floor.rank && pieces[0].epoch == floor.keeps {
+                garbage.extend(pieces.extract_if(.., |piece| piece.first < floor.from));
+            }
+            if !pieces.is_empty() {
+                runs.push(Run { rank, pieces });
+            }
+        }
+        runs.sort_by_key(|run| (run.rank, run.pieces[0].wall_ms, run.pieces[0].epoch));
+        (runs, garbage)
+    }
+
+    /// The rank of a session; `None` if it is below the floor.
+    fn rank(&self, pieces: &[Piece]) -> Option<Rank> {
+        let Recording { floor, .. } = &self.recording;
+        let Piece { epoch, wall_ms, .. } = *pieces.first()?;
+        let era = self.era(pieces);
+        let is_native = self.since < epoch && epoch <= self.bound;
+        let is_kept = match era {
+            Some(era) => era.after == floor.rank.epoch,
+            // This log may grant the epoch of a foreign session again.
+            None => !is_native || floor.rank.wall_ms == 0,
+        };
+        if epoch == floor.keeps && epoch != Epoch(0) && is_kept {
+            return Some(floor.rank);
+        }
+        let rank = if let Some(era) = era {
+            Rank::after(era.after, wall_ms)
+        } else if epoch <= self.since {
+            Rank::after(Epoch(0), wall_ms)
+        } else if is_native {
+            Rank::of(epoch)
+        } else if wall_ms < floor.wall_ms {
+            return None;
+        } else {
+            let mut sessions = self.recording.sessions.iter();
+            let before = sessions.rfind(|session| session.began_ms <= wall_ms);
+            let before = before.map_or(floor.rank, |session| session.rank);
+            Rank::after(before.epoch, wall_ms).max(floor.rank)
+        };
+        (rank >= floor.rank).then_some(rank)
+    }
+
+    fn era(&self, pieces: &[Piece]) -> Option<&Era> {
+        let (first, last) = (pieces.first()?, pieces.last()?);
+        self.recording.eras.iter().find(|era| {
+            era.epochs.contains(&first.epoch.0)
+                && first.wall_ms <= *era.walls.end()
+                && last.wall_ms >= *era.walls.start()
+        })
+    }
+}
+
+impl Rank {
+    const fn of(epoch: Epoch) -> Self {
+        Self { epoch, wall_ms: 0 }
+    }
+
+    const fn after(epoch: Epoch, wall_ms: u64) -> Self {
+        Self { epoch, wall_ms }
+    }
+}
+
+impl Piece {
+    /// Whether it was imported from a file.
+    #[must_use]
+    pub fn is_imported(&self) -> bool {
+        self.epoch >= IMPORTS
+    }
+}
+
+fn last_replacing(runs: &[Run]) -> Option<&Run> {
+    let mut runs = runs.iter();
+    runs.rfind(|run| run.pieces[0].mode == RecordMode::Replace)
+}
+
+/// The segments of each session, in order. None is empty.
+fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
+    let mut epochs: BTreeMap<_, Vec<Piece>> = BTreeMap::new();
+    for piece in pieces {
+        epochs.entry(piece.epoch).or_default().push(piece);
+    }
+    let mut sessions: Vec<Vec<Piece>> = Vec::new();
+    for mut pieces in epochs.into_values() {
+        pieces.sort_by_key(|piece| (piece.wall_ms, piece.first, Reverse(piece.next)));
+        pieces.dedup();
+        // Two logs may have granted the same epoch.
+        let runs = pieces.chunk_by(|one, next| one.first <= next.first);
+        sessions.extend(runs.map(<[Piece]>::to_vec));
+    }
+    sessions
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,220 @@
+//! How the row of a recording changes. Each change may be repeated.
+
+use std::ops::Range;
+
+use model::{Epoch, MediaTime, RecordMode};
+
+use super::{Catalog, Era, Floor, Rank, Run, Session, last_replacing};
+use crate::limits::{ERAS_MAX, SESSIONS_MAX};
+use crate::piece::Piece;
+
+impl Catalog {
+    /// This origin has stored a segment of a publish that it carries. Returns false if the row lacks segments before it.
+    pub fn note_stored(&mut self, piece: &Piece) -> bool {
+        self.bound = self.bound.max(piece.epoch);
+        self.add(piece)
+    }
+
+    fn add(&mut self, piece: &Piece) -> bool {
+        let Some(run) = self.sort([*piece]).0.pop() else {
+            return true;
+        };
+        let known = self.session(&run);
+        if let Some(session) = known.map(|index| &mut self.recording.sessions[index]) {
+            let follows = piece.first <= session.next;
+            session.add(piece);
+            return follows;
+        }
+        self.take_in(&[run], false);
+        true
+    }
+
+    /// A publish that replaces the recording began in this epoch, and continues in a later one.
+    pub fn note_replaced(&mut self, began: Epoch) {
+        if began > self.since && Rank::of(began) > self.recording.floor.rank {
+            self.raise(Rank::of(began), (began, 0), 0);
+        }
+    }
+
+    /// These segments were found in the stores. `is_all`: no store has others, so what is not among them is gone.
+    pub fn adopt(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
+        let (runs, _) = self.sort(pieces);
+        self.take_in(&runs, is_all);
+    }
+
+    /// Deletes the recording at `now_ms`. If the publish `live` is running, a new one begins with the segment that is being
+    /// made. `open` has its frames so far, if they are known.
+    pub fn delete(&mut self, live: Option<Epoch>, open: Range<u64>, now_ms: u64) {
+        let Some(live) = live else {
+            let rank = Rank::of(Epoch(self.bound.0 + 1));
+            return self.raise(rank, (Epoch(0), 0), now_ms);
+        };
+        let Floor { keeps, from, .. } = self.recording.floor;
+        let mut sessions = self.recording.sessions.iter();
+        let recorded = sessions.rfind(|it| it.epoch == live).map(|it| it.next);
+        let from = if keeps == live { from } else { 0 };
+        let from = match recorded {
+            Some(next) if open.end <= next => next,
+            // It may overlap the last segment of another origin.
+            Some(_) | None => open.start.max(from),
+        };
+        let rank = Rank::of(live);
+        self.recording.has_garbage |= !self.recording.sessions.is_empty();
+        self.recording.sessions.clear();
+        self.raise(rank, (live, from), now_ms);
+    }
+
+    /// A segment of an import is about to be stored. The import replaces all publishes except the running one, `live`.
+    pub fn import(&mut self, piece: &Piece, live: Option<Epoch>) {
+        if self.recording.floor.keeps != piece.epoch {
+            let before = live.map_or(self.bound, |live| Epoch(live.0.saturating_sub(1)));
+            let rank = Rank::after(before, u64::MAX).max(self.recording.floor.rank);
+            self.recording.has_garbage |= !self.recording.sessions.is_empty();
+            self.raise(rank, (piece.epoch, 0), piece.wall_ms);
+            self.recording.sessions.retain(|it| it.rank != rank);
+        }
+        self.add(piece);
+    }
+
+    fn take_in(&mut self, runs: &[Run], is_all: bool) {
+        for run in runs {
+            self.remember_if_foreign(run);
+        }
+        if let Some(run) = last_replacing(runs)
+            && run.rank > self.recording.floor.rank
+        {
+            let first = run.pieces[0];
+            self.recording.has_garbage |= runs[0].rank < run.rank;
+            // The row may know it by a later segment.
+            let known = self.session(run);
+            let known = known.map(|index| self.recording.sessions.remove(index));
+            self.raise(run.rank, (first.epoch, 0), first.wall_ms);
+            let rank = run.rank;
+            let known = known.map(|known| Session { rank, ..known });
+            self.recording.sessions.splice(0..0, known);
+        }
+        let identities = |sessions: &[Session]| -> Vec<_> {
+            sessions.iter().map(|it| (it.epoch, it.rank)).collect()
+        };
+        let before = identities(&self.recording.sessions);
+        if is_all {
+            self.recording.sessions.clear();
+        }
+        let floor = self.recording.floor.rank;
+        for run in runs.iter().filter(|run| run.rank >= floor) {
+            self.merge(run, is_all);
+        }
+        self.fold();
+        self.recording.revision += u64::from(before != identities(&self.recording.sessions));
+    }
+
+    /// Lists a session, or what the stores have of it if that is more than the row knows.
+    fn merge(&mut self, run: &Run, is_new: bool) {
+        let known = if is_new { None } else { self.session(run) };
+        let sessions = &mut self.recording.sessions;
+        let index = known.unwrap_or_else(|| sessions.partition_point(|it| it.rank <= run.rank));
+        let before = index.checked_sub(1).map(|index| &sessions[index]);
+        let found = Session::of(run, before);
+        match known {
+            Some(_) if found.bytes > sessions[index].bytes => sessions[index] = found,
+            Some(_) => {}
+            // The first session stands for it.
+            None if index == 0 && sessions.len() >= SESSIONS_MAX => {}
+            None => sessions.insert(index, found),
+        }
+    }
+
+    fn session(&self, run: &Run) -> Option<usize> {
+        let mut sessions = self.recording.sessions.iter();
+        sessions.rposition(|it| it.epoch == run.pieces[0].epoch && it.rank.epoch == run.rank.epoch)
+    }
+
+    /// Adds up the oldest sessions, so that the row stays small.
+    fn fold(&mut self) {
+        let sessions = &mut self.recording.sessions;
+        let excess = sessions.len().saturating_sub(SESSIONS_MAX);
+        let folded: Vec<Session> = sessions.drain(..excess).collect();
+        for earlier in folded.iter().rev() {
+            let first = &mut sessions[0];
+            first.began_ms = earlier.began_ms;
+            first.ended_ms = first.ended_ms.max(earlier.ended_ms);
+            first.duration_ms = first.duration_ms.saturating_add(earlier.duration_ms);
+            first.bytes = first.bytes.saturating_add(earlier.bytes);
+        }
+    }
+
+    fn remember_if_foreign(&mut self, run: &Run) {
+        let (first, last) = (run.pieces[0], run.pieces[run.pieces.len() - 1]);
+        if first.epoch <= self.bound || first.is_imported() || self.era(&run.pieces).is_some() {
+            return;
+        }
+        let eras = &mut self.recording.eras;
+        let (epoch, after) = (first.epoch.0, run.rank.epoch);
+        if let Some(era) = eras.iter_mut().find(|era| era.after == after) {
+            era.epochs = epoch.min(*era.epochs.start())..=epoch.max(*era.epochs.end());
+            era.walls = first.wall_ms.min(*era.walls.start())..=last.wall_ms.max(*era.walls.end());
+        } else {
+            if eras.len() == ERAS_MAX {
+                eras.remove(0);
+            }
+            eras.push(Era {
+                epochs: epoch..=epoch,
+                walls: first.wall_ms..=last.wall_ms,
+                after,
+            });
+        }
+        self.recording.revision += 1;
+    }
+
+    /// The recording begins at this rank from now on.
+    fn raise(&mut self, rank: Rank, (keeps, from): (Epoch, u64), wall_ms: u64) {
+        let recording = &mut self.recording;
+        let mut wall_ms = wall_ms.max(recording.floor.wall_ms);
+        for session in recording.sessions.extract_if(.., |it| it.rank < rank) {
+            wall_ms = wall_ms.max(session.ended_ms);
+            recording.has_garbage = true;
+        }
+        recording.floor = Floor {
+            rank,
+            wall_ms,
+            keeps,
+            from,
+        };
+        recording.revision += 1;
+    }
+}
+
+impl Session {
+    fn of(run: &Run, before: Option<&Self>) -> Self {
+        let first = run.pieces[0];
+        let gap = before.filter(|_| first.mode == RecordMode::AppendWithGap);
+        let mut session = Self {
+            epoch: first.epoch,
+            rank: run.rank,
+            began_ms: first.wall_ms,
+            ended_ms: first.wall_ms,
+            next: first.first,
+            ends: first.time,
+            duration_ms: gap.map_or(0, |before| first.wall_ms.saturating_sub(before.ended_ms)),
+            bytes: 0,
+        };
+        run.pieces.iter().for_each(|piece| session.add(piece));
+        session
+    }
+
+    /// Counts what the segment has beyond the known end.
+    fn add(&mut self, piece: &Piece) {
+        if piece.next <= self.next {
+            return;
+        }
+        let is_covered = piece.first < self.next;
+        let from = if is_covered { self.ends } else { piece.time };
+        self.ends = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
+        let added = self.ends.0.saturating_sub(from.0);
+        self.duration_ms = self.duration_ms.saturating_add(added);
+        self.bytes = self.bytes.saturating_add(piece.bytes);
+        self.next = piece.next;
+        let ended_ms = piece.wall_ms.saturating_add(piece.duration_ms);
+        self.ended_ms = self.ended_ms.max(ended_ms);
+    }
+}

@@ -1,0 +1,191 @@
+use ledger::tables::Schema as _;
+use model::RecordMode::{Append, Replace};
+
+use super::*;
+use crate::Timeline;
+use crate::limits::SESSIONS_MAX;
+
+const NOW: u64 = 1_766_000_000_000;
+
+/// Segments of a session that began so many seconds after [`NOW`].
+fn session(epoch: u64, began: i64, mode: RecordMode, count: u64) -> Vec<Piece> {
+    let piece = |number: u64| Piece {
+        wall_ms: NOW.saturating_add_signed(began * 1_000) + number * 6_000,
+        epoch: Epoch(epoch),
+        first: number * 100,
+        next: number * 100 + 100,
+        time: MediaTime(number * 6_000),
+        duration_ms: 6_000,
+        discontinuity: 0,
+        bytes: 1_000,
+        mode,
+    };
+    (0..count).map(piece).collect()
+}
+
+fn catalog(since: u64, bound: u64) -> Catalog {
+    Catalog {
+        recording: Recording::default(),
+        since: Epoch(since),
+        bound: Epoch(bound),
+    }
+}
+
+fn record(catalog: &mut Catalog, pieces: &[Piece]) {
+    for piece in pieces {
+        assert!(catalog.note_stored(piece));
+    }
+}
+
+/// The epochs that are played. The summary and the stored row must agree with them.
+#[track_caller]
+fn played(catalog: &Catalog, all: &[&[Piece]]) -> Vec<u64> {
+    let timeline = Timeline::of(catalog, all.concat());
+    let summary = catalog.recording.summary();
+    let listed = summary.map_or((0, 0), |it| (it.duration_ms, it.bytes));
+    assert_eq!(listed, (timeline.duration_ms(), timeline.bytes()));
+    let stored = Recording::decode(&catalog.recording.encode());
+    assert_eq!(stored.as_ref(), Some(&catalog.recording));
+    let entries = timeline.entries().iter();
+    let mut epochs: Vec<u64> = entries.map(|entry| entry.piece.epoch.0).collect();
+    epochs.dedup();
+    epochs
+}
+
+#[test]
+fn epochs_order_sessions_whatever_the_clocks_say() {
+    let mut catalog = catalog(2, 2);
+    let (first, second) = (session(5, 0, Replace, 2), session(9, -120, Append, 1));
+    record(&mut catalog, &first);
+    record(&mut catalog, &second);
+    assert_eq!(played(&catalog, &[&first, &second]), [5, 9]);
+    let third = session(12, -240, Replace, 1);
+    record(&mut catalog, &third);
+    assert_eq!(played(&catalog, &[&first, &second, &third]), [12]);
+    let all = [&first[..], &second, &third].concat();
+    assert_eq!(catalog.garbage(all), [first, second].concat());
+    assert!(catalog.recording.has_garbage);
+}
+
+#[test]
+fn a_deletion_covers_sessions_that_the_log_has_never_heard_of() {
+    let mut catalog = catalog(2, 20);
+    catalog.delete(None, 0..0, NOW);
+    let (unknown, later) = (session(9, 120, Append, 1), session(30, -120, Append, 1));
+    record(&mut catalog, &unknown);
+    record(&mut catalog, &later);
+    assert_eq!(played(&catalog, &[&unknown, &later]), [30]);
+}
+
+#[test]
+fn a_running_publish_begins_a_new_recording_after_a_deletion() {
+    // The second began before the catalog.
+    for since in [2, 10] {
+        let mut catalog = catalog(since, 20);
+        let live = session(9, 0, Replace, 3);
+        record(&mut catalog, &live[..2]);
+        for _ in 0..2 {
+            catalog.delete(Some(Epoch(9)), 0..0, NOW + 13_000);
+        }
+        assert_eq!(played(&catalog, &[&live[..2]]), []);
+        record(&mut catalog, &live[1..]);
+        assert_eq!(played(&catalog, &[&live]), [9]);
+        assert_eq!(catalog.garbage(live.clone()), live[..2]);
+    }
+}
+
+#[test]
+fn a_publish_that_continues_in_another_epoch_replaces_only_what_was_before_it() {
+    let mut catalog = catalog(2, 2);
+    let old = session(5, 0, Append, 1);
+    record(&mut catalog, &old);
+    // The origin of the first part was cut off from the log.
+    let (first, second) = (session(9, 60, Replace, 1), session(14, 70, Append, 1));
+    catalog.note_replaced(Epoch(9));
+    record(&mut catalog, &second);
+    assert_eq!(played(&catalog, &[&old, &second]), [14]);
+    catalog.adopt(first.clone(), false);
+    assert_eq!(played(&catalog, &[&old, &first, &second]), [9, 14]);
+}
+
+#[test]
+fn sessions_from_before_the_catalog_keep_their_order_by_wall_time() {
+    let mut catalog = catalog(1_000, 1_005);
+    let (replaced, kept) = (session(900, 0, Replace, 1), session(40, 60, Replace, 3));
+    // The origin with the beginning is down.
+    catalog.adopt([&replaced[..], &kept[1..]].concat(), false);
+    assert_eq!(catalog.garbage([kept[0], replaced[0]]), replaced);
+    catalog.adopt(kept.clone(), true);
+    let new = session(1_003, -120, Append, 1);
+    record(&mut catalog, &new);
+    assert_eq!(played(&catalog, &[&replaced, &kept, &new]), [40, 1_003]);
+}
+
+#[test]
+fn sessions_of_a_lost_log_stay_in_place_when_the_new_log_reaches_their_epochs() {
+    let mut catalog = catalog(2, 3);
+    let old = [session(50, 0, Replace, 2), session(70, 60, Append, 1)].concat();
+    catalog.adopt(old.clone(), true);
+    let (new, same_epoch) = (session(8, 600, Append, 1), session(50, 700, Append, 2));
+    record(&mut catalog, &new);
+    record(&mut catalog, &same_epoch);
+    assert_eq!(
+        played(&catalog, &[&old, &new, &same_epoch]),
+        [50, 70, 8, 50]
+    );
+    catalog.delete(None, 0..0, NOW + 800_000);
+    catalog.bound = Epoch(100);
+    assert_eq!(played(&catalog, &[&old, &new, &same_epoch]), []);
+}
+
+#[test]
+fn a_log_from_a_backup_keeps_what_was_recorded_after_the_backup() {
+    let mut catalog = catalog(2, 20);
+    let (before, after) = (session(9, 0, Replace, 1), session(500, 60, Append, 1));
+    record(&mut catalog, &before);
+    assert_eq!(catalog.garbage(after.clone()), []);
+    catalog.adopt([before.clone(), after.clone()].concat(), true);
+    let new = session(25, 600, Append, 1);
+    record(&mut catalog, &new);
+    assert_eq!(played(&catalog, &[&before, &after, &new]), [9, 500, 25]);
+}
+
+#[test]
+fn an_import_after_a_deletion_counts_although_it_is_dated_earlier() {
+    let mut catalog = catalog(2, 20);
+    let imports =
+        [-600, -900].map(|began| session(NOW.saturating_add_signed(began), began, Replace, 2));
+    for import in &imports {
+        catalog.delete(None, 0..0, NOW);
+        catalog.bound.0 += 1;
+        for piece in import {
+            catalog.import(piece, None);
+        }
+        assert_eq!(
+            played(&catalog, &[&imports[0], &imports[1]]),
+            [import[0].epoch.0]
+        );
+    }
+    let new = session(30, -999, Append, 1);
+    record(&mut catalog, &new);
+    assert_eq!(
+        played(&catalog, &[&imports[1], &new]),
+        [imports[1][0].epoch.0, 30]
+    );
+}
+
+#[test]
+fn a_row_stays_small_and_adopting_the_same_again_changes_nothing() {
+    let mut catalog = catalog(2, 2);
+    let all: Vec<Piece> = (3..500_u32)
+        .flat_map(|epoch| session(epoch.into(), 20 * i64::from(epoch), Append, 2))
+        .collect();
+    record(&mut catalog, &all);
+    assert_eq!(catalog.recording.sessions.len(), SESSIONS_MAX);
+    assert_eq!(played(&catalog, &[&all]).len(), 497);
+    for is_all in [false, true] {
+        let mut again = catalog.clone();
+        again.adopt(all.clone(), is_all);
+        assert_eq!(again, catalog);
+    }
+}

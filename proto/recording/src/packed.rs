@@ -1,0 +1,160 @@
+//! Lists of segment names in about 16 bytes each, for links and for the indexes in an object store.
+//!
+//! ```text
+//!   list    = format u8 (1) | segment*
+//!   segment = 9 numbers, each the difference from what the segment before predicts, zigzag and LEB128
+//! ```
+
+use model::{Epoch, MediaTime, RecordMode};
+
+use crate::piece::Piece;
+
+const FORMAT: u8 = 1;
+
+const MODES: [RecordMode; 3] = [
+    RecordMode::Replace,
+    RecordMode::Append,
+    RecordMode::AppendWithGap,
+];
+
+type Fields = [u64; 9];
+
+/// Encodes a list. It is shortest if the segments are in order.
+#[must_use]
+pub fn pack(pieces: &[Piece]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(1 + 16 * pieces.len());
+    out.push(FORMAT);
+    let mut expected = Fields::default();
+    for piece in pieces {
+        let fields = fields(piece);
+        for (field, expected) in fields.iter().zip(expected) {
+            let difference = field.wrapping_sub(expected).cast_signed();
+            put(
+                &mut out,
+                (difference << 1 ^ difference >> 63).cast_unsigned(),
+            );
+        }
+        expected = following(fields);
+    }
+    out
+}
+
+/// Reads a list; `None` if the bytes are none.
+#[must_use]
+pub fn unpack(bytes: &[u8]) -> Option<Vec<Piece>> {
+    let mut bytes = bytes.strip_prefix(&[FORMAT])?;
+    let mut pieces = Vec::with_capacity(bytes.len() / 16);
+    let mut fields = Fields::default();
+    while !bytes.is_empty() {
+        for field in &mut fields {
+            let zigzag = take(&mut bytes)?;
+            *field = field.wrapping_add(zigzag >> 1 ^ (zigzag & 1).wrapping_neg());
+        }
+        pieces.push(piece(fields)?);
+        fields = following(fields);
+    }
+    Some(pieces)
+}
+
+fn fields(piece: &Piece) -> Fields {
+    let mode = MODES.iter().position(|mode| *mode == piece.mode);
+    [
+        piece.wall_ms,
+        piece.first,
+        piece.time.0,
+        piece.next.wrapping_sub(piece.first),
+        piece.duration_ms,
+        piece.epoch.0,
+        piece.discontinuity,
+        piece.bytes,
+        mode.unwrap_or_default() as u64,
+    ]
+}
+
+fn piece(fields: Fields) -> Option<Piece> {
+    let [wall_ms, first, time, frames, duration_ms, rest @ ..] = fields;
+    let [epoch, discontinuity, bytes, mode] = rest;
+    Some(Piece {
+        wall_ms,
+        epoch: Epoch(epoch),
+        first,
+        next: first.checked_add(frames).filter(|_| frames > 0)?,
+        time: MediaTime(time),
+        duration_ms,
+        discontinuity,
+        bytes,
+        mode: *MODES.get(usize::try_from(mode).ok()?)?,
+    })
+}
+
+/// A segment like this one that begins at its end.
+const fn following(mut fields: Fields) -> Fields {
+    let [wall_ms, first, time, frames, duration_ms, ..] = &mut fields;
+    *wall_ms = wall_ms.wrapping_add(*duration_ms);
+    *first = first.wrapping_add(*frames);
+    *time = time.wrapping_add(*duration_ms);
+    fields
+}
+
+/// Writes a number as LEB128.
+pub(crate) fn put(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    out.push(number.to_le_bytes()[0]);
+}
+
+/// Reads such a number.
+pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = bytes.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_format_is_fixed() {
+        let names = [
+            "1766538000123-57-0-412-0-6006-2-1873421r.flv",
+            "1766538006129-57-412-830-6006-6006-2-1873500r.flv",
+        ];
+        let pieces = names.map(|name| name.parse::<Piece>().unwrap());
+        let packed = pack(&pieces);
+        assert_eq!(
+            packed[packed.len() - 10..],
+            [0, 0, 0, 12, 0, 0, 0, 158, 1, 0]
+        );
+        assert_eq!(unpack(&packed).unwrap(), pieces);
+        assert_eq!(unpack(&packed[..packed.len() - 1]), None);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(31),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn every_list_is_read_as_it_was_written(all in any::<Vec<Fields>>()) {
+            let valid = |mut fields: Fields| {
+                fields[8] %= 3;
+                piece(fields)
+            };
+            let pieces: Vec<Piece> = all.into_iter().filter_map(valid).collect();
+            prop_assert_eq!(unpack(&pack(&pieces)), Some(pieces));
+        }
+    }
+}
