@@ -17,6 +17,7 @@ pub mod fixture;
 pub mod front;
 pub mod http;
 pub mod live;
+pub mod minio;
 pub mod netstream;
 pub mod objects;
 pub mod obs;

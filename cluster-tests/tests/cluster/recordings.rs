@@ -6,6 +6,7 @@ mod delete;
 mod disks;
 mod files;
 mod kills;
+mod minio;
 mod object_store;
 mod outage;
 mod rtmfp;

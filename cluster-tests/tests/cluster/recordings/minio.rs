@@ -1,0 +1,292 @@
+//! Recordings in MinIO: long ones, many, and a store that refuses or stalls.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::fixture::encoded;
+use selvage_cluster_tests::lab::feed::{Feed, video_frames};
+use selvage_cluster_tests::lab::minio::{Fault, Minio};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::raw::{Raw, kind};
+use selvage_cluster_tests::lab::{PLAYER, Process, http, ports, tier, until, until_costly};
+use tempfile::TempDir;
+
+const FOLDER: &str = "test/live/_definst_";
+
+/// Origins that record `live/*` into the store, and an edge.
+struct Site {
+    origins: Vec<Process>,
+    addrs: Vec<SocketAddr>,
+    folder: TempDir,
+}
+
+struct Edge {
+    _process: Process,
+    rtmp: SocketAddr,
+    admin: SocketAddr,
+}
+
+impl Site {
+    fn start(store: &Minio, origins: usize) -> Self {
+        let mut site = Self {
+            origins: Vec::new(),
+            addrs: ports::free(origins),
+            folder: tempfile::tempdir().unwrap(),
+        };
+        let config = "[record]\nstreams = ['live/*']\nstore = 's3://recordings/test'\n";
+        std::fs::write(site.folder.path().join("origin.toml"), config).unwrap();
+        site.origins = (0..origins)
+            .map(|number| site.origin(store, number))
+            .collect();
+        site
+    }
+
+    fn origin(&self, store: &Minio, number: usize) -> Process {
+        let (id, folder) = (format!("origin-{number}"), self.folder.path());
+        let peers = self
+            .addrs
+            .iter()
+            .zip(1..)
+            .map(|(addr, node)| format!("{node}={addr}"));
+        let mut command = selvage();
+        command.envs(store.variables());
+        command.args([
+            "origin",
+            "--id",
+            &id,
+            "--listen",
+            &self.addrs[number].to_string(),
+        ]);
+        command.args(["--peers", &peers.collect::<Vec<_>>().join(",")]);
+        command.args(["--http", &ports::any(), "--config"]);
+        command
+            .arg(folder.join("origin.toml"))
+            .arg("--data")
+            .arg(folder.join(&id));
+        let mut origin = Process::spawn(&id, &command);
+        origin.listening(&id, "grpc");
+        origin
+    }
+
+    fn edge(&self, id: &str) -> Edge {
+        let origins: Vec<_> = self.addrs.iter().map(SocketAddr::to_string).collect();
+        let mut command = selvage();
+        command.args(["edge", "--id", id, "--origins", &origins.join(",")]);
+        command.args([
+            "--rtmp",
+            &ports::any(),
+            "--http",
+            &ports::any(),
+            "--admin",
+            &ports::any(),
+        ]);
+        let mut process = Process::spawn(id, &command);
+        let probes = process.listening(id, "http");
+        until("the edge is ready", PLAYER, || {
+            http::get(probes, "/readyz").is_ok_and(|(status, _)| status == 200)
+        });
+        Edge {
+            rtmp: process.listening(id, "rtmp"),
+            admin: process.listening(id, "admin"),
+            _process: process,
+        }
+    }
+
+    fn has_logged(&self, text: &str) -> bool {
+        self.origins
+            .iter()
+            .any(|origin| origin.stderr().contains(text))
+    }
+
+    #[track_caller]
+    fn until_scanned(&self, timeout: Duration) {
+        until_costly("the store is in the catalog", timeout, || {
+            self.has_logged("the catalog has all recordings of the object store")
+                .then_some(())
+        });
+    }
+}
+
+impl Edge {
+    #[track_caller]
+    fn record(&self, words: &[&str]) -> String {
+        let mut command = selvage();
+        command
+            .arg("record")
+            .args(words)
+            .args(["--admin", &self.admin.to_string()]);
+        Process::spawn("record", &command)
+            .wait(PLAYER)
+            .well("record")
+            .stdout
+    }
+
+    fn status(&self, path: &str) -> u16 {
+        http::get(self.rtmp, &format!("/recordings/live/{path}"))
+            .unwrap()
+            .0
+    }
+
+    fn frames(&self, path: &str) -> usize {
+        let file = http::get_bytes(self.rtmp, &format!("/recordings/live/{path}.flv"));
+        file.map_or(0, |file| video_frames(&file).len())
+    }
+}
+
+/// Six seconds in 12 frames.
+fn clip() -> PathBuf {
+    encoded(
+        "six-seconds",
+        "-f lavfi -i testsrc=size=64x36:rate=2 -t 6 -g 12 -c:v libx264 -preset ultrafast",
+    )
+}
+
+#[test]
+fn a_key_that_the_store_refuses_holds_up_no_other_stream() {
+    let store = Minio::start();
+    let site = Site::start(&store, 1);
+    let edge = site.edge("edge-0");
+    Feed::publish(edge.rtmp, ". /a", &clip()).finish();
+    until("the store refuses it", PLAYER, || {
+        site.has_logged("cannot upload recordings")
+    });
+    Feed::publish(edge.rtmp, "b", &clip()).finish();
+    until_costly("the other stream is uploaded", PLAYER, || {
+        store.keys(&format!("{FOLDER}/b/")).pop()
+    });
+    until("both are played", PLAYER, || {
+        [".%20/a", "b"].map(|it| edge.frames(it)) == [12, 12]
+    });
+}
+
+#[test]
+fn a_store_that_throttles_is_reported_as_unavailable_and_unknown_names_cost_no_requests() {
+    let store = Minio::start();
+    let site = Site::start(&store, 1);
+    let edge = site.edge("edge-0");
+    site.until_scanned(PLAYER);
+    let (began, _) = (Instant::now(), store.take_requests());
+    for number in 0..50 {
+        assert_eq!(edge.status(&format!("unknown-{number}.flv")), 404);
+    }
+    let requests = store.take_requests();
+    assert!(
+        requests.len() as u64 <= 1 + began.elapsed().as_secs() / 10,
+        "{requests:#?}"
+    );
+
+    Feed::publish(edge.rtmp, "a", &clip()).finish();
+    let folder = site.folder.path().join("origin-0/recordings/live");
+    until_costly("it is uploaded", PLAYER, || {
+        store
+            .keys(&format!("{FOLDER}/a/"))
+            .pop()
+            .filter(|_| !folder.exists())
+    });
+    store.set(Fault::SlowDown);
+    assert_eq!(edge.status("a.flv"), 503);
+    store.set(Fault::None);
+    until("it is played again", PLAYER, || edge.frames("a") == 12);
+}
+
+#[test]
+fn a_recording_that_is_deleted_during_its_upload_stays_deleted() {
+    let store = Minio::start();
+    let site = Site::start(&store, 1);
+    let edge = site.edge("edge-0");
+    site.until_scanned(PLAYER);
+    store.set(Fault::HoldUploads);
+    Feed::publish(edge.rtmp, "a", &clip()).finish();
+    let has_sent = |start: &str| {
+        store
+            .take_requests()
+            .iter()
+            .any(|line| line.starts_with(start))
+    };
+    until("the upload has begun", PLAYER, || has_sent("PUT"));
+    edge.record(&["delete", "live/a"]);
+    store.set(Fault::None);
+    until("the late upload is removed", PLAYER, || {
+        has_sent("POST /recordings?delete")
+    });
+    until_costly("the store is empty", PLAYER, || {
+        store.keys("").is_empty().then_some(())
+    });
+    assert_eq!(edge.status("a.flv"), 404);
+}
+
+#[test]
+fn a_long_recording_and_a_list_need_neither_a_listing_of_the_store_nor_every_origin() {
+    play_and_list(5, 20);
+}
+
+/// Fills the store as an earlier release would have, with one recording of so many hours and so many short ones. With one
+/// origin down and all caches empty, returns how long the first frame takes, and the list.
+fn play_and_list(hours: u64, recordings: usize) -> (Duration, Duration) {
+    let store = Minio::start();
+    let bytes = std::fs::metadata(clip()).unwrap().len();
+    let frames =
+        selvage_cluster_tests::lab::feed::tags(&std::fs::read(clip()).unwrap()).len() as u64;
+    let key = |stream: &str, number: u64| {
+        let (time, first) = (number * 6_000, number * frames);
+        let (wall, next) = (1_760_000_000_000 + time, first + frames);
+        format!("{FOLDER}/{stream}/{wall}-1-{first}-{next}-{time}-6000-0-{bytes}a.flv")
+    };
+    let long = (0..hours * 600).map(|number| key("long", number));
+    let short = (0..recordings).map(|number| key(&format!("short-{number}"), 0));
+    store.fill(&clip(), long.chain(short));
+    let mut site = Site::start(&store, 3);
+    site.until_scanned(PLAYER + Duration::from_secs(hours * 2));
+    site.origins.clear();
+    site.origins = (0..2).map(|number| site.origin(&store, number)).collect();
+    let edge = site.edge("edge-0");
+    drop(store.take_requests());
+
+    let began = Instant::now();
+    let mut player = Raw::connect(edge.rtmp, "live").unwrap();
+    let stream = player.create_stream().unwrap();
+    player.play(stream, "long").unwrap();
+    while player.read_media().unwrap().kind != kind::VIDEO {}
+    let played = began.elapsed();
+    drop(player);
+    let requests = store.take_requests();
+    let lists = requests.iter().filter(|line| line.contains("list-type"));
+    // At each origin: the oldest segments, the index, and the newest segments.
+    let whole = lists.filter(|line| !line.contains("start-after"));
+    assert!(whole.count() <= 2 * 2, "{requests:#?}");
+    assert!(
+        !requests
+            .iter()
+            .any(|line| line.contains("continuation-token")),
+        "{requests:#?}"
+    );
+
+    let began = Instant::now();
+    let (status, list) = http::get(edge.admin, "/recordings").unwrap();
+    let listed = began.elapsed();
+    assert_eq!(
+        (status, list.matches("\"stream\"").count()),
+        (200, recordings + 1)
+    );
+    assert!(list.contains(&format!("\"seconds\":{}", hours * 3_600)));
+    (played, listed)
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_long_recording_plays_within_two_seconds_and_a_list_takes_less_than_one() {
+        let set = |name: &str| {
+            std::env::var(name)
+                .ok()
+                .map(|text| text.parse::<u16>().unwrap())
+        };
+        let days = set("SELVAGE_STORED_DAYS").map(u64::from);
+        let recordings = set("SELVAGE_STORED_RECORDINGS").map_or(100, usize::from);
+        let (played, listed) = play_and_list(days.map_or(5, |days| 24 * days), recordings);
+        tier::within("the first frame", Duration::from_secs(2), played);
+        tier::within("the list", Duration::from_secs(1), listed);
+    }
+}
