@@ -44,6 +44,7 @@ use tracing::{info, warn};
 
 pub(crate) use self::bucket::{Age, Bucket, Problem};
 use self::catalog::Note;
+pub(crate) use self::catalog::stream_named;
 use self::copying::Copying;
 pub(crate) use self::elsewhere::Elsewhere;
 use self::files::{Files, News};
@@ -52,7 +53,7 @@ use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
 pub(crate) use self::orders::{Order, from_wire, to_wire};
 use self::reading::Reader;
-pub(crate) use self::repair::{Repair, stream_named};
+pub(crate) use self::repair::Repair;
 use self::stores::Stores;
 use self::storing::{Storing, Told};
 use self::uploading::Uploading;

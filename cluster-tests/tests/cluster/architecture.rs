@@ -27,11 +27,11 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["model"]),
     ("segment", &["flv", "media", "model"]),
+    ("ledger", &["model"]),
     (
         "recording",
         &["amf", "flv", "ledger", "media", "model", "segment"],
     ),
-    ("ledger", &["model"]),
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model"]),

@@ -26,8 +26,8 @@ use recording::Piece;
 pub(super) use self::index::may_be_indexed;
 use self::listing::Listing;
 pub(crate) use self::listing::{Age, Problem};
+use super::catalog::stream_named;
 use super::lock;
-use super::repair::stream_named;
 use crate::config::parse_store;
 
 /// A refresh lists segments that began up to this long before the newest known one, in milliseconds.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::StreamExt as _;
 use ledger::tables::Write;
-use model::{Epoch, LogIndex, OriginId, StreamKey};
+use model::{Epoch, LogIndex, OriginId, StreamKey, VhostName};
 use recording::{Catalog, Piece, Recording};
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -24,6 +24,11 @@ pub(crate) struct Row {
     pub(crate) live: Option<Epoch>,
     /// The origin that carries it.
     pub(crate) carrier: Option<OriginId>,
+}
+
+/// The stream of a row.
+pub(crate) fn stream_named(name: &str) -> Option<StreamKey> {
+    StreamKey::at_path(VhostName::default_vhost(), name).ok()
 }
 
 /// Reads a row, which may be behind the log. `None` if the cluster has no catalog yet.

@@ -15,8 +15,8 @@ use ledger::tables::Schema;
 use model::StreamKey;
 use tonic::Status;
 
+use super::catalog::stream_named;
 use super::lock;
-use super::repair::stream_named;
 use crate::limits::ORDERS_MAX;
 use crate::raft::RaftHandle;
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use fabric::v1::{Copies, StoreHealth};
 use futures_util::StreamExt as _;
-use model::{StreamKey, VhostName};
+use model::StreamKey;
 use recording::Recording;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -25,6 +25,7 @@ use tracing::{debug, info, warn};
 
 use self::stream::Work;
 use super::bucket::Bucket;
+use super::catalog::stream_named;
 use super::folder::Folder;
 use super::lock;
 use super::stores::{Peer, Stores};
@@ -350,9 +351,4 @@ impl Repair {
         let done = self.0.setup.folder.in_thread(act).await;
         done.map_err(|error| Status::unavailable(error.to_string()))
     }
-}
-
-/// The stream of a row.
-pub(crate) fn stream_named(name: &str) -> Option<StreamKey> {
-    StreamKey::at_path(VhostName::default_vhost(), name).ok()
 }

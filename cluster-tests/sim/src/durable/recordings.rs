@@ -145,7 +145,11 @@ impl World<'_> {
     fn update(&mut self, origin: usize, change: &dyn Fn(&mut Catalog, LogIndex)) -> bool {
         while self.log.faults[origin].is_heard() {
             let (mut catalog, version) = self.row(&self.log.ledgers[origin]);
+            let before = catalog.clone();
             change(&mut catalog, version);
+            if catalog.recording == before.recording {
+                return true;
+            }
             let write = Some(Write::new(STREAM, version, Some(&catalog.recording)));
             let is_current = self.row(&self.log.head).1 == version;
             self.log
