@@ -176,7 +176,7 @@ impl Recorder {
         let (notes, queue) = mpsc::channel(NOTES_MAX);
         let checking = repair.clone();
         let noting = node::task::spawn(catalog::write_notes(raft.clone(), queue, move |key| {
-            checking.check(key)
+            checking.check(key);
         }));
         // Pieces are safe in the store.
         let copies = config.record.copies;

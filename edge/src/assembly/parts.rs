@@ -428,7 +428,7 @@ async fn watch_origins(
             (true, _) => condition.hold(),
             (false, true) => condition.break_with("no origin answers"),
             (false, false) => {
-                condition.break_with(format!("no origin answers [{}]", causes.join("; ")))
+                condition.break_with(format!("no origin answers [{}]", causes.join("; ")));
             }
         }
         was_linked |= is_linked;

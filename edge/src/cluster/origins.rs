@@ -155,7 +155,7 @@ impl Origins {
             }
             Ok(_) => debug!(%origin, %address, "another origin answers at a member's address"),
             Err(error) => {
-                debug!(%origin, %address, error = chain(&*error), "cannot reach a member")
+                debug!(%origin, %address, error = chain(&*error), "cannot reach a member");
             }
         }
     }

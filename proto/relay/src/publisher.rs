@@ -227,7 +227,7 @@ impl<U: Uplink> Publisher<U> {
             }
             // It was asked for before the publish was restarted.
             Stage::Accepted if grant.epoch != self.feed.granted() => {
-                uplink.unpublish(Parting::Moved)
+                uplink.unpublish(Parting::Moved);
             }
             // It was asked for before the earlier epoch was complete.
             Stage::Accepted if grant.completes.is_some() && self.feed.completes().is_none() => {

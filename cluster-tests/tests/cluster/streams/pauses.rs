@@ -116,7 +116,10 @@ fn until_recorded(admin: SocketAddr, sent: &[Message]) {
         let recorded = video_frames(&exported);
         let same = recorded.iter().zip(&sent).take_while(|(a, b)| a == b);
         let (same, recorded, sent) = (same.count(), recorded.len(), sent.len());
-        println!("{recorded} of {sent} frames are recorded, the first {same} in place");
+        #[expect(clippy::print_stdout, reason = "explains a timeout")]
+        {
+            println!("{recorded} of {sent} frames are recorded, the first {same} in place");
+        }
         (same == sent && recorded == sent).then_some(())
     });
 }

@@ -120,7 +120,8 @@ impl World<'_> {
         let publish = self.publish.as_mut().unwrap();
         (publish.carrier, publish.open) = (origin, open);
         publish.writer = Writer::new(publish.session().mode);
-        for item in publish.sent[open as usize..].to_vec() {
+        let replay = publish.sent[open as usize..].to_vec();
+        for item in replay {
             self.record(&item);
         }
     }

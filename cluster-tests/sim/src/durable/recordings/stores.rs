@@ -77,7 +77,7 @@ impl World<'_> {
         let pieces = || lists.iter().flatten().flatten().copied();
         if !self.log.barrier(origin)
             || !self.update(origin, &|catalog, version| {
-                catalog.adopt(pieces(), is_all && version == before)
+                catalog.adopt(pieces(), is_all && version == before);
             })
         {
             return;
