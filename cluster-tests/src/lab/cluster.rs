@@ -1,13 +1,14 @@
 //! A cluster of real processes.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tempfile::TempDir;
 
 use super::http;
 use super::ports;
-use super::process::Process;
+use super::process::{Launch, Process};
 use super::until::{SOON, until};
 
 /// Origins and edges, each in its own process.
@@ -36,6 +37,7 @@ pub struct Node {
 
 #[derive(Clone, Debug)]
 struct Again {
+    launch: Launch,
     args: Vec<String>,
     /// An origin's data. Removed with the last reference.
     folder: Option<Arc<TempDir>>,
@@ -105,7 +107,7 @@ impl Node {
     /// It does not start.
     #[track_caller]
     pub fn origin(number: usize) -> Self {
-        Self::origin_at(number, &ports::free(1)[0].to_string(), &[])
+        Self::founding(number, &ports::free(1), &[])
     }
 
     /// Starts one of the origins that bootstrap a cluster at these addresses.
@@ -123,10 +125,24 @@ impl Node {
     /// It does not start.
     #[track_caller]
     pub fn founding(number: usize, addrs: &[SocketAddr], args: &[&str]) -> Self {
+        Self::founding_as(&Launch::default(), number, addrs, args)
+    }
+
+    /// Like [`Self::founding`], with another program or clock.
+    ///
+    /// # Panics
+    /// It does not start.
+    #[track_caller]
+    pub fn founding_as(
+        launch: &Launch,
+        number: usize,
+        addrs: &[SocketAddr],
+        args: &[&str],
+    ) -> Self {
         let args = args.iter().map(|arg| (*arg).to_owned());
         if addrs.len() == 1 {
             let addr = ports::free(1)[0].to_string();
-            return Self::origin_at(number, &addr, &args.collect::<Vec<_>>());
+            return Self::origin_at(launch, number, &addr, &args.collect::<Vec<_>>());
         }
         let peers: Vec<_> = addrs
             .iter()
@@ -135,7 +151,7 @@ impl Node {
             .collect();
         let mut more = vec!["--peers".to_owned(), peers.join(",")];
         more.extend(args);
-        Self::origin_at(number, &addrs[number].to_string(), &more)
+        Self::origin_at(launch, number, &addrs[number].to_string(), &more)
     }
 
     /// Starts an origin that joins the cluster at these addresses, with additional arguments.
@@ -147,7 +163,12 @@ impl Node {
         let known: Vec<_> = addrs.iter().map(SocketAddr::to_string).collect();
         let mut more = vec!["--join".to_owned(), known.join(",")];
         more.extend(args.iter().map(|arg| (*arg).to_owned()));
-        Self::origin_at(number, &ports::free(1)[0].to_string(), &more)
+        Self::origin_at(
+            &Launch::default(),
+            number,
+            &ports::free(1)[0].to_string(),
+            &more,
+        )
     }
 
     /// Starts one of the origins at these addresses, all with the same configuration: the first
@@ -163,11 +184,16 @@ impl Node {
         let mut more = vec!["--peers".to_owned(), peers.join(",")];
         more.extend(["--join".to_owned(), join.join(",")]);
         more.extend(args.iter().map(|arg| (*arg).to_owned()));
-        Self::origin_at(number, &addrs[number].to_string(), &more)
+        Self::origin_at(
+            &Launch::default(),
+            number,
+            &addrs[number].to_string(),
+            &more,
+        )
     }
 
     #[track_caller]
-    fn origin_at(number: usize, listen: &str, more: &[String]) -> Self {
+    fn origin_at(launch: &Launch, number: usize, listen: &str, more: &[String]) -> Self {
         let id = format!("origin-{number}");
         let folder = tempfile::tempdir().expect("a temporary folder");
         let data = folder.path().join("data").display().to_string();
@@ -179,9 +205,10 @@ impl Node {
         args.extend_from_slice(more);
         let mut first = args.clone();
         first.extend(["--listen".to_owned(), listen.to_owned()]);
-        let mut node = Self::start(&id, "grpc", &words(&first));
+        let mut node = Self::start(launch, &id, "grpc", &words(&first));
         args.extend(["--listen".to_owned(), node.addr.to_string()]);
         node.again = Some(Again {
+            launch: launch.clone(),
             args,
             folder: Some(Arc::new(folder)),
         });
@@ -213,8 +240,41 @@ impl Node {
         };
         *self = Self {
             again: Some(again.clone()),
-            ..Self::start(&self.id.clone(), what, &words(&again.args))
+            ..Self::start(&again.launch, &self.id.clone(), what, &words(&again.args))
         };
+    }
+
+    /// Like [`Self::start_again`], with another program or clock from now on.
+    ///
+    /// # Panics
+    /// It does not start, or cannot be started again.
+    #[track_caller]
+    pub fn start_again_as(&mut self, launch: &Launch) {
+        let again = self.again.as_mut().expect("one that can be started again");
+        again.launch = launch.clone();
+        self.start_again();
+    }
+
+    /// Runs another program with the arguments and the data of a node that has ended. The program may refuse to start.
+    ///
+    /// # Panics
+    /// The node cannot be started again.
+    #[must_use]
+    #[track_caller]
+    pub fn try_again_as(&self, launch: &Launch) -> Process {
+        let again = self.again.as_ref().expect("one that can be started again");
+        Process::spawn(&self.id, launch.command().args(&again.args))
+    }
+
+    /// The data folder of an origin.
+    ///
+    /// # Panics
+    /// It is not an origin.
+    #[must_use]
+    #[track_caller]
+    pub fn data(&self) -> PathBuf {
+        let folder = self.again.as_ref().and_then(|again| again.folder.as_ref());
+        folder.expect("an origin").path().join("data")
     }
 
     /// Whether it reports that it is ready.
@@ -228,8 +288,7 @@ impl Node {
     /// It is not an origin, or there is no data.
     #[track_caller]
     pub fn lose_data(&self) {
-        let folder = self.again.as_ref().and_then(|again| again.folder.as_ref());
-        std::fs::remove_dir_all(folder.expect("an origin").path().join("data")).expect("the data");
+        std::fs::remove_dir_all(self.data()).expect("the data");
     }
 
     /// The recordings of an origin: the names of all pieces.
@@ -238,8 +297,7 @@ impl Node {
     /// It is not an origin.
     #[track_caller]
     pub fn recorded(&self) -> Vec<String> {
-        let folder = self.again.as_ref().and_then(|again| again.folder.as_ref());
-        let root = folder.expect("an origin").path().join("data/recordings");
+        let root = self.data().join("recordings");
         let (mut folders, mut names) = (vec![root], Vec::new());
         while let Some(folder) = folders.pop() {
             // There is none before the first recording.
@@ -263,9 +321,7 @@ impl Node {
     #[must_use]
     #[track_caller]
     pub fn data_file(&self, name: &str) -> String {
-        let folder = self.again.as_ref().and_then(|again| again.folder.as_ref());
-        let path = folder.expect("an origin").path().join("data").join(name);
-        std::fs::read_to_string(path).unwrap_or_default()
+        std::fs::read_to_string(self.data().join(name)).unwrap_or_default()
     }
 
     /// The names of an origin's data files.
@@ -274,9 +330,7 @@ impl Node {
     /// It is not an origin, or there are none.
     #[track_caller]
     pub fn data_files(&self) -> Vec<String> {
-        let folder = self.again.as_ref().and_then(|again| again.folder.as_ref());
-        let data = folder.expect("an origin").path().join("data");
-        let files = std::fs::read_dir(data).expect("the data");
+        let files = std::fs::read_dir(self.data()).expect("the data");
         let names = files.map(|file| file.expect("a file").file_name());
         names
             .map(|name| name.to_string_lossy().into_owned())
@@ -308,7 +362,7 @@ impl Node {
         let any = ports::any();
         args.extend(["--rtmp", &any, "--http", &any]);
         args.extend(more);
-        Self::start(&id, "rtmp", &args)
+        Self::start(&Launch::default(), &id, "rtmp", &args)
     }
 
     /// Like [`Self::edge`], with addresses that it keeps after a restart.
@@ -317,6 +371,20 @@ impl Node {
     /// It does not start.
     #[track_caller]
     pub fn lasting_edge(number: usize, origins: &[SocketAddr], more: &[&str]) -> Self {
+        Self::lasting_edge_as(&Launch::default(), number, origins, more)
+    }
+
+    /// Like [`Self::lasting_edge`], with another program or clock.
+    ///
+    /// # Panics
+    /// It does not start.
+    #[track_caller]
+    pub fn lasting_edge_as(
+        launch: &Launch,
+        number: usize,
+        origins: &[SocketAddr],
+        more: &[&str],
+    ) -> Self {
         let id = format!("edge-{number}");
         let known: Vec<_> = origins.iter().map(SocketAddr::to_string).collect();
         let addrs = ports::free(2);
@@ -328,8 +396,12 @@ impl Node {
             args.extend([flag.to_owned(), addr.to_string()]);
         }
         args.extend(more.iter().map(|arg| (*arg).to_owned()));
-        let mut node = Self::start(&id, "rtmp", &words(&args));
-        node.again = Some(Again { args, folder: None });
+        let mut node = Self::start(launch, &id, "rtmp", &words(&args));
+        node.again = Some(Again {
+            launch: launch.clone(),
+            args,
+            folder: None,
+        });
         node
     }
 
@@ -342,8 +414,8 @@ impl Node {
     }
 
     #[track_caller]
-    fn start(id: &str, what: &str, args: &[&str]) -> Self {
-        let mut process = Process::selvage(id, args);
+    fn start(launch: &Launch, id: &str, what: &str, args: &[&str]) -> Self {
+        let mut process = Process::spawn(id, launch.command().args(args));
         let addr = process.listening(id, what);
         let http = process.listening(id, "http");
         Self {

@@ -24,7 +24,7 @@ use netlab::{Host, Netlab};
 use super::cadence::Cadence;
 use super::disk::Disk;
 use super::http;
-use super::process::{CLOCK_OFFSET, Finished, Process, selvage, selvage_at};
+use super::process::{Finished, Launch, Process, selvage};
 use super::settings::Settings;
 use super::until::{SOON, until_some};
 
@@ -422,10 +422,13 @@ impl Post {
     #[track_caller]
     pub fn start(&mut self) {
         assert!(self.process.is_none(), "{} runs already", self.id);
-        let mut command = self.program.as_deref().map_or_else(selvage, selvage_at);
+        let launch = Launch {
+            program: self.program.clone(),
+            clock_offset: self.clock_offset,
+        };
+        let mut command = launch.command();
         command.args(&self.args).envs(&self.variables);
         command.args(self.settings.iter().flat_map(Settings::args));
-        command.env(CLOCK_OFFSET, self.clock_offset.to_string());
         let process = Process::spawn(&self.id, &self.host.place(&command));
         if let Some(disk) = &self.disk {
             disk.serve(process.id());
@@ -541,7 +544,10 @@ impl Post {
 }
 
 /// Copies a folder with its content.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// A file cannot be read or written.
+pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
         let (from, to) = (from.join(entry?.file_name()), to);

@@ -27,6 +27,14 @@ pub fn get_bytes(addr: SocketAddr, path: &str) -> io::Result<Vec<u8>> {
     }
 }
 
+/// The value of a metric without labels, if the node responds and has it.
+#[must_use]
+pub fn metric(addr: SocketAddr, name: &str) -> Option<u64> {
+    let (_, page) = get(addr, "/metrics").ok()?;
+    let mut lines = page.lines();
+    lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
 fn ask(addr: SocketAddr, path: &str) -> io::Result<(u16, Vec<u8>)> {
     let response = Request::new("GET", path).send(addr)?;
     Ok((response.status, response.body))

@@ -16,9 +16,11 @@ pub mod field;
 pub mod fixture;
 pub mod front;
 pub mod http;
+pub mod instances;
 pub mod live;
 pub mod minio;
 pub mod netstream;
+pub mod numbered;
 pub mod objects;
 pub mod obs;
 pub mod origins;
@@ -27,6 +29,7 @@ pub mod players;
 pub mod ports;
 pub mod process;
 pub mod raw;
+pub mod repeating;
 pub mod settings;
 pub mod strangers;
 pub mod tier;
@@ -43,5 +46,6 @@ pub use live::{Live, Pace, Viewer};
 pub use process::{Finished, Process};
 pub use settings::Settings;
 pub use until::{
-    PLAYER, SOON, stays, stays_async, until, until_async, until_costly, until_seen, until_some,
+    PLAYER, SOON, stays, stays_async, until, until_async, until_costly, until_ok, until_seen,
+    until_some,
 };

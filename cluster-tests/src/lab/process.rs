@@ -379,9 +379,36 @@ pub fn selvage() -> Command {
     selvage_at(&selvage_path())
 }
 
-/// Like [`selvage`], for another build of the program.
-#[must_use]
-pub fn selvage_at(program: &Path) -> Command {
+/// The program and the clock of a node. The default is the server under test, with the machine's clock.
+#[derive(Clone, Debug, Default)]
+pub struct Launch {
+    /// Another build of `selvage`.
+    pub program: Option<PathBuf>,
+    /// Seconds that the node adds to its wall clock.
+    pub clock_offset: i64,
+}
+
+impl Launch {
+    /// The release that tests update from: `SELVAGE_EARLIER_PROGRAM`, or else the server under test.
+    #[must_use]
+    pub fn earlier() -> Self {
+        let program = std::env::var_os("SELVAGE_EARLIER_PROGRAM").map(PathBuf::from);
+        Self {
+            program,
+            ..Self::default()
+        }
+    }
+
+    /// Like [`selvage`], with this program and clock.
+    #[must_use]
+    pub fn command(&self) -> Command {
+        let mut command = self.program.as_deref().map_or_else(selvage, selvage_at);
+        command.env(CLOCK_OFFSET, self.clock_offset.to_string());
+        command
+    }
+}
+
+fn selvage_at(program: &Path) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("SELVAGE_") {

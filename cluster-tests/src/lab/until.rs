@@ -36,6 +36,22 @@ pub fn until_costly<T>(what: &str, patience: Duration, look: impl FnMut() -> Opt
     poll(what, patience, LOOK_RARELY, look)
 }
 
+/// Like [`until_costly`], for a check that says what is wrong.
+///
+/// # Panics
+/// It does not succeed within `patience`. The message is its last error.
+#[track_caller]
+pub fn until_ok<T>(patience: Duration, mut check: impl FnMut() -> Result<T, String>) -> T {
+    let started = Instant::now();
+    loop {
+        match check() {
+            Ok(value) => return value,
+            Err(why) => assert!(started.elapsed() < patience, "after {patience:?}: {why}"),
+        }
+        std::thread::sleep(LOOK_RARELY);
+    }
+}
+
 #[track_caller]
 fn poll<T>(
     what: &str,
