@@ -11,6 +11,7 @@ mod apps;
 mod architecture;
 mod commands;
 mod groups;
+mod guarantees;
 mod hls;
 mod objects;
 mod observe;
