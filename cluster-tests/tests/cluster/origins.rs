@@ -6,3 +6,4 @@ mod pause;
 mod rolling;
 mod scale;
 mod secret;
+mod upgrade;

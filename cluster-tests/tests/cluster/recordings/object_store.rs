@@ -18,13 +18,13 @@ use selvage_cluster_tests::target::target_dir;
 const SECRET: &str = "a-secret-that-no-log-has";
 
 /// The S3 server of moto, with the bucket `recordings`.
-struct Store {
+pub(crate) struct Store {
     process: Process,
-    addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
 }
 
 impl Store {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::start_at(ports::free(1)[0])
     }
 
