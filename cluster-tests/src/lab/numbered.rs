@@ -229,6 +229,7 @@ struct State {
     sent: Vec<Instant>,
     statuses: Vec<String>,
     end: Option<End>,
+    is_silent: bool,
     should_finish: bool,
 }
 
@@ -313,6 +314,12 @@ impl Encoder {
         });
     }
 
+    /// Sends no further frame, and keeps the publish open. Returns the last frame.
+    pub fn stop_sending(&self) -> Option<FrameId> {
+        lock(&self.state).is_silent = true;
+        self.frames().pop()
+    }
+
     /// Ends the publish with `closeStream` unless it has ended, and returns how it has ended.
     ///
     /// # Panics
@@ -365,11 +372,16 @@ fn publish(
             Err(error) if is_timeout(&error) => {}
             Err(error) => return Err(error),
         }
-        if lock(state).should_finish {
+        let mut state = lock(state);
+        if state.should_finish {
             break;
         }
+        if state.is_silent {
+            continue;
+        }
         // Noted first, so that no viewer has a frame that the test does not know.
-        lock(state).sent.push(Instant::now());
+        state.sent.push(Instant::now());
+        drop(state);
         let body = FrameId { session, number }.body();
         raw.send(kind::VIDEO, stream, number * FRAME_MS, &body)?;
     }

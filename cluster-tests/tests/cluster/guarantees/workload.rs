@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use selvage_cluster_tests::judge::{self, Recorder, Verdict};
 use selvage_cluster_tests::lab::crowd::{Crowd, Size, object_name};
 use selvage_cluster_tests::lab::field::Field;
 use selvage_cluster_tests::lab::instances::{Call, keep_calling};
 use selvage_cluster_tests::lab::numbered::{
-    self, Encoder, End, FrameId, RATE, SHORT, frames_of, has_two_copies,
+    self, Encoder, End, FrameId, RATE, SHORT, frames_of, has_two_copies, watched,
 };
 use selvage_cluster_tests::lab::objects::{Member, until_level, with_exact_versions};
 use selvage_cluster_tests::lab::repeating::Repeating;
@@ -256,9 +257,8 @@ impl Workload {
     /// Continues some streams, and replaces some recordings, at the other edge than before.
     pub(super) fn change_edges(&mut self) {
         for number in 0..WITH_HLS {
-            let stream = &self.streams[number];
-            stream.newest().finish();
-            self.append(number, self.edges[stream.viewer_edge]);
+            finish(&self.streams[number..=number]);
+            self.append(number, self.edges[self.streams[number].viewer_edge]);
         }
         self.replacements = self.record([(1, REPLACED[0]), (0, REPLACED[1])]);
     }
@@ -278,9 +278,7 @@ impl Workload {
 
     /// Ends all publishes and writes, reads every object at both edges, and judges the history of the objects.
     pub(super) fn finish(&mut self) {
-        for stream in &self.streams {
-            stream.newest().finish();
-        }
+        finish(&self.streams);
         self.writers.iter_mut().for_each(Repeating::stop);
         let (crowd, recorder) = (&mut self.crowd, &self.recorder);
         let objects = (0..CROWD.objects).map(object_name);
@@ -301,5 +299,21 @@ impl Workload {
             recorder.history()
         });
         self.verdict = judge::judge(&with_exact_versions(history));
+    }
+}
+
+/// Ends publishes once their last frames have reached an origin: an edge drops what it has buffered when its client leaves.
+/// If a viewer does not get its last frame, the checks report that.
+fn finish(streams: &[Stream]) {
+    let lasts: Vec<_> = streams
+        .iter()
+        .map(|it| it.newest().stop_sending())
+        .collect();
+    let started = Instant::now();
+    for (stream, last) in streams.iter().zip(lasts) {
+        until("the viewer has the last frame", SOON * 2, || {
+            watched(&stream.viewer).pop() == last || started.elapsed() > SOON
+        });
+        stream.newest().finish();
     }
 }

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::numbered::{
     Encoder, End, FrameId, RATE, SHORT, frames_below, frames_in, frames_of, has_frames,
-    has_no_copy, has_two_copies, record, recorded,
+    has_no_copy, has_two_copies, record, recorded, watched,
 };
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{
-    Cluster, Finished, Process, SOON, http, origins, ports, until, until_costly, until_ok,
+    Cluster, Finished, Process, SOON, Viewer, http, origins, ports, until, until_costly, until_ok,
 };
 
 const MISSING: &str = "selvage_recording_copies_missing";
@@ -76,6 +76,7 @@ impl Operated {
 fn all_three_disks_are_replaced_under_a_running_recording_and_no_frame_is_lost() {
     let mut operated = Operated::start();
     let edge = operated.edge;
+    let viewer = Viewer::play(edge, "live", "running");
     let encoder = Encoder::start(edge, "running", "record", 1);
     operated.record("complete", 2);
     let mut stored = [frames_of(1, RATE), frames_of(2, SHORT)].concat();
@@ -91,6 +92,11 @@ fn all_three_disks_are_replaced_under_a_running_recording_and_no_frame_is_lost()
         has_two_copies(&operated.folders, &stored).unwrap();
         encoder.go_on(RATE);
     }
+    // An edge drops what it has buffered when its client leaves, and the stream may be between two origins.
+    let last = encoder.stop_sending();
+    until("an origin has the last frame", SOON, || {
+        watched(&viewer).pop() == last
+    });
     assert_eq!(encoder.finish(), End::Finished);
     until_ok(SOON, || has_frames(edge, "running", &encoder.frames()));
     has_frames(edge, "complete", &frames_of(2, SHORT)).unwrap();
