@@ -142,6 +142,7 @@ fn collect(
         base,
         by,
         certain: true,
+        is_undecided: matches!(step.fate, Fate::Undecided),
     };
     match step.fate {
         Fate::Written { version } => {
@@ -163,6 +164,7 @@ fn collect(
                 base,
                 by,
                 certain: false,
+                is_undecided: true,
             };
             let op = operation(request, op);
             let Some(text) = &step.value else {
@@ -231,6 +233,8 @@ struct Register {
     high: u32,
     /// The author, if known.
     by: Option<u32>,
+    /// The author was told `Undecided`. It receives the value like a change by another client.
+    is_undecided: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -246,6 +250,7 @@ enum Step {
         by: u32,
         /// If false, it may also have been refused, or not applied yet.
         certain: bool,
+        is_undecided: bool,
     },
     /// The value was read at this version.
     Read { value: u32, version: u32 },
@@ -280,12 +285,14 @@ impl Step {
                 low,
                 high,
                 by,
+                is_undecided,
                 ..
             } => Register {
                 value,
                 low: low.unwrap_or(before.low.saturating_add(1)),
                 high,
                 by: Some(by),
+                is_undecided,
             },
         }
     }
@@ -301,6 +308,7 @@ impl Step {
                 by,
                 low: _,
                 certain: _,
+                is_undecided: _,
             } => {
                 if value == on.value {
                     return on.low <= high;
@@ -318,7 +326,8 @@ impl Step {
                 // its own. After some time, the versions of removals are forgotten, and all
                 // outdated clients are refused.
                 let behind = base.is_some_and(|base| on.high > base);
-                let reason = value == 0 || behind && on.by != Some(by) || on.by.is_none();
+                let is_own = on.by == Some(by) && !on.is_undecided;
+                let reason = value == 0 || behind && !is_own || on.by.is_none();
                 value == on.value && on.low <= version && reason
             }
         }
