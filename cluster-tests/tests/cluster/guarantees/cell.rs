@@ -95,10 +95,14 @@ pub(super) fn run(cell: &Cell, seed: u64) -> Vec<Outcome> {
     evidence.workload.contest(0);
     evidence.workload.change_edges();
     check(Phase::Returned, &mut evidence, &mut outcomes);
-    evidence.workload.finish();
+    let history = evidence.workload.finish();
     check(Phase::Finished, &mut evidence, &mut outcomes);
     hold(field, Instant::now());
     logged.has_passed = !outcomes.iter().any(|it| matches!(it, Outcome::Broken(_)));
+    if !logged.has_passed {
+        std::fs::create_dir_all(&logged.folder).unwrap();
+        history.write(&logged.folder.join("objects.jsonl")).unwrap();
+    }
     outcomes
 }
 

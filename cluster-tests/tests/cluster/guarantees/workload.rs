@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use selvage_cluster_tests::judge::{self, Recorder, Verdict};
+use selvage_cluster_tests::judge::{self, History, Recorder, Verdict};
 use selvage_cluster_tests::lab::crowd::{Crowd, Size, object_name};
 use selvage_cluster_tests::lab::field::Field;
 use selvage_cluster_tests::lab::instances::{Call, keep_calling};
@@ -276,8 +276,8 @@ impl Workload {
         self.streams[stream].sessions.push(encoder);
     }
 
-    /// Ends all publishes and writes, reads every object at both edges, and judges the history of the objects.
-    pub(super) fn finish(&mut self) {
+    /// Ends all publishes and writes, reads every object at both edges, and judges the history of the objects. Returns that history.
+    pub(super) fn finish(&mut self) -> History {
         finish(&self.streams);
         self.writers.iter_mut().for_each(Repeating::stop);
         let (crowd, recorder) = (&mut self.crowd, &self.recorder);
@@ -298,7 +298,9 @@ impl Workload {
             }
             recorder.history()
         });
-        self.verdict = judge::judge(&with_exact_versions(history));
+        let history = with_exact_versions(history);
+        self.verdict = judge::judge(&history);
+        history
     }
 }
 
