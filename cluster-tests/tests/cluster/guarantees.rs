@@ -4,7 +4,7 @@
 //! [workload] that uses everything at once, injects the fault, and runs the [checks] of each guarantee.
 //!
 //! `SELVAGE_GUARANTEES` selects the cells: `all`, or parts of their names such as `freeze,disk`. Without it, a fixed seed
-//! selects two. The logs of a failed cell are kept in `target/guarantees`.
+//! selects two. The logs and the object history of a failed cell are kept in `target/guarantees`.
 #![allow(clippy::print_stdout, reason = "the table is the result")]
 
 mod cell;
@@ -25,7 +25,7 @@ use self::checks::GUARANTEES;
 use self::faults::{CELLS, Cell};
 
 /// Selects the cells of the short run, and determines what the writers of shared objects do.
-const SEED: u64 = 1;
+const SEED: u64 = 156;
 
 /// The number of cells in the short run.
 const SELECTED: usize = 2;
