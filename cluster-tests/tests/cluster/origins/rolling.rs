@@ -1,15 +1,17 @@
 //! All processes are restarted one after the other, like in a rolling update, with viewers,
-//! publishers and a client that writes to a shared object.
+//! recorded publishers, callers of a deployed script, and a client that writes to a shared object.
+//!
+//! With `SELVAGE_EARLIER_PROGRAM`, the cluster starts with that program and is updated to the server under test.
 //!
 //! The edges are behind one address ([`Front`]). Clients that follow a ReconnectRequest lose no
-//! frame, neither as viewers nor as publishers. Other viewers reconnect once for each restart
-//! of their edge, and not for any other.
+//! frame, neither as viewers nor as publishers, nor in recordings. Other viewers reconnect once for
+//! each restart of their edge, and not for any other.
 #![allow(
     clippy::print_stdout,
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,12 +22,16 @@ use client::{Connection, Error, Item, Options, PlayRequest, Player, Publisher, T
 use rtmp::MessageKind;
 use selvage_cluster_tests::judge::{self, Answer, Recorder};
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::feed::video_frames;
+use selvage_cluster_tests::lab::instances::{self, Call, keep_calling};
 use selvage_cluster_tests::lab::objects::Member;
-use selvage_cluster_tests::lab::{Front, Process, SOON, ports, until, until_async};
+use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::{
+    Front, Process, SOON, Settings, http, ports, until, until_async, until_ok,
+};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-const VIEWERS: usize = 200;
 const STREAMS: usize = 5;
 
 /// The publisher of this stream is an encoder that does not support ReconnectRequests.
@@ -45,7 +51,7 @@ struct Stage {
     front: Front,
     /// The number of the current frame of each stream.
     sent: [AtomicU32; STREAMS],
-    /// The number of restarts so far.
+    /// The node that is being restarted: the number of an edge, or a greater one for an origin.
     phase: AtomicUsize,
     /// The number of acknowledged writes.
     writes: AtomicUsize,
@@ -74,12 +80,27 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_process_restarts_under_200_viewers_and_5_publishers() {
+    roll(Order::EdgesFirst, 3, 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_that_begins_with_the_origins_loses_nothing() {
+    roll(Order::OriginsFirst, 2, 2 * STREAMS).await;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    EdgesFirst,
+    OriginsFirst,
+}
+
+async fn roll(order: Order, edges: usize, viewers: usize) {
     let started = Instant::now();
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("node.toml");
-    std::fs::write(&config, format!("drain_grace = \"{}s\"\n", GRACE.as_secs())).unwrap();
-    let config = ["--config", config.to_str().unwrap()];
-    let mut nodes = Nodes::start(&config);
+    let grace = format!("drain_grace = '{}s'\n", GRACE.as_secs());
+    let recording = Settings::new(&format!("{grace}[record]\nstreams = ['live/*']\n"));
+    let draining = Settings::new(&grace);
+    let mut nodes = Nodes::start(&recording.args(), edges, &draining.args());
+    nodes.deploy();
     let doors = nodes.edges.iter().map(|edge| (edge.addr, edge.http));
     let stage = Arc::new(Stage {
         front: Front::start(doors).await,
@@ -98,7 +119,7 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
         sent.all(|sent| sent.load(Ordering::Relaxed) > KEY_EVERY)
     })
     .await;
-    let viewers: Vec<_> = (0..VIEWERS)
+    let viewers: Vec<_> = (0..viewers)
         .map(|number| Viewer::start(&stage, number))
         .collect();
     until_async("all watch", SOON, || {
@@ -108,9 +129,14 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
     let recorder = Recorder::new("rolling", 0);
     let edges: Vec<_> = nodes.edges.iter().map(|edge| edge.addr).collect();
     let writer = tokio::spawn(write(Arc::clone(&stage), edges.clone(), recorder.clone()));
+    let callers: Vec<_> = edges.iter().map(|it| keep_calling(*it, "room")).collect();
     println!("all are there after {:?}", started.elapsed());
 
-    for phase in 0..nodes.edges.len() + nodes.origins.len() {
+    let mut phases: Vec<usize> = (0..edges.len() + nodes.origins.len()).collect();
+    if order == Order::OriginsFirst {
+        phases.rotate_left(edges.len());
+    }
+    for phase in phases {
         stage.phase.store(phase, Ordering::Relaxed);
         nodes.restart(phase).await;
         // Every client has noticed this restart before the next one begins.
@@ -125,6 +151,13 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
                 && viewers
                     .iter()
                     .all(|viewer| viewer.newest() > ends[viewer.stream])
+        })
+        .await;
+        let since = Instant::now();
+        let is_new = |call: &Call| call.is_answered() && call.asked > since;
+        until_async("the script answers at every edge", SOON, || {
+            let mut callers = callers.iter();
+            callers.all(|it| it.look(|calls| calls.last().is_some_and(is_new)))
         })
         .await;
     }
@@ -150,13 +183,58 @@ async fn every_process_restarts_under_200_viewers_and_5_publishers() {
     }
     let faults = stage.faults.lock().unwrap().clone();
     assert!(faults.is_empty(), "{faults:#?}");
+    let calls = callers.iter().flat_map(|it| it.look(<[Call]>::to_vec));
+    let overlap = instances::overlap(&calls.collect::<Vec<_>>());
+    assert_eq!(overlap, None, "two origins ran the instance");
+    until_ok(SOON, || {
+        let errors = (0..STREAMS).filter_map(|stream| {
+            let last = stage.sent[stream].load(Ordering::Relaxed);
+            judge_recording(edges[0], stream, last, &viewers).err()
+        });
+        let errors = errors.collect::<Vec<_>>().join("; ");
+        errors.is_empty().then_some(()).ok_or(errors)
+    });
     println!(
-        "{pictures} pictures at {VIEWERS} viewers, {} times a plain one was closed, {} connections \
+        "{pictures} pictures at {} viewers, {} times a plain one was closed, {} connections \
          in all, {writes} writes acknowledged, after {:?}",
+        viewers.len(),
         closed.len(),
         stage.front.taken(),
         started.elapsed()
     );
+}
+
+/// A recording has every frame up to `last`, once and in order. That of the plain publisher, which loses frames when it is
+/// disconnected, has at least those that a viewer has received.
+fn judge_recording(
+    edge: SocketAddr,
+    stream: usize,
+    last: u32,
+    viewers: &[Viewer],
+) -> Result<(), String> {
+    let file = http::get_bytes(edge, &format!("/recordings/live/s{stream}.flv"));
+    let file = file.map_err(|error| format!("the recording of s{stream}: {error}"))?;
+    let recorded: Vec<u32> = video_frames(&file).iter().map(|it| number_of(it)).collect();
+    let mut expected: BTreeSet<u32> = (0..=last).collect();
+    if stream == PLAIN {
+        expected = BTreeSet::from([last]);
+        for viewer in viewers.iter().filter(|viewer| viewer.stream == stream) {
+            let seen = viewer.seen.lock().unwrap();
+            expected.extend(seen.iter().flatten().map(|(number, _)| *number));
+        }
+    }
+    expected.retain(|number| !recorded.contains(number));
+    let disorder = recorded.windows(2).find(|pair| pair[0] >= pair[1]);
+    match (expected.is_empty(), disorder) {
+        (true, None) => Ok(()),
+        (false, None) => Err(format!("the recording of s{stream} lacks {expected:?}")),
+        (_, Some(pair)) => Err(format!("the recording of s{stream} has {pair:?} in a row")),
+    }
+}
+
+/// The number in the body of a video frame.
+fn number_of(body: &[u8]) -> u32 {
+    u32::from_be_bytes(body[5..9].try_into().unwrap())
 }
 
 /// Plain viewers are disconnected only by a restart of their own edge, and once.
@@ -183,15 +261,16 @@ struct Nodes {
 
 impl Nodes {
     #[track_caller]
-    fn start(config: &[&str]) -> Self {
+    fn start(origin_args: &[&str], edges: usize, edge_args: &[&str]) -> Self {
+        let earlier = Launch::earlier();
         let addrs = ports::free(3);
         let origins: Vec<_> = (0..3)
-            .map(|number| Node::founding(number, &addrs, config))
+            .map(|number| Node::founding_as(&earlier, number, &addrs, origin_args))
             .collect();
         let admin = ports::any();
-        let operated = [config, &["--admin", &admin]].concat();
-        let edges: Vec<_> = (0..3)
-            .map(|number| Node::lasting_edge(number, &addrs, &operated))
+        let operated = [edge_args, &["--admin", &admin]].concat();
+        let edges: Vec<_> = (0..edges)
+            .map(|number| Node::lasting_edge_as(&earlier, number, &addrs, &operated))
             .collect();
         for node in origins.iter().chain(&edges) {
             until("every process is ready", SOON, || node.is_ready());
@@ -204,7 +283,18 @@ impl Nodes {
         Self { origins, edges }
     }
 
-    /// Requests the end of a process, and starts it again. Edges come first.
+    /// Deploys the application of [`instances`].
+    #[track_caller]
+    fn deploy(&mut self) {
+        let folder = tempfile::tempdir().unwrap();
+        let admin = self.edges[0].process.listening("edge-0", "admin");
+        let mut deploy = Launch::earlier().command();
+        deploy.args(["app", "deploy", "--admin", &admin.to_string()]);
+        deploy.arg(instances::write_app(folder.path()));
+        Process::spawn("deploy", &deploy).wait(SOON).well("deploy");
+    }
+
+    /// Requests the end of a process, and starts the server under test in its place. Edges have the first numbers.
     async fn restart(&mut self, phase: usize) {
         let edges = self.edges.len();
         let node = match phase.checked_sub(edges) {
@@ -229,7 +319,7 @@ impl Nodes {
             "{status:?}: {}",
             node.process.tail()
         );
-        node.start_again();
+        node.start_again_as(&Launch::default());
         until_async("it is ready again", SOON, || node.is_ready()).await;
         println!(
             "{} ended after {took:?} and was ready again after {:?}",
@@ -364,8 +454,7 @@ async fn watch(mut player: Player, seen: &Mutex<Seen>) -> Error {
             Err(error) => return error,
         };
         if message.kind == MessageKind::Video && message.payload.get(1) == Some(&1) {
-            let number = message.payload.get(5..9).unwrap();
-            let number = u32::from_be_bytes(number.try_into().unwrap());
+            let number = number_of(&message.payload);
             seen.lock().unwrap()[place].push((number, message.time));
         }
     }
