@@ -307,7 +307,8 @@ fn an_origin_can_return_to_the_earlier_release_until_the_last_one_is_updated() {
             replace(origin, &current);
             stop(origin);
             let refused = origin.try_again_as(&earlier).wait(SOON);
-            assert!(!refused.status.success(), "{refused:?}");
+            let names_the_data = refused.stderr.contains("the saved state cannot be read");
+            assert!(!refused.status.success() && names_the_data, "{refused:?}");
             origin.start_again();
             until_ok(SOON, || origin.readiness());
         }
