@@ -278,7 +278,7 @@ impl Recorder {
 
     fn follow_order(&self, hub: &Hub, key: &StreamKey) {
         match (self.shared.orders.about(key), hub.publication(key)) {
-            (Some(true), Some((by, epoch))) if !self.records(key) => {
+            (Some(true), Some((by, epoch))) if !self.records_publish(key, epoch) => {
                 info!(stream = %key, "a command starts the recording");
                 self.begin(hub, key, epoch, by, None);
             }
@@ -454,6 +454,12 @@ impl Recorder {
     pub(crate) fn records(&self, key: &StreamKey) -> bool {
         let registry = lock(&self.shared.registry);
         registry.get(key).is_some_and(|entry| !entry.is_stopped)
+    }
+
+    fn records_publish(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        let registry = lock(&self.shared.registry);
+        let entry = registry.get(key).filter(|entry| !entry.is_stopped);
+        entry.is_some_and(|entry| entry.modes.contains_key(&epoch))
     }
 
     /// Writes what there is, and ends.

@@ -123,6 +123,11 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let method = request.uri().path().trim_start_matches('/');
+        // These are called all the time, and would bury the traces of clients.
+        let periodic = ["Leases/Keep", "Recordings/Health", "Recordings/Inventory"];
+        if periodic.iter().any(|name| method.ends_with(name)) {
+            return self.inner.call(request).instrument(tracing::Span::none());
+        }
         let span = tracing::info_span!("grpc.server", otel.name = method, otel.kind = "server");
         adopt(&span, extract_headers(request.headers()));
         let future = span.in_scope(|| self.inner.call(request));

@@ -224,7 +224,7 @@ impl Answers {
         };
         let lacks = listed.is_some_and(|it| it.duration_ms > timeline.duration_ms() + slack_ms);
         let lacks = lacks && !head.is_file;
-        let why = if store_fails && (lacks || is_empty && (!has_catalog || head.store_is_slow)) {
+        let why = if store_fails && (lacks || is_empty) {
             Some("the object store with this recording is unavailable: try again")
         } else if self.unanswered > 0 && lacks && is_empty {
             Some("the origins with this recording do not answer: try again")

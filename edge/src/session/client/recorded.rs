@@ -179,6 +179,11 @@ impl State {
                 if !waits(client.clone()) {
                     return;
                 }
+                if found.is_unavailable {
+                    // The recording may return, or a publisher may come.
+                    patience = GROW_EVERY;
+                    continue;
+                }
                 if found.timeline.entries().is_empty() {
                     if let Some(why) = found.unplayable.filter(|_| !found.is_live) {
                         client.update(|state, now| state.give_up(&client, id, &why, now));

@@ -59,10 +59,9 @@ impl Service {
         pieces.retain(|piece| piece.wall_ms >= query.since_ms);
         pieces.sort();
         let summary = row.as_ref().and_then(|row| row.catalog.recording.summary());
+        let may_be_stored = summary.is_some() || !self.recorder.repair().knows_bucket().await;
         if let Some(bucket) = self.recorder.bucket()
-            && (summary.is_some()
-                || !self.recorder.repair().knows_bucket().await
-                || bucket.may_probe())
+            && (may_be_stored || bucket.may_probe())
         {
             let recording = row.as_ref().map(|row| &row.catalog.recording);
             let listed = bucket
@@ -74,7 +73,7 @@ impl Service {
             pieces.extend(&listed.pieces[skipped..]);
             let first = listed.pieces.first().copied();
             oldest = oldest.into_iter().chain(first).min();
-            match listed.problem {
+            match listed.problem.filter(|_| may_be_stored) {
                 Some(Problem::Slow) => head.store_is_slow = true,
                 Some(Problem::Failed(why)) => head.store_error = why.to_string(),
                 // A lifecycle rule has removed its beginning.
