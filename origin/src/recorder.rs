@@ -12,6 +12,7 @@
 
 mod bucket;
 pub(crate) mod catalog;
+mod commands;
 mod copying;
 mod elsewhere;
 mod files;
@@ -22,6 +23,7 @@ mod reading;
 mod repair;
 mod stores;
 mod storing;
+mod teller;
 mod uploading;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, btree_map};
@@ -39,7 +41,6 @@ use model::{Epoch, RecordMode, StreamKey};
 use recording::{Finished, Piece, Session};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tonic::Status;
 use tracing::{info, warn};
 
 pub(crate) use self::bucket::{Age, Bucket, Problem};
@@ -47,7 +48,7 @@ use self::catalog::Note;
 pub(crate) use self::catalog::stream_named;
 use self::copying::Copying;
 pub(crate) use self::elsewhere::Elsewhere;
-use self::files::{Files, News};
+use self::files::Files;
 pub(crate) use self::folder::Folder;
 use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
@@ -55,13 +56,14 @@ pub(crate) use self::orders::{Order, from_wire, to_wire};
 use self::reading::Reader;
 pub(crate) use self::repair::Repair;
 use self::stores::Stores;
-use self::storing::{Storing, Told};
+use self::storing::Storing;
+use self::teller::Teller;
 use self::uploading::Uploading;
 use crate::config::{Config, Rules};
 use crate::films::Films;
 use crate::hub::Hub;
 use crate::limits::{NOTES_MAX, PAST_MS_MAX};
-use crate::raft::{Leadership, RaftHandle, Update};
+use crate::raft::{Leadership, RaftHandle};
 use crate::stream::{OnLink, Output, OutputId, SharedStream, SubscribeRequest, SubscriberId};
 
 /// How long the last pieces may take to be written.
@@ -263,59 +265,6 @@ impl Recorder {
         self.remote.as_ref().map(|remote| &remote.bucket)
     }
 
-    /// Stores and follows commands about single streams.
-    pub(crate) async fn order(
-        &self,
-        hub: &Hub,
-        orders: &[(StreamKey, Order)],
-    ) -> Result<(), Status> {
-        self.shared.orders.merge(orders).await?;
-        for (key, _) in orders {
-            self.follow_order(hub, key);
-        }
-        Ok(())
-    }
-
-    fn follow_order(&self, hub: &Hub, key: &StreamKey) {
-        match (self.shared.orders.about(key), hub.publication(key)) {
-            (Some(true), Some((by, epoch))) if !self.records_publish(key, epoch) => {
-                info!(stream = %key, "a command starts the recording");
-                self.begin(hub, key, epoch, by, None);
-            }
-            (Some(false), _) if self.records(key) => {
-                info!(stream = %key, "a command stops the recording");
-                self.shared.stop(hub, key);
-            }
-            _ => {}
-        }
-    }
-
-    /// Follows the commands that other origins have stored.
-    async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
-        let mut updates = raft.updates();
-        let mut update = Update::All;
-        loop {
-            match update {
-                Update::Row(path) => {
-                    if let Some(key) = path.key::<Order>().and_then(stream_named) {
-                        self.follow_order(&hub, &key);
-                    }
-                }
-                Update::All => {
-                    // The file counts until the table has its commands.
-                    while self.shared.orders.migrate().await.is_err() {
-                        tokio::time::sleep(STOP_TIMEOUT).await;
-                    }
-                    for (key, _) in self.orders() {
-                        self.follow_order(&hub, &key);
-                    }
-                }
-                Update::Deployments => {}
-            }
-            update = updates.next().await;
-        }
-    }
-
     /// As [`Self::begin`], for a publish that viewers have seen as one stream since the epoch `began`; 0 stands for any.
     pub(crate) fn begin_publish(
         &self,
@@ -332,11 +281,6 @@ impl Recorder {
         {
             let _ = notes.try_send((key.clone(), Note::Replaced(began)));
         }
-    }
-
-    /// All orders of operators.
-    pub(crate) fn orders(&self) -> Vec<(StreamKey, Order)> {
-        self.shared.orders.all()
     }
 
     /// This origin carries a publish from now on. Records it if its publisher wants that, the configuration, or an
@@ -454,12 +398,6 @@ impl Recorder {
     pub(crate) fn records(&self, key: &StreamKey) -> bool {
         let registry = lock(&self.shared.registry);
         registry.get(key).is_some_and(|entry| !entry.is_stopped)
-    }
-
-    fn records_publish(&self, key: &StreamKey, epoch: Epoch) -> bool {
-        let registry = lock(&self.shared.registry);
-        let entry = registry.get(key).filter(|entry| !entry.is_stopped);
-        entry.is_some_and(|entry| entry.modes.contains_key(&epoch))
     }
 
     /// Writes what there is, and ends.
@@ -635,56 +573,6 @@ impl Output for Shared {
 
     fn detached(&self, id: u32) {
         lock(&self.ready).streams.remove(&id);
-    }
-}
-
-/// Tells publishers whether they are recorded, and has pieces copied.
-struct Teller {
-    shared: Arc<Shared>,
-    hub: Arc<Hub>,
-    files: Files,
-    copying: Copying,
-    notes: mpsc::Sender<(StreamKey, Note)>,
-    repair: Repair,
-    remote: Option<Remote>,
-}
-
-impl Told for Teller {
-    fn handled(&self, key: &StreamKey) {
-        if let Some(entry) = lock(&self.shared.registry).get_mut(key) {
-            // It may be recorded anew since.
-            entry.unwritten = entry.unwritten.saturating_sub(1);
-        }
-    }
-
-    fn stored(&self, key: &StreamKey, finished: Finished) {
-        self.hub.counters().recorded_bytes.add(finished.piece.bytes);
-        let piece = finished.piece;
-        self.files.push(key, || News::Stored(key.clone(), piece));
-        self.copying.push(key, finished);
-        if self
-            .notes
-            .try_send((key.clone(), Note::Stored(piece)))
-            .is_err()
-        {
-            self.repair.check(key);
-        }
-        if let Some(remote) = &self.remote {
-            remote.uploading.wake();
-        }
-    }
-
-    fn ended(&self, key: &StreamKey, epoch: Epoch) {
-        self.files.push(key, || News::Ended(key.clone(), epoch));
-        self.shared.notify(key, epoch, Event::Done);
-    }
-
-    fn state(&self, key: &StreamKey, state: State) {
-        self.shared.tell(&self.hub, key, state);
-    }
-
-    fn evicted(&self, piece: &Piece) {
-        self.repair.note_evicted(piece.wall_ms);
     }
 }
 

@@ -1,0 +1,81 @@
+//! Starts and stops recordings as the [commands](super::orders) of operators and scripts say.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{Epoch, StreamKey};
+use tonic::Status;
+use tracing::info;
+
+use super::{Order, Recorder, lock, stream_named};
+use crate::hub::Hub;
+use crate::raft::{RaftHandle, Update};
+
+/// The pause before the file of commands is offered to the log again.
+const MIGRATE_AGAIN: Duration = Duration::from_secs(1);
+
+impl Recorder {
+    /// Stores and follows commands about single streams.
+    pub(crate) async fn order(
+        &self,
+        hub: &Hub,
+        orders: &[(StreamKey, Order)],
+    ) -> Result<(), Status> {
+        self.shared.orders.merge(orders).await?;
+        for (key, _) in orders {
+            self.follow_order(hub, key);
+        }
+        Ok(())
+    }
+
+    fn follow_order(&self, hub: &Hub, key: &StreamKey) {
+        match (self.shared.orders.about(key), hub.publication(key)) {
+            (Some(true), Some((by, epoch))) if !self.records_publish(key, epoch) => {
+                info!(stream = %key, "a command starts the recording");
+                self.begin(hub, key, epoch, by, None);
+            }
+            (Some(false), _) if self.records(key) => {
+                info!(stream = %key, "a command stops the recording");
+                self.shared.stop(hub, key);
+            }
+            _ => {}
+        }
+    }
+
+    /// Follows the commands that other origins have stored.
+    pub(super) async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
+        let mut updates = raft.updates();
+        let mut update = Update::All;
+        loop {
+            match update {
+                Update::Row(path) => {
+                    if let Some(key) = path.key::<Order>().and_then(stream_named) {
+                        self.follow_order(&hub, &key);
+                    }
+                }
+                Update::All => {
+                    // The file counts until the table has its commands.
+                    while self.shared.orders.migrate().await.is_err() {
+                        tokio::time::sleep(MIGRATE_AGAIN).await;
+                    }
+                    for (key, _) in self.orders() {
+                        self.follow_order(&hub, &key);
+                    }
+                }
+                Update::Deployments => {}
+            }
+            update = updates.next().await;
+        }
+    }
+
+    /// All commands.
+    pub(crate) fn orders(&self) -> Vec<(StreamKey, Order)> {
+        self.shared.orders.all()
+    }
+
+    fn records_publish(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        let registry = lock(&self.shared.registry);
+        let entry = registry.get(key).filter(|entry| !entry.is_stopped);
+        entry.is_some_and(|entry| entry.modes.contains_key(&epoch))
+    }
+}

@@ -1,0 +1,66 @@
+//! Passes on what the storing thread has done: to publishers, other origins, the object store and the catalog.
+
+use std::sync::Arc;
+
+use fabric::v1::recorded::State;
+use model::{Epoch, StreamKey};
+use recording::{Finished, Piece};
+use tokio::sync::mpsc;
+
+use super::catalog::Note;
+use super::copying::Copying;
+use super::files::{Files, News};
+use super::notices::Event;
+use super::storing::Told;
+use super::{Remote, Repair, Shared, lock};
+use crate::hub::Hub;
+
+/// See the [module](self).
+pub(super) struct Teller {
+    pub(super) shared: Arc<Shared>,
+    pub(super) hub: Arc<Hub>,
+    pub(super) files: Files,
+    pub(super) copying: Copying,
+    pub(super) notes: mpsc::Sender<(StreamKey, Note)>,
+    pub(super) repair: Repair,
+    pub(super) remote: Option<Remote>,
+}
+
+impl Told for Teller {
+    fn handled(&self, key: &StreamKey) {
+        if let Some(entry) = lock(&self.shared.registry).get_mut(key) {
+            // It may be recorded anew since.
+            entry.unwritten = entry.unwritten.saturating_sub(1);
+        }
+    }
+
+    fn stored(&self, key: &StreamKey, finished: Finished) {
+        self.hub.counters().recorded_bytes.add(finished.piece.bytes);
+        let piece = finished.piece;
+        self.files.push(key, || News::Stored(key.clone(), piece));
+        self.copying.push(key, finished);
+        if self
+            .notes
+            .try_send((key.clone(), Note::Stored(piece)))
+            .is_err()
+        {
+            self.repair.check(key);
+        }
+        if let Some(remote) = &self.remote {
+            remote.uploading.wake();
+        }
+    }
+
+    fn ended(&self, key: &StreamKey, epoch: Epoch) {
+        self.files.push(key, || News::Ended(key.clone(), epoch));
+        self.shared.notify(key, epoch, Event::Done);
+    }
+
+    fn state(&self, key: &StreamKey, state: State) {
+        self.shared.tell(&self.hub, key, state);
+    }
+
+    fn evicted(&self, piece: &Piece) {
+        self.repair.note_evicted(piece.wall_ms);
+    }
+}
