@@ -223,7 +223,8 @@ impl<T: Traces> Placement<T> {
                 }
             }
             Vacancy::Moved => entry.interrupt(Some(epoch), now + self.settings.interrupted),
-            Vacancy::Waiting => {}
+            // The origin before may have reported a publish after the subscription had left it.
+            Vacancy::Waiting => entry.interrupt(None, now + self.settings.interrupted),
             Vacancy::Refused => {
                 entry.at = None;
                 entry.retry_at = Some(now + RETRY);
