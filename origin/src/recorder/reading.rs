@@ -4,11 +4,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use fabric::v1::recorded::State as Told;
 use fabric::v1::source::State;
-use model::{Epoch, Frame, Position, Sequenced, StreamKey};
+use model::{Epoch, Frame, Position, RecordMode, Sequenced, StreamKey};
 use node::telemetry::SpanPlace;
 use recording::{Finished, Writer};
 use tracing::{info, warn};
@@ -32,6 +32,8 @@ struct Recorded {
     stream: Arc<SharedStream>,
     /// The publish that is recorded.
     writer: Option<(Epoch, Writer)>,
+    /// `None` while nobody wants that publish recorded. It may be read before the recorder has learned of it.
+    mode: Option<RecordMode>,
     /// From when on the past is released.
     past_until: Instant,
     /// Reading has waited for the disk since the stream was last read.
@@ -103,6 +105,7 @@ impl Reader {
                     let recorded = streams.entry(id).or_insert_with(|| Recorded {
                         stream,
                         writer: None,
+                        mode: None,
                         past_until: Instant::now() + PAST_TIME,
                         has_waited,
                     });
@@ -147,11 +150,13 @@ impl Reader {
         if recorded.past_until <= Instant::now() {
             self.hub.release_past(&recorded.stream, by);
         }
+        let mode = self.mode(recorded);
         let key = recorded.stream.key();
-        if let Some((_, writer)) = &recorded.writer
+        if let (Some((_, writer)), Some(mode)) = (&recorded.writer, mode)
             && self.shared.is_followed(key)
-            && let Some(newest) = writer.so_far()
+            && let Some(mut newest) = writer.so_far()
         {
+            newest.piece.mode = mode;
             self.shared.show(key, newest);
         }
         is_over |= self.shared.is_stopped(recorded.stream.key(), id);
@@ -167,8 +172,8 @@ impl Reader {
             Item::Published(epoch) => {
                 let is_new = recorded.writer.as_ref().is_none_or(|(of, _)| *of != epoch);
                 self.finish(recorded, is_new);
-                let mode = self.shared.mode(recorded.stream.key(), epoch);
-                recorded.writer = mode.map(|mode| (epoch, Writer::new(mode)));
+                recorded.writer = Some((epoch, Writer::new(RecordMode::Append)));
+                recorded.mode = self.shared.mode(recorded.stream.key(), epoch);
             }
             Item::Over(is_final) => self.finish(recorded, is_final),
             Item::InForce(frame) => {
@@ -177,11 +182,10 @@ impl Reader {
                 }
             }
             Item::Frame(item) => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH);
-                let now = now.map_or(0, |now| now.as_secs() * 1_000);
+                let now = node::clock::now_ms();
                 let writer = recorded.writer.as_mut();
                 if let Some(finished) = writer.and_then(|(_, writer)| writer.push(&item, now)) {
-                    self.store(recorded.stream.key(), finished);
+                    self.store(recorded, finished);
                 }
             }
             Item::Skipped(frames) => {
@@ -210,26 +214,33 @@ impl Reader {
     fn end_segment(&self, recorded: &mut Recorded) {
         let writer = recorded.writer.as_mut();
         if let Some(finished) = writer.and_then(|(_, writer)| writer.end()) {
-            self.store(recorded.stream.key(), finished);
+            self.store(recorded, finished);
         }
     }
 
     /// Stores what there is of the last piece. `is_final`: no other origin goes on with the publish.
     fn finish(&self, recorded: &mut Recorded, is_final: bool) {
-        let Some((epoch, mut writer)) = recorded.writer.take() else {
-            return;
-        };
-        let key = recorded.stream.key().clone();
-        if let Some(finished) = writer.end() {
-            self.store(&key, finished);
-        }
-        if is_final {
-            self.storing.push(Work::End(key, epoch));
+        self.end_segment(recorded);
+        let is_recorded = self.mode(recorded).is_some();
+        if let Some((epoch, _)) = recorded.writer.take().filter(|_| is_final && is_recorded) {
+            self.storing
+                .push(Work::End(recorded.stream.key().clone(), epoch));
         }
     }
 
-    fn store(&self, key: &StreamKey, finished: Finished) {
-        self.shared.note_complete(key);
-        self.storing.push(Work::Piece(key.clone(), finished));
+    fn mode(&self, recorded: &mut Recorded) -> Option<RecordMode> {
+        let (epoch, _) = recorded.writer.as_ref()?;
+        let asked = || self.shared.mode(recorded.stream.key(), *epoch);
+        recorded.mode = recorded.mode.or_else(asked);
+        recorded.mode
+    }
+
+    fn store(&self, recorded: &mut Recorded, mut finished: Finished) {
+        if let Some(mode) = self.mode(recorded) {
+            finished.piece.mode = mode;
+            let key = recorded.stream.key();
+            self.shared.note_complete(key);
+            self.storing.push(Work::Piece(key.clone(), finished));
+        }
     }
 }

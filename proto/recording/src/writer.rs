@@ -28,6 +28,8 @@ pub struct Writer {
     /// The first frame that no piece has begun with.
     waits_since: Option<MediaTime>,
     open: Option<Open>,
+    /// All frames of the publish have come, and none has begun a piece.
+    is_at_start: bool,
 }
 
 /// The piece that is being made.
@@ -63,6 +65,7 @@ impl Writer {
             cut: None,
             waits_since: None,
             open: None,
+            is_at_start: false,
         }
     }
 
@@ -81,6 +84,7 @@ impl Writer {
             // Frames are missing. What there is of the piece is kept.
             finished = self.end();
         }
+        self.is_at_start |= at.seq == 0;
         self.next = Some(Position {
             seq: at.seq + 1,
             ..*at
@@ -97,10 +101,17 @@ impl Writer {
         };
         if let Some(cut) = cut {
             self.cut = Some((cut, frame.time));
+            if let Some(open) = self.open.as_mut().filter(|open| open.cut.is_none()) {
+                // The clock of the publisher's edge dates all pieces of a publish.
+                let length = frame.time.0.saturating_sub(open.time.0);
+                open.wall_ms = cut.wall_ms.saturating_sub(length.max(1));
+            }
         }
         let begins = match (&self.open, cut) {
             (None, Some(_)) => true,
             (Some(open), Some(cut)) => open.ends_before(&cut),
+            // A standby takes over at a key frame that it has kept, before which there is no cut.
+            (None, None) if self.is_at_start && frame.class == Class::Key => true,
             (None, None) if is_media => {
                 let since = *self.waits_since.get_or_insert(frame.time);
                 frame.time.0.abs_diff(since.0) >= START_MS
@@ -111,6 +122,7 @@ impl Writer {
             (None | Some(_), None) => false,
         };
         if begins {
+            self.is_at_start = false;
             finished = self.finish(Some(frame.time)).or(finished);
             let wall_ms = self
                 .cut
@@ -138,6 +150,7 @@ impl Writer {
         let finished = self.finish(None);
         self.cut = None;
         self.waits_since = None;
+        self.is_at_start = false;
         finished
     }
 
