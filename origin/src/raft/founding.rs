@@ -183,7 +183,7 @@ pub(super) fn resume(
     }
     let node = number(log.node()).ok_or(Error::Number)?;
     let about = about::write(log.instance(), raft.name(), raft.address());
-    let restored = restored.found_again((node, about));
+    let restored = restored.found_again((node, about), crate::chance());
     log.append(&[record::founding(&restored)])
         .and_then(|_| log.unmark(RESTORE))
         .map_err(Error::Log)?;

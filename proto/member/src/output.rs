@@ -86,9 +86,9 @@ impl Restored {
 impl Restored {
     /// Continues as a cluster with this single member, when the others are lost. All entries count,
     /// since acknowledged ones are among them. The other members count as removed. `saved` must be
-    /// saved before the member runs.
+    /// saved before the member runs. `chance` tells the log from others that began with the same copy.
     #[must_use]
-    pub fn found_again(self, (founder, about): (NodeId, About)) -> Self {
+    pub fn found_again(self, (founder, about): (NodeId, About), chance: u64) -> Self {
         let State {
             mut meta,
             mut ledger,
@@ -111,7 +111,10 @@ impl Restored {
         meta.index.0 += 1;
         meta.term = meta.term.max(self.hard_state.term) + 1;
         ledger.skip(meta.index);
-        let stamps = [(founder.0.get(), about.stamp), (meta.index.0, meta.term)];
+        let stamps = [
+            (founder.0.get(), about.stamp),
+            (meta.index.0, meta.term ^ chance),
+        ];
         ledger.rename(LogName::founded_by(stamps));
         meta.membership = meta.membership.left_to(founder, about);
         let hard_state = HardState {

@@ -556,7 +556,7 @@ fn a_member_that_continues_alone_has_removed_all_others_also_recent_ones() {
     // The state that is saved is that of the founding.
     let disk = cluster
         .disk(leader)
-        .found_again((id(leader), about(leader)));
+        .found_again((id(leader), about(leader)), 7);
     (1..=4).for_each(|number| cluster.stop(number));
     cluster.seat(leader, stamp(leader), disk);
     cluster.until("it leads", |cluster| cluster.leader() == Some(leader));
