@@ -119,7 +119,7 @@ struct Shelves {
     indexing: Semaphore,
 }
 
-/// Recordings as single files, by the bytes of their pieces: these change when the recording does.
+/// Recordings as single files, by the versions of their timelines.
 pub(crate) type Files = Cache<(StreamKey, Format, u64), Arc<File>, Bytes>;
 
 impl fmt::Debug for Library {

@@ -55,14 +55,16 @@ impl Recordings {
         self.0.file(grant.stream(), format, found).await
     }
 
-    /// The file that was made when the segments had this many bytes, if it is still in memory.
+    /// The file that was made of this version of the timeline, if it is still in memory.
     pub(crate) fn earlier_file(
         &self,
         grant: &Grant<Play>,
         format: Format,
-        bytes: u64,
+        version: u64,
     ) -> Option<Arc<File>> {
-        self.0.files().get(&(grant.stream().clone(), format, bytes))
+        self.0
+            .files()
+            .get(&(grant.stream().clone(), format, version))
     }
 
     /// Deletes a recording at all origins.

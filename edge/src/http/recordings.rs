@@ -266,7 +266,7 @@ impl Recordings {
         let file = match begun {
             Some(file) => Ok(file),
             None => {
-                self.begun.insert(client, found.newest.bytes());
+                self.begun.insert(client, found.newest.version());
                 self.store.file(grant, format, &found).await
             }
         };

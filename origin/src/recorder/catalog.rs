@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Buf as _, Bytes};
 use futures_util::StreamExt as _;
-use ledger::tables::Write;
+use ledger::tables::{Schema, Write};
 use model::{Epoch, LogIndex, OriginId, StreamKey, VhostName};
-use recording::{Catalog, Piece, Recording};
+use recording::{Catalog, LogStart, Piece, Recording};
 use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::debug;
@@ -26,6 +27,42 @@ pub(crate) struct Row {
     pub(crate) carrier: Option<OriginId>,
 }
 
+/// When the log of this name began. A restore gives the log another name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Started {
+    log: u64,
+    start: LogStart,
+}
+
+impl Schema for Started {
+    const TABLE: &'static str = "log-start";
+
+    fn encode(&self) -> Bytes {
+        let numbers = [self.log, self.start.entry, self.start.wall_ms];
+        numbers.map(u64::to_be_bytes).concat().into()
+    }
+
+    fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let mut next = || bytes.try_get_u64().ok();
+        let (log, entry, wall_ms) = (next()?, next()?, next()?);
+        let start = LogStart { entry, wall_ms };
+        Some(Self { log, start })
+    }
+}
+
+/// Notes that the log begins now, unless its beginning is known. It precedes the first look at a store.
+pub(super) async fn note_start(raft: &RaftHandle) -> Result<(), Status> {
+    let (log, entry) = raft.read(|it| (it.name().0, it.applied().0)).await?;
+    let wall_ms = node::clock::now_ms();
+    let start = LogStart { entry, wall_ms };
+    let first = |known: Option<Started>| {
+        known
+            .filter(|it| it.log == log)
+            .or(Some(Started { log, start }))
+    };
+    raft.update("", first).await
+}
+
 /// The stream of a row.
 pub(crate) fn stream_named(name: &str) -> Option<StreamKey> {
     StreamKey::at_path(VhostName::default_vhost(), name).ok()
@@ -38,11 +75,15 @@ pub(crate) async fn read(raft: &RaftHandle, key: &StreamKey) -> Result<Option<Ro
         let since = Epoch(ledger.tables().enabled()?.0);
         let found = ledger.tables().get::<Recording>(&key.to_string());
         let stream = ledger.stream(&key);
+        let start = ledger.tables().get::<Started>("").row;
+        let start = start.filter(|it| it.log == ledger.name().0);
         Some(Row {
             catalog: Catalog {
                 recording: found.row.unwrap_or_default(),
                 since,
                 bound: ledger.epoch_bound(&key),
+                last: stream.epoch,
+                start: start.map_or(LogStart::UNKNOWN, |it| it.start),
             },
             version: found.version,
             live: stream.holder.map(|_| stream.epoch),

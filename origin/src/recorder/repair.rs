@@ -294,6 +294,7 @@ impl Repair {
         let setup = &self.0.setup;
         let tables = setup.raft.tables();
         tables.enabled().ok_or_else(crate::raft::not_enabled)?;
+        super::catalog::note_start(&setup.raft).await?;
         let peers = setup.stores.poll().await;
         let view = self.view(&peers.ok_or_else(|| Status::unavailable("it is no member"))?);
         let mut streams: BTreeSet<StreamKey> = self.with_folder(Folder::streams).await?;

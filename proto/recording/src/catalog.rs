@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | of this log | its epoch is after the catalog began, and was already granted | its epoch |
 //! | from before the catalog | its epoch is not after the catalog began | before all others, by wall time |
-//! | foreign: an import, or of a log that was lost | its epoch was not granted yet when it was found | between the others, by wall time |
+//! | foreign: an import, or of a log that was lost | its epoch was not granted yet when it was found, or it is older than this log | between the others, by wall time |
 //!
 //! A [`Catalog`] that is behind the log takes new sessions for foreign ones. So remove segments, and
 //! [`adopt`](Catalog::adopt) them, only with a catalog that was read *after* they were listed, behind a read barrier.
@@ -15,16 +15,20 @@
 mod changes;
 mod codec;
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use model::{Epoch, MediaTime, RecordMode};
 
+use crate::limits::SESSIONS_MAX;
 use crate::piece::Piece;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
 const IMPORTS: Epoch = Epoch(1_000_000_000_000);
+
+/// Two origins may date a segment differently by this much, if it does not begin with a cut.
+const SAME_MS: u64 = 1_000;
 
 /// The row of one recording, with what is needed to read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +39,27 @@ pub struct Catalog {
     pub since: Epoch,
     /// No publish of the stream has a greater epoch yet, and every later one will.
     pub bound: Epoch,
+    /// The stream's newest publish in this log.
+    pub last: Epoch,
+    /// When this log was founded or restored.
+    pub start: LogStart,
+}
+
+/// The beginning of a log. Sessions that are older, and that the row does not list, were recorded under another log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogStart {
+    /// Its first entry, about.
+    pub entry: u64,
+    /// The wall time of its leader then.
+    pub wall_ms: u64,
+}
+
+impl LogStart {
+    /// Until it is known, nothing is removed for its age alone.
+    pub const UNKNOWN: Self = Self {
+        entry: u64::MAX,
+        wall_ms: 0,
+    };
 }
 
 /// A row of the catalog.
@@ -68,6 +93,8 @@ struct Floor {
     /// The session that has this rank, whatever is known of it, and its first frame that counts.
     keeps: Epoch,
     from: u64,
+    /// [`Catalog::bound`] when it was raised.
+    raised: u64,
 }
 
 /// Foreign sessions. They stay foreign when the log reaches their epochs.
@@ -86,6 +113,7 @@ struct Session {
     rank: Rank,
     began_ms: u64,
     ended_ms: u64,
+    first: u64,
     /// The frame after its last one, and the media time there.
     next: u64,
     ends: MediaTime,
@@ -122,6 +150,8 @@ impl Default for Catalog {
             recording: Recording::default(),
             since: Epoch(u64::MAX),
             bound: Epoch(u64::MAX),
+            last: Epoch(0),
+            start: LogStart::UNKNOWN,
         }
     }
 }
@@ -177,7 +207,11 @@ impl Catalog {
         let (mut runs, mut garbage) = (Vec::new(), Vec::new());
         for mut pieces in sessions(pieces) {
             let Some(rank) = self.rank(&pieces) else {
-                garbage.append(&mut pieces);
+                // If wall times and epochs disagree about which session is older, it is not played, but stays.
+                let is_by_wall = (1..u64::MAX).contains(&floor.rank.wall_ms);
+                if !is_by_wall || pieces[0].epoch <= floor.keeps || pieces[0].is_imported() {
+                    garbage.append(&mut pieces);
+                }
                 continue;
             };
             if rank == floor.rank && pieces[0].epoch == floor.keeps {
@@ -196,12 +230,14 @@ impl Catalog {
         let Recording { floor, .. } = &self.recording;
         let Piece { epoch, wall_ms, .. } = *pieces.first()?;
         let era = self.era(pieces);
-        let is_native = self.since < epoch && epoch <= self.bound;
+        let is_native = self.is_native(pieces);
         let is_kept = match era {
             Some(era) => era.after == floor.rank.epoch,
-            // This log may grant the epoch of a foreign session again.
-            None => !is_native || floor.rank.wall_ms == 0,
+            // Two logs may grant the same epoch.
+            None => epoch <= self.since || is_native == (floor.rank.wall_ms == 0),
         };
+        // A floor from a backup says nothing about what was recorded after the backup.
+        let is_after_backup = floor.raised < self.start.entry && epoch >= floor.rank.epoch;
         if epoch == floor.keeps && epoch != Epoch(0) && is_kept {
             return Some(floor.rank);
         }
@@ -211,7 +247,7 @@ impl Catalog {
             Rank::after(Epoch(0), wall_ms)
         } else if is_native {
             Rank::of(epoch)
-        } else if wall_ms < floor.wall_ms {
+        } else if wall_ms < floor.wall_ms && !is_after_backup {
             return None;
         } else {
             let mut sessions = self.recording.sessions.iter();
@@ -220,6 +256,23 @@ impl Catalog {
             Rank::after(before.epoch, wall_ms).max(floor.rank)
         };
         (rank >= floor.rank).then_some(rank)
+    }
+
+    /// Whether a session was granted by this log, or by the one that it was restored from.
+    fn is_native(&self, pieces: &[Piece]) -> bool {
+        let (first, last) = (pieces[0], pieces[pieces.len() - 1]);
+        if first.epoch <= self.since || first.epoch > self.bound {
+            return false;
+        }
+        let sessions = &self.recording.sessions;
+        if let Some(listed) = sessions.iter().find(|it| it.rank == Rank::of(first.epoch)) {
+            // Otherwise it has the same frame numbers at an earlier time.
+            return last.wall_ms >= listed.began_ms || last.first < listed.first;
+        }
+        let folded = sessions.first().filter(|_| sessions.len() >= SESSIONS_MAX);
+        first.wall_ms >= self.start.wall_ms
+            || first.epoch == self.last
+            || folded.is_some_and(|it| first.epoch < it.epoch && first.wall_ms >= it.began_ms)
     }
 
     fn era(&self, pieces: &[Piece]) -> Option<&Era> {
@@ -266,7 +319,12 @@ fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
         pieces.sort_by_key(|piece| (piece.wall_ms, piece.first, Reverse(piece.next)));
         pieces.dedup();
         // Two logs may have granted the same epoch.
-        let runs = pieces.chunk_by(|one, next| one.first <= next.first);
+        let runs = pieces.chunk_by(|one, next| match one.first.cmp(&next.first) {
+            Ordering::Equal => {
+                next.wall_ms - one.wall_ms <= one.duration_ms.saturating_add(SAME_MS)
+            }
+            order => order == Ordering::Less,
+        });
         sessions.extend(runs.map(<[Piece]>::to_vec));
     }
     sessions

@@ -37,7 +37,7 @@ mod span;
 mod timeline;
 mod writer;
 
-pub use catalog::{Catalog, Recording, Summary};
+pub use catalog::{Catalog, LogStart, Recording, Summary};
 pub use content::{Content, Damage};
 pub use continuation::Session;
 pub use export::{Exporter, File, Format, Plan, Reel};

@@ -137,6 +137,8 @@ impl World<'_> {
             recording: found.row.unwrap_or_default(),
             since: Epoch(ledger.tables().enabled().unwrap().0),
             bound: ledger.epoch_bound(&self.key),
+            last: Epoch(0),
+            start: recording::LogStart::default(),
         };
         (catalog, found.version)
     }

@@ -16,7 +16,7 @@ impl Library {
         format: Format,
         found: &Found,
     ) -> Result<Arc<File>, Missing> {
-        let place = (key.clone(), format, found.newest.bytes());
+        let place = (key.clone(), format, found.newest.version());
         let make = async {
             let file = match found.newest.duration_ms() > INDEXED_MS_MAX {
                 true => self.plan(key, format, &found.newest).await,

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use ledger::tables::Schema as _;
 use model::{Epoch, StreamKey};
 use recording::limits::PIECE_MS_MAX;
-use recording::{Catalog, Piece, Recording, Timeline, packed};
+use recording::{Catalog, LogStart, Piece, Recording, Timeline, packed};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 use tracing::debug;
@@ -177,15 +177,24 @@ impl Answers {
             return;
         };
         let (since, bound) = (Epoch(row.since), Epoch(row.bound));
+        let start = LogStart {
+            entry: row.start_entry,
+            wall_ms: row.start_ms,
+        };
         let other = Catalog {
             recording,
             since,
             bound,
+            last: Epoch(row.last),
+            start,
         };
         let (version, known) = self
             .catalog
             .get_or_insert_with(|| (row.version, other.clone()));
-        known.bound = known.bound.max(bound);
+        if bound > known.bound {
+            (known.bound, known.start) = (bound, start);
+        }
+        known.last = known.last.max(other.last);
         if row.version > *version {
             (*version, known.recording) = (row.version, other.recording);
         }
@@ -242,6 +251,7 @@ impl Answers {
         };
         if why.is_none() {
             let last = timeline.entries().last().map(|last| last.piece);
+            let last = last.filter(|last| !last.is_imported());
             let ended_ms = last.map(|last| last.wall_ms + last.duration_ms + WRITTEN_MS);
             found.is_growing =
                 head.recording || ended_ms.is_some_and(|end| node::clock::now_ms() < end);

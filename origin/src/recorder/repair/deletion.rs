@@ -38,7 +38,12 @@ impl Repair {
         let is_all = gathered
             .as_ref()
             .is_some_and(|it| it.folders.iter().all(Option::is_some));
+        if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
+            let why = "the object store does not answer, and may have this recording: try again";
+            return Err(Status::unavailable(why));
+        }
         setup.raft.barrier().await?;
+        catalog::note_start(&setup.raft).await?;
         // Only that origin knows where the new recording begins.
         let open = match catalog::read(&setup.raft, key)
             .await?

@@ -109,6 +109,7 @@ impl Repair {
 
     async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
         let failed = |error: std::io::Error| Status::unavailable(error.to_string());
+        catalog::note_start(&self.0.setup.raft).await?;
         let (mut scan, mut count) = (Scan::default(), 0);
         while let Some(found) = bucket.scan(&mut scan).await.map_err(failed)? {
             for batch in found.chunks(WRITES) {

@@ -115,6 +115,9 @@ impl Service {
                 since: catalog.since.0,
                 // Media does not wait for the log.
                 bound: catalog.bound.max(carried.unwrap_or_default()).0,
+                last: catalog.last.max(carried.unwrap_or_default()).0,
+                start_entry: catalog.start.entry,
+                start_ms: catalog.start.wall_ms,
             },
         );
         Ok(lists)

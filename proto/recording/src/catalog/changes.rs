@@ -11,7 +11,7 @@ use crate::piece::Piece;
 impl Catalog {
     /// This origin has stored a segment of a publish that it carries. Returns false if the row lacks segments before it.
     pub fn note_stored(&mut self, piece: &Piece) -> bool {
-        self.bound = self.bound.max(piece.epoch);
+        (self.bound, self.last) = (self.bound.max(piece.epoch), piece.epoch);
         self.add(piece)
     }
 
@@ -136,7 +136,7 @@ impl Catalog {
         let folded: Vec<Session> = sessions.drain(..excess).collect();
         for earlier in folded.iter().rev() {
             let first = &mut sessions[0];
-            first.began_ms = earlier.began_ms;
+            first.began_ms = first.began_ms.min(earlier.began_ms);
             first.ended_ms = first.ended_ms.max(earlier.ended_ms);
             first.duration_ms = first.duration_ms.saturating_add(earlier.duration_ms);
             first.bytes = first.bytes.saturating_add(earlier.bytes);
@@ -179,6 +179,7 @@ impl Catalog {
             wall_ms,
             keeps,
             from,
+            raised: self.bound.0,
         };
         recording.revision += 1;
     }
@@ -193,6 +194,7 @@ impl Session {
             rank: run.rank,
             began_ms: first.wall_ms,
             ended_ms: first.wall_ms,
+            first: first.first,
             next: first.first,
             ends: first.time,
             duration_ms: gap.map_or(0, |before| first.wall_ms.saturating_sub(before.ended_ms)),

@@ -19,9 +19,10 @@ impl Schema for Recording {
             wall_ms,
             keeps,
             from,
+            raised,
         } = self.floor;
         all(&[self.revision, self.has_garbage.into()]);
-        all(&[rank.epoch.0, rank.wall_ms, wall_ms, keeps.0, from]);
+        all(&[rank.epoch.0, rank.wall_ms, wall_ms, keeps.0, from, raised]);
         all(&[self.eras.len() as u64, self.sessions.len() as u64]);
         for era in &self.eras {
             all(&[*era.epochs.start(), *era.epochs.end()]);
@@ -29,7 +30,7 @@ impl Schema for Recording {
         }
         for it in &self.sessions {
             all(&[it.epoch.0, it.rank.epoch.0, it.rank.wall_ms]);
-            all(&[it.began_ms, it.ended_ms, it.next, it.ends.0]);
+            all(&[it.began_ms, it.ended_ms, it.first, it.next, it.ends.0]);
             all(&[it.duration_ms, it.bytes]);
         }
         out.into()
@@ -45,6 +46,7 @@ impl Schema for Recording {
                 wall_ms: next()?,
                 keeps: Epoch(next()?),
                 from: next()?,
+                raised: next()?,
             },
             ..Self::default()
         };
@@ -63,6 +65,7 @@ impl Schema for Recording {
                 rank: Rank::after(Epoch(next()?), next()?),
                 began_ms: next()?,
                 ended_ms: next()?,
+                first: next()?,
                 next: next()?,
                 ends: MediaTime(next()?),
                 duration_ms: next()?,

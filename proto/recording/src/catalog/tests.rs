@@ -28,6 +28,8 @@ fn catalog(since: u64, bound: u64) -> Catalog {
         recording: Recording::default(),
         since: Epoch(since),
         bound: Epoch(bound),
+        last: Epoch(0),
+        start: LogStart::default(),
     }
 }
 
@@ -114,7 +116,7 @@ fn sessions_from_before_the_catalog_keep_their_order_by_wall_time() {
     let (replaced, kept) = (session(900, 0, Replace, 1), session(40, 60, Replace, 3));
     // The origin with the beginning is down.
     catalog.adopt([&replaced[..], &kept[1..]].concat(), false);
-    assert_eq!(catalog.garbage([kept[0], replaced[0]]), replaced);
+    assert_eq!(catalog.garbage([kept[0]]), []);
     catalog.adopt(kept.clone(), true);
     let new = session(1_003, -120, Append, 1);
     record(&mut catalog, &new);
@@ -188,4 +190,67 @@ fn a_row_stays_small_and_adopting_the_same_again_changes_nothing() {
         again.adopt(all.clone(), is_all);
         assert_eq!(again, catalog);
     }
+}
+
+/// The log is founded or restored at this entry, so many seconds after [`NOW`].
+fn restart(catalog: &mut Catalog, entry: u64, seconds: u64) {
+    let wall_ms = NOW + seconds * 1_000;
+    (catalog.start, catalog.bound) = (LogStart { entry, wall_ms }, Epoch(entry));
+}
+
+#[test]
+fn a_deletion_in_a_backup_does_not_cover_what_was_recorded_or_imported_after_the_backup() {
+    let slow_edge = session(40, -120, Append, 2);
+    let import = session(NOW - 600_000, -600, Replace, 2);
+    for later in [slow_edge, import] {
+        let mut catalog = catalog(2, 20);
+        catalog.delete(None, 0..0, NOW);
+        restart(&mut catalog, 25, 60);
+        catalog.adopt(later.clone(), true);
+        assert_eq!(played(&catalog, &[&later]), [later[0].epoch.0]);
+    }
+}
+
+#[test]
+fn sessions_of_a_lost_log_that_are_found_late_do_not_replace_a_newer_one() {
+    // The old sessions have a smaller epoch, the same, or a greater one.
+    for epoch in [12, 9, 5] {
+        for (mode, expected) in [(Replace, vec![epoch]), (Append, vec![9, 11, epoch])] {
+            let old = [session(9, 0, Replace, 1), session(11, 20, Append, 2)].concat();
+            let mut catalog = catalog(2, 3);
+            restart(&mut catalog, 3, 60);
+            let new = session(epoch, 70, mode, 2);
+            record(&mut catalog, &new);
+            catalog.bound = Epoch(50);
+            catalog.adopt([&old[..], &new].concat(), true);
+            assert_eq!(
+                played(&catalog, &[&old, &new]),
+                expected,
+                "{epoch} {mode:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_session_from_a_slow_edge_counts_although_it_seems_older_than_the_log() {
+    let mut catalog = catalog(2, 3);
+    restart(&mut catalog, 3, 0);
+    let (first, slow) = (session(5, 1, Replace, 1), session(9, -110, Append, 3));
+    record(&mut catalog, &first);
+    record(&mut catalog, &slow[1..]);
+    catalog.last = Epoch(12);
+    assert_eq!(catalog.garbage([slow[0]]), []);
+    catalog.adopt(slow.clone(), false);
+    assert_eq!(played(&catalog, &[&first, &slow]), [5, 9]);
+}
+
+#[test]
+fn a_session_is_not_removed_if_only_wall_times_say_that_it_was_replaced() {
+    let mut catalog = catalog(2, 3);
+    let all = [session(50, 0, Replace, 1), session(70, -120, Append, 1)].concat();
+    catalog.adopt(all.clone(), true);
+    assert_eq!(catalog.garbage(all.clone()), []);
+    catalog.delete(None, 0..0, NOW + 60_000);
+    assert_eq!(catalog.garbage(all).len(), 2);
 }
