@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fabric::v1::recorded::State as Told;
 use fabric::v1::source::State;
-use model::{Epoch, Frame, Position, RecordMode, Sequenced, StreamKey};
+use model::{Epoch, Frame, Position, RecordMode, Sequenced};
 use node::telemetry::SpanPlace;
 use recording::{Finished, Writer};
 use tracing::{info, warn};
