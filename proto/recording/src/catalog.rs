@@ -323,7 +323,8 @@ fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
             Ordering::Equal => {
                 next.wall_ms - one.wall_ms <= one.duration_ms.saturating_add(SAME_MS)
             }
-            order => order == Ordering::Less,
+            Ordering::Less => true,
+            Ordering::Greater => false,
         });
         sessions.extend(runs.map(<[Piece]>::to_vec));
     }
