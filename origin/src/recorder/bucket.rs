@@ -44,7 +44,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a piece may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long requests are retried: less than edges wait for a segment. Uploads are retried for ever.
+/// How long a download may take: less than an edge waits, so that it learns that the store is the cause.
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long requests are retried. Uploads are retried for ever.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Recordings below a prefix of a bucket.
@@ -267,7 +270,9 @@ impl Bucket {
 
     /// The file of a segment.
     pub(crate) async fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Bytes> {
-        self.get(&self.path(key, piece)).await
+        let path = self.path(key, piece);
+        let read = tokio::time::timeout(READ_TIMEOUT, self.get(&path)).await;
+        read.unwrap_or_else(|_| Err(io::Error::other(Problem::Slow.to_string())))
     }
 
     async fn get(&self, path: &Path) -> io::Result<Bytes> {

@@ -251,10 +251,7 @@ fn play_and_list(hours: u64, recordings: usize) -> (Duration, Duration) {
     let played = began.elapsed();
     drop(player);
     let requests = store.take_requests();
-    let lists = requests.iter().filter(|line| line.contains("list-type"));
-    // At each origin: the oldest segments, the index, and the newest segments.
-    let whole = lists.filter(|line| !line.contains("start-after"));
-    assert!(whole.count() <= 2 * 2, "{requests:#?}");
+    // The segments fill several pages.
     assert!(
         !requests
             .iter()

@@ -88,7 +88,7 @@ impl Service {
             }
         }
         if row.is_some() && summary.is_none() && oldest.is_some() {
-            // Somebody has put these files there.
+            // An operator has put these files there.
             self.recorder.repair().check(key);
         }
         if let Some(films) = self.recorder.films() {
