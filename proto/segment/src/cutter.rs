@@ -26,6 +26,9 @@ pub struct Cutter {
     before: Option<Cut>,
     /// The last one of this publish, and its media time.
     last: Option<(Cut, MediaTime)>,
+    /// The least [`Cut::wall_ms`] of the next cut. It outlasts a change of epoch: the last cut before the grant may
+    /// belong to the new epoch.
+    least_wall_ms: u64,
     configs: BTreeMap<(Kind, Slot), Bytes>,
     /// A configuration has changed since the last cut, or the clock has begun again.
     is_changed: bool,
@@ -116,13 +119,11 @@ impl Cutter {
         }
         let cut = match self.last {
             None => self.first(now_ms),
-            Some((last, at)) => {
-                let passed = frame.time.0.checked_sub(at.0);
-                let cut = self.next(last, passed, now_ms)?;
-                let wall_ms = cut.wall_ms.max(last.wall_ms + 1);
-                Cut { wall_ms, ..cut }
-            }
+            Some((last, at)) => self.next(last, frame.time.0.checked_sub(at.0), now_ms)?,
         };
+        let wall_ms = cut.wall_ms.max(self.least_wall_ms);
+        let cut = Cut { wall_ms, ..cut };
+        self.least_wall_ms = wall_ms + 1;
         self.ahead = self.ahead.max(cut.number.saturating_sub(now_ms / 1000));
         self.is_changed = false;
         self.last = Some((cut, frame.time));
@@ -295,6 +296,19 @@ mod tests {
         let keys = (0..1_800).map(|number| frame(Kind::Video, Class::Key, number * 2_000));
         let made = keys.filter_map(|key| fast.note(&key, NOW + 500)).count();
         assert_eq!(made, 1);
+    }
+
+    #[test]
+    fn wall_time_increases_across_a_change_of_epoch() {
+        let mut cutter = Cutter::default();
+        cutter.begin(Epoch(1), None);
+        // The frames arrive twice as fast as they play, so their cuts are ahead of the clock.
+        cutter.note(&frame(Kind::Video, Class::Key, 0), NOW);
+        cutter.note(&frame(Kind::Video, Class::Key, 2_000), NOW + 1_000);
+        let ahead = cutter.note(&frame(Kind::Video, Class::Key, 4_000), NOW + 2_000);
+        cutter.begin(Epoch(2), None);
+        let first = cutter.note(&frame(Kind::Video, Class::Key, 6_000), NOW + 3_000);
+        assert!(first.unwrap().wall_ms > ahead.unwrap().wall_ms);
     }
 
     /// The cuts of a minute with a key frame every two seconds. `clock` maps media time to the edge's wall clock.
