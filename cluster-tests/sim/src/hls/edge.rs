@@ -309,7 +309,10 @@ impl World {
                 let Some(ingest) = self.ingests.get_mut(&ingest) else {
                     return wire.unpublish(Parting::Lost);
                 };
-                if grant.epoch == ingest.epoch {
+                // A request from before the completion does not count: the placement asks again.
+                let is_stale =
+                    grant.completes.is_some() && ingest.publisher.position().epoch == ingest.epoch;
+                if grant.epoch == ingest.epoch && !is_stale {
                     ingest.link = Some(wire.link());
                 }
                 if grant.epoch == self.epoch {
