@@ -1,9 +1,8 @@
 //! The cluster as a member of RTMFP groups: it feeds streams into them, and publishes streams of them.
 //!
 //! Every edge is configured with the same exchanges. One edge has the lease of each. Edges queue for it with a claim
-//! ([`Places::turn`]), which also excludes edges of releases without leases. The edge with the lease
-//! is a member like any other: it has a socket and a certificate of its
-//! own, and edges introduce it to the others.
+//! ([`Places::turn`]), which also excludes edges of releases without leases. The edge with the lease is a member like
+//! any other: it has a socket and a certificate of its own, and edges introduce it to the others.
 //!
 //! The next edge for a stream that comes from a group is a member already, and keeps what the lost one cannot publish. A
 //! second turn in the log decides which edge is the next one, so that the others need not receive the stream.
