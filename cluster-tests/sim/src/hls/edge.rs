@@ -315,7 +315,7 @@ impl World {
                 if grant.epoch == ingest.epoch && !is_stale {
                     ingest.link = Some(wire.link());
                 }
-                if grant.epoch == self.epoch {
+                if grant.epoch == self.epoch && !is_stale {
                     self.owner = origin;
                 }
                 ingest.is_accepted = true;
