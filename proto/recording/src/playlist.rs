@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use crate::names::name;
 use crate::piece::Piece;
 use crate::timeline::{Entry, Timeline};
 
@@ -48,30 +49,12 @@ fn length(entry: &Entry) -> u64 {
     end.saturating_sub(entry.time.0)
 }
 
-/// How a playlist names a piece, without an ending.
-#[must_use]
-pub fn name(entry: &Entry) -> String {
-    let name = entry.piece.to_string();
-    let stem = name.strip_suffix(".flv").unwrap_or(&name);
-    format!("{stem}.{}", entry.from)
-}
-
-/// The piece that a playlist names so, and the first frame that counts.
-#[must_use]
-pub fn read_name(name: &str) -> Option<(Piece, u64)> {
-    let (stem, from) = name.rsplit_once('.')?;
-    let piece: Piece = format!("{stem}.flv").parse().ok()?;
-    let from = from.parse().ok()?;
-    (piece.first..piece.next)
-        .contains(&from)
-        .then_some((piece, from))
-}
-
 #[cfg(test)]
 mod tests {
     use model::{Epoch, MediaTime, RecordMode};
 
     use super::*;
+    use crate::names::read_name;
 
     #[test]
     fn a_playlist_names_every_piece_and_where_decoders_begin_anew() {

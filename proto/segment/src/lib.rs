@@ -28,6 +28,7 @@ mod packager;
 mod part;
 mod picture;
 mod playlist;
+mod recorded;
 mod request;
 mod track;
 
@@ -38,3 +39,4 @@ pub use part::Whole;
 pub use picture::picture;
 pub use playlist::{Latency, suffix};
 pub use request::{Refusal, Request, Response};
+pub use track::is_carried;

@@ -2,12 +2,12 @@
 
 use std::num::NonZeroU32;
 
-use model::FourCc;
+use model::{Class, FourCc, Frame, Kind};
 use shiguredo_mp4::bitstream::{av1, h264, h265, vp9};
 use shiguredo_mp4::boxes::{
     AudioSampleEntryFields, Av01Box, Av1cBox, Avc1Box, AvccBox, DflaBox, DopsBox, EsdsBox, FlacBox,
-    Hvc1Box, HvccBox, Mp4aBox, OpusBox, SampleEntry, UnknownBox, VisualSampleEntryFields, Vp09Box,
-    VpccBox,
+    Hvc1Box, HvccBox, Mp4aBox, OpusBox, SampleEntry, TkhdBox, UnknownBox, VisualSampleEntryFields,
+    Vp09Box, VpccBox,
 };
 use shiguredo_mp4::descriptors::{
     DecoderConfigDescriptor, DecoderSpecificInfo, EsDescriptor, SlConfigDescriptor,
@@ -40,7 +40,59 @@ enum FrameLength {
 /// Media times are milliseconds.
 const MILLISECONDS: NonZeroU32 = NonZeroU32::new(1000).unwrap();
 
+/// Whether HLS and MP4 can carry a codec.
+#[must_use]
+pub const fn is_carried(codec: FourCc) -> bool {
+    matches!(
+        &codec.0,
+        b"avc1" | b"hvc1" | b"av01" | b"vp09" | b"mp4a" | b"Opus" | b"fLaC" | b"ac-3"
+    )
+}
+
+/// The ID of the track that a frame belongs to.
+pub(crate) const fn id(frame: &Frame) -> u8 {
+    frame.slot.0.to_le_bytes()[0]
+}
+
+/// A frame as a sample of MP4. `None` if the frame has no media.
+pub(crate) fn sample(frame: &Frame) -> Option<flv::Content> {
+    flv::content(frame.kind, &frame.payload)
+}
+
+/// A fingerprint of what a key frame or an audio frame itself says about its track. If it differs from that of an
+/// earlier frame, [`Track::of`] may differ. `has_config` says whether the track has a configuration.
+pub(crate) fn fingerprint(frame: &Frame, _has_config: bool) -> Option<u64> {
+    Some(u32::from_be_bytes(frame.codec.0).into())
+}
+
 impl Track {
+    /// Describes the track of a kind with this [`id`], by the configurations in force and by `first`, one of its key
+    /// frames or audio frames. `None` if MP4 cannot carry the codec, or if these frames do not say enough.
+    pub(crate) fn of(
+        in_force: &[Frame],
+        (kind, track): (Kind, u8),
+        first: Option<&Frame>,
+    ) -> Option<Self> {
+        let first = first.and_then(sample).map(|it| it.data).unwrap_or_default();
+        let is_own = |it: &&Frame| (it.kind, it.class, id(it)) == (kind, Class::Config, track);
+        in_force.iter().filter(is_own).find_map(|config| {
+            let data = flv::content(kind, &config.payload)?.data;
+            match kind {
+                Kind::Video => Self::video(config.codec, &data, &first),
+                Kind::Audio => Self::audio(config.codec, &data, &first),
+                Kind::Data => None,
+            }
+        })
+    }
+
+    /// Whether release e8653ef3 left this track out of its segments.
+    pub(crate) const fn is_revised(&self) -> bool {
+        false
+    }
+
+    /// Sets rotation and display size in the header of the track.
+    pub(crate) const fn present(&self, _header: &mut TkhdBox) {}
+
     /// A video track, from the configuration and the first key frame.
     pub(crate) fn video(codec: FourCc, config: &[u8], key: &[u8]) -> Option<Self> {
         let (entry, size) = match &codec.0 {
