@@ -41,6 +41,7 @@ pub mod limits;
 pub mod fuzzing;
 
 mod audio;
+mod codec;
 mod content;
 mod error;
 mod metadata;
@@ -52,6 +53,7 @@ use bytes::Bytes;
 use model::{FourCc, Frame, Kind, MediaTime};
 
 pub use audio::classify_audio;
+pub use codec::codec_name;
 pub use content::{Content, content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
