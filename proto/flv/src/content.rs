@@ -33,6 +33,39 @@ pub fn content(kind: Kind, payload: &Bytes) -> Option<Content> {
     })
 }
 
+/// As [`content`], but of a message with several tracks, the content of the first track.
+#[must_use]
+pub fn first_content(kind: Kind, payload: &Bytes) -> Option<Content> {
+    content(kind, payload).or_else(|| first_of_several(kind, payload))
+}
+
+fn first_of_several(kind: Kind, payload: &Bytes) -> Option<Content> {
+    let mut head = Head::new(payload);
+    let (high, low) = head.nibbles()?;
+    let multitrack = match kind {
+        Kind::Video if high & 0x8 != 0 => VIDEO_MULTITRACK,
+        Kind::Audio if high == EX_HEADER => AUDIO_MULTITRACK,
+        Kind::Video | Kind::Audio | Kind::Data => return None,
+    };
+    head.skip_mod_ex(low).filter(|it| *it == multitrack)?;
+    // With one codec or many, the first track has its codec, its ID and its length in this order.
+    let (_, packet_type) = head.nibbles().filter(|(layout, _)| *layout != 0)?;
+    let (codec, _id) = (head.fourcc()?, head.byte()?);
+    let len = usize::try_from(head.i24()? & 0xff_ffff).ok()?;
+    let after = head.left().checked_sub(len)?;
+    let composition_ms = match packet_type {
+        CODED_FRAMES if matches!(&codec.0, b"avc1" | b"hvc1" | b"vvc1") => head.i24()?,
+        SEQUENCE_START | CODED_FRAMES => 0,
+        CODED_FRAMES_X if kind == Kind::Video => 0,
+        _ => return None,
+    };
+    let data = payload.len() - head.left()..payload.len() - after;
+    (data.start <= data.end).then(|| Content {
+        data: payload.slice(data),
+        composition_ms,
+    })
+}
+
 fn video(head: &mut Head<'_>) -> Option<i32> {
     let (high, low) = head.nibbles()?;
     if high & 0x8 == 0 {
@@ -94,6 +127,28 @@ mod tests {
     fn of(kind: Kind, payload: &[u8]) -> Option<(Vec<u8>, i32)> {
         let content = content(kind, &Bytes::copy_from_slice(payload))?;
         Some((content.data.to_vec(), content.composition_ms))
+    }
+
+    #[test]
+    fn the_first_of_several_tracks_is_found() {
+        for (kind, payload, ms) in [
+            (
+                Kind::Video,
+                &b"\x96\x11avc1\0\0\0\x06\0\0\x28one\x01\0\0\x04\0\0\0b"[..],
+                40,
+            ),
+            (
+                Kind::Video,
+                b"\x96\x23av01\0\0\0\x03onevp09\x01\0\0\x01b",
+                0,
+            ),
+            (Kind::Audio, b"\x95\x11Opus\0\0\0\x03one\x01\0\0\x01b", 0),
+        ] {
+            let first = |len| first_content(kind, &Bytes::copy_from_slice(&payload[..len]));
+            let whole = first(payload.len()).unwrap();
+            assert_eq!((&whole.data[..], whole.composition_ms), (&b"one"[..], ms));
+            assert!((0..payload.len()).filter_map(first).all(|it| it == whole));
+        }
     }
 
     #[test]

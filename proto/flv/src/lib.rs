@@ -54,7 +54,7 @@ use model::{FourCc, Frame, Kind, MediaTime};
 
 pub use audio::classify_audio;
 pub use codec::codec_name;
-pub use content::{Content, content};
+pub use content::{Content, content, first_content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
 pub use verdict::{Verdict, slot};

@@ -39,4 +39,4 @@ pub use part::Whole;
 pub use picture::picture;
 pub use playlist::{Latency, suffix};
 pub use request::{Refusal, Request, Response};
-pub use track::is_carried;
+pub use track::{Presentation, is_carried};
