@@ -78,6 +78,8 @@ pub enum Unplayable {
     Empty,
     /// Its index takes more than [`FILM_BYTES_MAX`].
     TooLong,
+    /// It uses a feature of its format that cannot be honoured. The text says which.
+    Unsupported(&'static str),
 }
 
 impl fmt::Display for Unplayable {
@@ -91,6 +93,9 @@ impl fmt::Display for Unplayable {
                 write!(f, "players do not know its codecs: {}", codecs.join(", "))
             }
             Self::Empty => f.write_str("the file has neither pictures nor sound"),
+            Self::Unsupported(why) => {
+                write!(f, "{why}; encode the file again, for example with FFmpeg")
+            }
             Self::TooLong => write!(
                 f,
                 "the file is too long: its index takes more than {} MiB",
