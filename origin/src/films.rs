@@ -13,15 +13,12 @@ use bytes::{Bytes, BytesMut};
 use model::StreamKey;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use recording::Piece;
 use recording::film::{APP, Film, Unplayable, flv, mp4};
 use recording::limits::{FILMS_BYTES, MOOF_BYTES_MAX, MOOV_BYTES_MAX};
+use recording::{Piece, spelling};
 use rustix::fs::{Advice, fadvise};
 use tokio::sync::Semaphore;
 use tracing::{info, warn};
-
-/// Endings that clients may leave out.
-const ENDINGS: [&str; 5] = ["flv", "mp4", "f4v", "m4v", "mov"];
 
 /// How long the index of a file may take before edges are told to ask again. They wait for 2 s.
 const PATIENCE: Duration = Duration::from_millis(1_200);
@@ -157,16 +154,24 @@ fn name(path: &str) -> Option<&str> {
     path.strip_prefix(APP)?.strip_prefix('/')
 }
 
-/// The file of this name, without or with an ending.
+/// The file of this name, in any of its [spellings](spelling).
 fn locate(folder: &Path, name: &str) -> Option<Stamp> {
     // Hidden files, what is above the folder, and absolute paths, which would replace it.
     let is_outside = |part: &str| part.is_empty() || part.starts_with('.');
     if name.split('/').any(is_outside) {
         return None;
     }
-    let whole = folder.join(name);
-    let with = |ending: &&str| folder.join(format!("{name}.{ending}"));
-    let mut paths = std::iter::once(whole).chain(ENDINGS.iter().map(with));
+    let mut parts = name.split('/');
+    let file = parts.next_back()?;
+    let folder = parts.try_fold(folder.to_owned(), |folder, part| {
+        let mut paths = spelling::of_folder(part)
+            .into_iter()
+            .map(|it| folder.join(it));
+        paths.find(|path| path.is_dir())
+    })?;
+    let mut paths = spelling::of_file(file)
+        .into_iter()
+        .map(|it| folder.join(it));
     paths.find_map(|path| {
         let metadata = fs::metadata(&path).ok().filter(Metadata::is_file)?;
         let changed = metadata.modified().ok()?.duration_since(UNIX_EPOCH);
@@ -286,6 +291,30 @@ fn scan(file: &mut File, changed_ms: u64) -> io::Result<Result<Film, Unplayable>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn endings_have_any_case_and_names_either_normal_form() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("\u{e9}")).unwrap();
+        let decomposed = "\u{e9}/Zoe\u{308}.Mov";
+        for file in ["GOPR0001.MP4", "a.mp4", "a.MP4", "b.FLV", decomposed] {
+            fs::write(folder.path().join(file), "").unwrap();
+        }
+        for (name, file) in [
+            ("GOPR0001", Some("GOPR0001.MP4")),
+            ("GOPR0001.mp4", Some("GOPR0001.MP4")),
+            ("gopr0001", None),
+            ("GOPR0001.mov", None),
+            ("a", Some("a.mp4")),
+            ("a.MP4", Some("a.MP4")),
+            ("b", Some("b.FLV")),
+            ("\u{e9}/Zo\u{eb}", Some(decomposed)),
+            ("e\u{301}/Zo\u{eb}.MOV", Some(decomposed)),
+        ] {
+            let found = locate(folder.path(), name).map(|stamp| stamp.path);
+            assert_eq!(found, file.map(|it| folder.path().join(it)), "{name}");
+        }
+    }
 
     #[test]
     fn names_stay_in_the_folder() {

@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use unicode_normalization::UnicodeNormalization as _;
+
 /// Segments of a path: `live`, `live/cam*`, `chat/*/messages`. It matches a path that begins with them, so
 /// `live` is everything in the application `live`. A `*` stands for any text within a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +11,9 @@ pub struct Pattern(Vec<String>);
 
 /// Segments of a pattern, and the stars of one segment. Names have far fewer.
 const SEGMENTS_MAX: usize = 64;
+
+/// The application of VOD files. A file is found by its name in either Unicode normal form, so its rules apply to both.
+const VOD: &str = "vod";
 
 impl Pattern {
     /// A pattern that matches every path.
@@ -20,6 +25,15 @@ impl Pattern {
     /// Whether it matches a path, such as `live/a`. Slashes at the ends do not count.
     #[must_use]
     pub fn has(&self, path: &str) -> bool {
+        let is_file = segments(path).next() == Some(VOD);
+        let fits =
+            |own: &str, segment: &str| match is_file && !(own.is_ascii() && segment.is_ascii()) {
+                true => fits(
+                    &own.nfc().collect::<String>(),
+                    &segment.nfc().collect::<String>(),
+                ),
+                false => fits(own, segment),
+            };
         let mut segments = segments(path);
         let mut own = self.0.iter();
         own.all(|own| segments.next().is_some_and(|segment| fits(own, segment)))
@@ -111,6 +125,10 @@ mod tests {
             ("live/cam*", "live/scam", false),
             ("live/*-hd", "live/a-hd-hd", true),
             ("*/a", "live/a", true),
+            ("vod/priv\u{e9}", "vod/prive\u{301}/a", true),
+            ("vod/prive\u{301}*", "vod/priv\u{e9}.mp4", true),
+            ("vod/prive*", "vod/prive\u{301}", false),
+            ("live/priv\u{e9}", "live/prive\u{301}", false),
             ("chat/*/messages", "chat/_definst_/messages", true),
         ] {
             assert_eq!(pattern(text).has(path), is_about, "{text} {path}");

@@ -35,6 +35,7 @@ mod player;
 mod playlist;
 pub mod repair;
 mod span;
+pub mod spelling;
 mod timeline;
 mod writer;
 
