@@ -23,6 +23,7 @@ const START: u64 = 1_766_000_000_000;
 /// An invariant is violated.
 pub fn run(input: &[u8], start: Instant) -> usize {
     read_as_piece(input);
+    read_as_mp4_index(input);
     read_as_list_and_row(input);
     let published = publish(input);
     let mut writer = Writer::new(RecordMode::Append);
@@ -60,6 +61,22 @@ fn read_as_piece(input: &[u8]) {
     let _ = Content::read(&piece, BytesMut::from(input));
     if let Ok(piece) = String::from_utf8_lossy(input).parse::<Piece>() {
         assert_eq!(piece.to_string().as_bytes(), input, "a piece has one name");
+    }
+}
+
+/// The input is the content of `moov`, and of a `moof`. Each segment of the file has the length that its name says.
+///
+/// # Panics
+/// That is not so.
+pub fn read_as_mp4_index(input: &[u8]) {
+    let film = crate::film::mp4::Reader::new(input, 1 << 16).and_then(|mut reader| {
+        reader.handle_fragment(0, input)?;
+        reader.finish(START)
+    });
+    let Ok(film) = film else { return };
+    for piece in film.pieces().take(8) {
+        let file = film.file(&piece, |_, len| Ok(BytesMut::zeroed(len)));
+        assert!(matches!(file, Ok(Some(_))), "{piece}: {file:?}");
     }
 }
 

@@ -23,6 +23,12 @@ pub const FILM_BYTES_MAX: usize = 96 << 20;
 /// Bytes of the index in an MP4 file. It is read at once, and that of 48 hours has 100 MB.
 pub const MOOV_BYTES_MAX: usize = 256 << 20;
 
+/// Edits of one track of an MP4 file. Recorders add one for each gap, so a long file may have thousands.
+pub const EDITS_MAX: usize = 100_000;
+
+/// Sample descriptions of one track. A joined file may have one for each clip.
+pub const DESCRIPTIONS_MAX: usize = 1_024;
+
 /// Bytes of the index of one fragment of an MP4 file: some seconds.
 pub const MOOF_BYTES_MAX: usize = 16 << 20;
 

@@ -1,22 +1,28 @@
 //! MP4 and QuickTime files: ISO/IEC 14496-12. Only the index is read: one for the whole file, or one for each fragment.
 
 mod codec;
+mod description;
+mod display;
+mod edit;
 mod fragment;
 mod table;
 
+use std::collections::BTreeMap;
 use std::iter::Peekable;
 
-use amf::Value;
 use bytes::Bytes;
 use media::limits::FRAME_PAYLOAD_MAX;
 use model::{Class, Frame, Kind, MediaTime};
 
 use self::codec::Codec;
+use self::description::Descriptions;
+use self::display::Display;
+use self::edit::{Pace, Schedule};
 use self::fragment::Fragments;
 use self::table::{Entries, Entry};
 use super::samples::Sample;
 use super::{DELTA, Editor, Film, Shot, Unplayable};
-use crate::metadata;
+use crate::limits::DESCRIPTIONS_MAX;
 use crate::writer::length;
 
 /// The first bytes of a box.
@@ -48,7 +54,8 @@ impl Header {
     #[must_use]
     pub fn begins_a_file(&self) -> bool {
         [
-            b"ftyp", b"moov", b"mdat", b"free", b"skip", b"wide", b"pnot",
+            b"ftyp", b"moov", b"mdat", b"free", b"skip", b"wide", b"pnot", b"junk", b"uuid",
+            b"styp",
         ]
         .contains(&&self.name)
     }
@@ -86,30 +93,24 @@ struct Track<'a> {
     id: u32,
     is_enabled: bool,
     pace: Pace,
-    codec: Codec,
+    /// A description, or the name of a codec that players do not know.
+    descriptions: Vec<Result<Codec, String>>,
+    /// The contents of `elst` and `stbl`.
+    edits: &'a [u8],
     table: &'a [u8],
+    /// Whether its frames are in another file.
+    is_external: bool,
 }
 
-/// How the times of a track are those of the film.
+/// A frame that is sent.
 #[derive(Clone, Copy, Debug)]
-struct Pace {
+struct Timed {
     kind: Kind,
-    /// Units per second.
-    timescale: u32,
-    edit: Edit,
-    /// Bytes of the file.
-    len: u64,
-}
-
-/// What an edit list shows of a track: the first part of it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Edit {
-    /// How late it begins, in milliseconds.
-    delay_ms: i64,
-    /// Where it begins, in units of the track.
-    from: i64,
-    /// How long it is, in milliseconds. There may be more.
-    length_ms: Option<i64>,
+    /// When it is decoded, in milliseconds of the movie. It may be before the beginning.
+    time: i64,
+    /// Milliseconds from then until it is shown.
+    composition: i32,
+    entry: Entry,
 }
 
 /// Reads the index of a file.
@@ -118,6 +119,7 @@ pub struct Reader {
     editor: Editor,
     /// The time at which the film begins, in the times of its tracks.
     begins: Option<i64>,
+    descriptions: BTreeMap<Kind, Descriptions>,
     fragments: Option<Fragments>,
 }
 
@@ -129,17 +131,22 @@ impl Reader {
     /// # Errors
     /// The file cannot be played.
     pub fn new(moov: &[u8], len: u64) -> Result<Self, Unplayable> {
+        if find(moov, &[b"cmov"]).is_some() {
+            return Err(Unplayable::Unsupported(
+                "the index of the file is compressed",
+            ));
+        }
         let movie = find(moov, &[b"mvhd"]).ok_or(Unplayable::Damaged)?;
         let timescale = match movie.first() {
             Some(1) => u32_at(movie, 20),
             _ => u32_at(movie, 12),
         };
         let timescale = timescale.filter(|it| *it > 0).ok_or(Unplayable::Damaged)?;
-        let (mut tracks, mut unknown) = (Vec::new(), Vec::new());
+        let (mut tracks, mut missing) = (Vec::new(), Vec::new());
         for (_, trak) in boxes(moov).filter(|(name, _)| name == b"trak") {
-            match track(trak, timescale, len) {
+            match track(trak, movie, len) {
                 Some(Ok(track)) => tracks.push(track),
-                Some(Err(codec)) => unknown.push(codec),
+                Some(Err(codec)) => missing.push(codec),
                 // Subtitles, chapters, or damaged.
                 None => {}
             }
@@ -149,29 +156,50 @@ impl Reader {
             of().find(|track| track.is_enabled).or(of().next())
         });
         if chosen.iter().all(Option::is_none) {
-            return Err(match unknown.iter().any(|codec| codec.starts_with("enc")) {
-                true => Unplayable::Encrypted,
-                false if unknown.is_empty() => Unplayable::Empty,
-                false => Unplayable::Codecs(unknown),
-            });
+            return Err(unknown(missing));
         }
         let mut editor = Editor {
             has_pictures: chosen[0].is_some(),
             ..Editor::default()
         };
-        editor.film.missing = unknown;
-        let chosen = || chosen.into_iter().flatten();
-        let forms = chosen().map(|track| track.codec.form.clone());
-        editor.film.forms.extend(forms);
-        begin(&mut editor, chosen());
+        editor.film.missing = missing;
+        let defaults = find(moov, &[b"mvex"]);
+        let (mut descriptions, mut schedules, mut frames) = (BTreeMap::new(), vec![], vec![]);
+        for track in chosen.into_iter().flatten() {
+            if track.is_external {
+                return Err(Unplayable::Unsupported(
+                    "the file refers to media in other files",
+                ));
+            }
+            if track.descriptions.len() > DESCRIPTIONS_MAX {
+                return Err(description::TOO_MANY);
+            }
+            let edits = edit::read(track.edits, timescale, &track.pace)?;
+            let entries = Entries::new(track.table)?;
+            let mut schedule =
+                Schedule::new(track.pace, edits, entries.clone(), defaults.is_some())?;
+            schedules.push((track, schedule.clone()));
+            let placed = entries
+                .enumerate()
+                .filter_map(move |(index, entry)| schedule.place(index, &entry));
+            let mut placed = placed.peekable();
+            let first = placed.peek().map_or(1, |it| it.entry.description);
+            let all = track.descriptions.clone();
+            let (own, configs) = Descriptions::begin(all, first, &mut editor.film.forms)?;
+            // Metadata first, as in FLV files.
+            for config in configs.iter().rev() {
+                editor.configs.note(config, &media::Limits::DEFAULT);
+            }
+            descriptions.insert(track.pace.kind, own);
+            frames.push(placed);
+        }
         let mut reader = Self {
             editor,
             begins: None,
-            fragments: find(moov, &[b"mvex"]).map(|defaults| Fragments::new(defaults, chosen())),
+            descriptions,
+            fragments: defaults.map(|defaults| Fragments::new(defaults, schedules.into_iter())),
         };
-        let shots = chosen().zip(0..).map(|(track, form)| samples(track, form));
-        let shots: Vec<_> = shots.collect::<Result<_, _>>()?;
-        reader.merge(shots.into_iter().map(Iterator::peekable).collect())?;
+        reader.merge(frames)?;
         Ok(reader)
     }
 
@@ -203,12 +231,12 @@ impl Reader {
 
     /// Adds the frames of fragments that no earlier ones can follow, or all.
     fn release(&mut self, is_last: bool) -> Result<(), Unplayable> {
-        while let Some((time, sample)) = self
+        while let Some(frame) = self
             .fragments
             .as_mut()
             .and_then(|fragments| fragments.next(is_last))
         {
-            self.push(time, sample)?;
+            self.push(&frame)?;
         }
         Ok(())
     }
@@ -221,23 +249,60 @@ impl Reader {
         loop {
             let next = tracks
                 .iter_mut()
-                .filter_map(|track| Some((track.peek()?.0, track)));
+                .filter_map(|track| Some((track.peek()?.time, track)));
             let Some((_, track)) = next.min_by_key(|(time, _)| *time) else {
                 return Ok(());
             };
-            if let Some((time, sample)) = track.next() {
-                self.push(time, sample)?;
+            if let Some(frame) = track.next() {
+                self.push(&frame)?;
             }
         }
     }
 
-    fn push(&mut self, time: i64, mut sample: Sample) -> Result<(), Unplayable> {
+    fn push(&mut self, frame: &Timed) -> Result<(), Unplayable> {
+        let Timed {
+            kind,
+            time,
+            composition,
+            entry,
+        } = *frame;
+        if entry.len as usize > FRAME_PAYLOAD_MAX {
+            return Ok(());
+        }
         let since = time.saturating_sub(*self.begins.get_or_insert(time)).max(0);
-        sample.time = u32::try_from(since).map_err(|_| Unplayable::Damaged)?;
-        let form = &self.editor.film.forms[usize::from(sample.form & !DELTA)];
-        let kind = form.kind;
+        let descriptions = self
+            .descriptions
+            .get_mut(&kind)
+            .ok_or(Unplayable::Damaged)?;
+        let (form, configs) =
+            descriptions.select(entry.description, &mut self.editor.film.forms)?;
+        let sample = Sample {
+            at: entry.at,
+            len: entry.len,
+            time: u32::try_from(since).map_err(|_| Unplayable::Damaged)?,
+            composition,
+            form: form | if entry.is_key { 0 } else { DELTA },
+        };
+        for (form, mut config) in configs {
+            config.time = MediaTime(sample.time.into());
+            let shot = Shot {
+                kind: config.kind,
+                class: config.class,
+                bytes: length(&config),
+                config: Some(&config),
+            };
+            self.editor.push(
+                Sample {
+                    len: 0,
+                    form,
+                    ..sample
+                },
+                &shot,
+            )?;
+        }
+        let form = &self.editor.film.forms[usize::from(form)];
         let class = match kind {
-            Kind::Video if sample.form & DELTA == 0 => Class::Key,
+            Kind::Video if entry.is_key => Class::Key,
             Kind::Video => Class::Delta,
             Kind::Audio | Kind::Data => Class::Audio,
         };
@@ -260,38 +325,17 @@ impl Reader {
     }
 }
 
-/// The configurations, which are in force from the beginning.
-fn begin<'a>(editor: &mut Editor, tracks: impl Iterator<Item = &'a Track<'a>>) {
-    let configs = tracks.filter_map(|track| {
-        let config = track.codec.config.clone()?;
-        if let Some((width, height)) = track.codec.size {
-            let fields = [
-                ("width", Value::Number(width.into())),
-                ("height", Value::Number(height.into())),
-            ];
-            let told = amf::amf0::write_all(&["onMetaData".into(), Value::ecma_array(fields)]);
-            if let Ok(payload) = told {
-                note(editor, &metadata::frame(payload));
-            }
-        }
-        ::flv::frame(track.pace.kind, MediaTime(0), config)
-            .ok()
-            .flatten()
-    });
-    for config in configs.collect::<Vec<Frame>>() {
-        note(editor, &config);
+/// Why frames of these codecs cannot be played.
+fn unknown(codecs: Vec<String>) -> Unplayable {
+    match codecs.iter().any(|codec| codec.starts_with("enc")) {
+        true => Unplayable::Encrypted,
+        false if codecs.is_empty() => Unplayable::Empty,
+        false => Unplayable::Codecs(codecs),
     }
 }
 
-fn note(editor: &mut Editor, config: &Frame) {
-    editor.configs.note(config, &media::Limits::DEFAULT);
-}
-
-/// A frame and its time, which may be before the beginning.
-type Timed = (i64, Sample);
-
 /// A track; the name of its codec if players do not know it. `None` if it has no media.
-fn track(trak: &[u8], movie: u32, len: u64) -> Option<Result<Track<'_>, String>> {
+fn track<'a>(trak: &'a [u8], movie: &[u8], len: u64) -> Option<Result<Track<'a>, String>> {
     let header = find(trak, &[b"tkhd"])?;
     let media = find(trak, &[b"mdia"])?;
     let kind = match find(media, &[b"hdlr"])?.get(8..12)? {
@@ -305,130 +349,36 @@ fn track(trak: &[u8], movie: u32, len: u64) -> Option<Result<Track<'_>, String>>
         _ => u32_at(own, 12)?,
     };
     let table = find(media, &[b"minf", b"stbl"])?;
-    let (name, entry) = boxes(find(table, &[b"stsd"])?.get(8..)?).next()?;
-    let edits = find(trak, &[b"edts", b"elst"]);
-    let codec = match kind {
-        Kind::Video => codec::video(&name, entry),
-        Kind::Audio | Kind::Data => codec::audio(&name, entry),
-    };
-    Some(match codec {
-        Some(codec) => Ok(Track {
-            id: match header.first()? {
-                1 => u32_at(header, 20)?,
-                _ => u32_at(header, 12)?,
-            },
-            is_enabled: header.get(3)? & 1 != 0,
-            pace: Pace {
-                kind,
-                timescale: Some(timescale).filter(|it| *it > 0)?,
-                edit: edits.map(|list| edit(list, movie)).unwrap_or_default(),
-                len,
-            },
-            codec,
-            table,
-        }),
-        None => Err(String::from_utf8_lossy(&name).trim().to_owned()),
-    })
-}
-
-/// Reads an edit list: pauses at its beginning, and the first part of the track.
-fn edit(list: &[u8], timescale: u32) -> Edit {
-    let is_long = list.first() == Some(&1);
-    let read = |index: usize| {
-        let at = 8 + index * if is_long { 20 } else { 12 };
-        match is_long {
-            true => Some((u64_at(list, at)?, u64_at(list, at + 8)?.cast_signed())),
-            false => Some((
-                u32_at(list, at)?.into(),
-                u32_at(list, at + 4)?.cast_signed().into(),
-            )),
-        }
-    };
-    let millis = |length: u64| {
-        let millis = u128::from(length) * 1_000 / u128::from(timescale);
-        i64::try_from(millis).unwrap_or(i64::MAX)
-    };
-    let count = u32_at(list, 4).unwrap_or_default();
-    let mut edit = Edit::default();
-    for (length, from) in (0..count as usize).map_while(read) {
-        if from >= 0 {
-            edit.from = from;
-            // If more parts follow, nothing is left out.
-            edit.length_ms = (count == 1 && length > 0).then(|| millis(length));
-            break;
-        }
-        edit.delay_ms = edit.delay_ms.saturating_add(millis(length));
-    }
-    edit
-}
-
-/// Frames that are not shown are left out, except for those that others need. So much more may remain.
-const TOLERANCE_MS: i64 = 100;
-
-/// The frames of a track by their time.
-fn samples<'a>(
-    track: &Track<'a>,
-    form: u8,
-) -> Result<impl Iterator<Item = Timed> + use<'a>, Unplayable> {
-    let pace = track.pace;
-    let entries = Entries::new(track.table)?;
-    let (mut first, mut all) = (None, entries.clone());
-    for (index, entry) in all.by_ref().enumerate() {
-        match pace.kind {
-            // Decoders begin at a key frame.
-            Kind::Video if entry.is_key && pace.shown(&entry) <= pace.edit.from => {
-                first = Some(index);
-            }
-            Kind::Audio | Kind::Data if first.is_none() && !pace.is_before(&entry) => {
-                first = Some(index);
-            }
-            Kind::Video | Kind::Audio | Kind::Data => {}
-        }
-    }
-    if all.is_damaged() {
-        return Err(Unplayable::Damaged);
-    }
-    let entries = entries.skip(first.unwrap_or_default());
-    Ok(entries.filter_map(move |entry| pace.place(&entry, form)))
-}
-
-impl Pace {
-    fn millis(&self, units: i64) -> i64 {
-        let timescale = i128::from(self.timescale);
-        let scaled = i128::from(units) * 1_000;
-        let rest = scaled.rem_euclid(timescale) * 2 >= timescale;
-        i64::try_from(scaled.div_euclid(timescale) + i128::from(rest)).unwrap_or(i64::MAX)
-    }
-
-    /// When a frame is shown, in units of the track.
-    const fn shown(&self, entry: &Entry) -> i64 {
-        entry.time.saturating_add(entry.composition as i64)
-    }
-
-    /// Whether a sound comes before what is heard.
-    fn is_before(&self, entry: &Entry) -> bool {
-        self.millis(entry.time.saturating_sub(self.edit.from)) < -TOLERANCE_MS
-    }
-
-    /// A frame in the film, if it is shown.
-    fn place(&self, entry: &Entry, form: u8) -> Option<Timed> {
-        let time = self.millis(entry.time.saturating_sub(self.edit.from));
-        let shown = self.millis(self.shown(entry).saturating_sub(self.edit.from));
-        let is_whole = entry.at.saturating_add(entry.len.into()) <= self.len;
-        let end = self.edit.length_ms.map(|length| length + TOLERANCE_MS);
-        if !is_whole
-            || entry.len as usize > FRAME_PAYLOAD_MAX
-            || end.is_some_and(|end| shown >= end)
-        {
-            return None;
-        }
-        let sample = Sample {
-            at: entry.at,
-            len: entry.len,
-            time: 0,
-            composition: i32::try_from(shown.saturating_sub(time)).unwrap_or_default(),
-            form: form | if entry.is_key { 0 } else { DELTA },
+    let display = Display::read(movie, header);
+    let describe = |(name, entry): ([u8; 4], &[u8])| {
+        let codec = match kind {
+            Kind::Video => codec::video(&name, entry, &display),
+            Kind::Audio | Kind::Data => codec::audio(&name, entry),
         };
-        Some((time.saturating_add(self.edit.delay_ms), sample))
+        codec.ok_or_else(|| name.trim_ascii().escape_ascii().to_string())
+    };
+    let descriptions = boxes(find(table, &[b"stsd"])?.get(8..)?).take(DESCRIPTIONS_MAX + 1);
+    let descriptions: Vec<_> = descriptions.map(describe).collect();
+    if let Err(name) = descriptions.first()? {
+        return Some(Err(name.clone()));
     }
+    // A reference to the file itself has a flag, or no location.
+    let is_external = |(_, it): ([u8; 4], &[u8])| it.len() > 5 && it[3] & 1 == 0;
+    let references = find(media, &[b"minf", b"dinf", b"dref"]).and_then(|it| it.get(8..));
+    Some(Ok(Track {
+        id: match header.first()? {
+            1 => u32_at(header, 20)?,
+            _ => u32_at(header, 12)?,
+        },
+        is_enabled: header.get(3)? & 1 != 0,
+        pace: Pace {
+            kind,
+            timescale: Some(timescale).filter(|it| *it > 0)?,
+            len,
+        },
+        descriptions,
+        edits: find(trak, &[b"edts", b"elst"]).unwrap_or_default(),
+        table,
+        is_external: references.is_some_and(|all| boxes(all).any(is_external)),
+    }))
 }

@@ -18,7 +18,8 @@ pub(super) struct Sample {
 /// Frames in a row, each as its difference from those before.
 ///
 /// The first byte of a frame has its form, [`DELTA`], [`BEHIND`] and [`SAME`]. Numbers follow, seven bits a byte: its length, the
-/// milliseconds since the frame before, and its place and composition unless the first byte says them.
+/// milliseconds since the frame before, and its place and composition unless the first byte says them. Forms from
+/// [`LATER_FORM`] on are rare, and follow the first byte in a byte of their own.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Samples(Vec<u8>);
 
@@ -27,14 +28,17 @@ pub(super) struct Samples(Vec<u8>);
 pub(super) struct Before {
     /// The end of the last frame.
     end: u64,
-    /// The same of each form.
+    /// The same of each form; the later forms count as one.
     ends: [u64; FORMS],
     compositions: [i32; FORMS],
     time: u32,
 }
 
-/// Forms of a film: FLV files have sound, pictures and data.
-pub(super) const FORMS: usize = 4;
+/// Forms that the first byte tells apart.
+const FORMS: usize = 4;
+
+/// FLV files have three forms. So do MP4 files, unless they have several sample descriptions.
+const LATER_FORM: u8 = 3;
 
 /// Bytes of the shortest frames.
 pub(super) const FRAME_BYTES_MIN: usize = 3;
@@ -52,7 +56,7 @@ impl Samples {
 
     /// Adds a frame behind `before`.
     pub(super) fn push(&mut self, before: &mut Before, sample: &Sample) {
-        let form = sample.form & FORM;
+        let form = (sample.form & !DELTA).min(LATER_FORM);
         let of = usize::from(form);
         let is_behind = sample.at == before.ends[of];
         let is_same = sample.composition == before.compositions[of];
@@ -60,6 +64,9 @@ impl Samples {
         first |= if is_behind { BEHIND } else { 0 };
         first |= if is_same { SAME } else { 0 };
         self.0.push(first);
+        if form == LATER_FORM {
+            self.0.push(sample.form & !DELTA);
+        }
         self.number(sample.len.into());
         self.signed(i64::from(sample.time) - i64::from(before.time));
         if !is_behind {
@@ -95,7 +102,7 @@ impl Samples {
 
 impl Before {
     fn note(&mut self, sample: &Sample) {
-        let of = usize::from(sample.form & FORM);
+        let of = usize::from((sample.form & !DELTA).min(LATER_FORM));
         self.end = sample.at.wrapping_add(sample.len.into());
         self.ends[of] = self.end;
         self.compositions[of] = sample.composition;
@@ -136,6 +143,10 @@ impl Iterator for Reading<'_> {
         let (&first, rest) = self.bytes.split_first()?;
         self.bytes = rest;
         let of = usize::from(first & FORM);
+        let form = match first & FORM {
+            LATER_FORM => u8::try_from(self.number()?).ok()?,
+            form => form,
+        };
         let len = u32::try_from(self.number()?).ok()?;
         let time = i64::from(self.before.time) + self.signed()?;
         let at = match first & BEHIND {
@@ -151,7 +162,7 @@ impl Iterator for Reading<'_> {
             len,
             time: u32::try_from(time).ok()?,
             composition,
-            form: first & (FORM | DELTA),
+            form: form | first & DELTA,
         };
         self.before.note(&sample);
         Some(sample)
@@ -168,7 +179,7 @@ mod tests {
         let place = prop_oneof![0..90_000_u64, any::<u64>()];
         let small = || prop_oneof![0..100_u32, any::<u32>()];
         let composition = prop_oneof![Just(0), Just(80), any::<i32>()];
-        let form = (0..3_u8, any::<bool>());
+        let form = (prop_oneof![0..5_u8, 0..DELTA], any::<bool>());
         (place, small(), small(), composition, form).prop_map(
             |(at, len, time, composition, (form, delta))| Sample {
                 at,

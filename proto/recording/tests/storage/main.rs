@@ -7,6 +7,7 @@
 )]
 
 mod corpus;
+mod edits;
 mod films;
 mod formats;
 mod recording;

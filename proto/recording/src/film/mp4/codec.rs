@@ -2,17 +2,21 @@
 
 use bytes::Bytes;
 use model::Kind;
+use segment::Presentation;
 
+use super::display::Display;
 use super::find;
 use crate::film::Form;
 
-/// The codec of a track.
+/// A sample description.
+#[derive(Clone, Debug)]
 pub(super) struct Codec {
     pub(super) form: Form,
     /// The message that configures decoders.
     pub(super) config: Option<Bytes>,
     /// Width and height of pictures.
     pub(super) size: Option<(u16, u16)>,
+    pub(super) presentation: Presentation,
 }
 
 /// The first box in the description of a picture track.
@@ -21,15 +25,16 @@ const VISUAL: usize = 78;
 /// The same for sound: in MP4, and in two versions of QuickTime.
 const AUDIBLE: [usize; 3] = [28, 44, 64];
 
-pub(super) fn video(name: &[u8; 4], entry: &[u8]) -> Option<Codec> {
+pub(super) fn video(name: &[u8; 4], entry: &[u8], display: &Display) -> Option<Codec> {
     let (fourcc, config, has_composition) = match name {
-        b"avc1" | b"avc3" => (b"avc1", b"avcC", true),
+        b"avc1" | b"avc3" | b"dva1" | b"dvav" => (b"avc1", b"avcC", true),
         b"hvc1" | b"hev1" | b"dvh1" | b"dvhe" => (b"hvc1", b"hvcC", true),
         b"av01" => (b"av01", b"av1C", false),
         b"vp09" => (b"vp09", b"vpcC", false),
         _ => return None,
     };
-    let record = find(entry.get(VISUAL..)?, &[config])?;
+    let extensions = entry.get(VISUAL..)?;
+    let record = find(extensions, &[config])?;
     let short = |at: usize| Some(u16::from_be_bytes(*entry.get(at..)?.first_chunk()?));
     let (heads, start) = if fourcc == b"avc1" {
         // What every player knows.
@@ -38,6 +43,7 @@ pub(super) fn video(name: &[u8; 4], entry: &[u8]) -> Option<Codec> {
         let head = |first: u8| [&[first], &fourcc[..]].concat();
         ([head(0x91), head(0xa1)], head(0x90))
     };
+    let size = short(24).zip(short(26))?;
     Some(Codec {
         form: Form {
             kind: Kind::Video,
@@ -45,7 +51,8 @@ pub(super) fn video(name: &[u8; 4], entry: &[u8]) -> Option<Codec> {
             has_composition,
         },
         config: Some([&start, record].concat().into()),
-        size: short(24).zip(short(26)),
+        size: Some(size),
+        presentation: display.presentation(size, find(extensions, &[b"pasp"])),
     })
 }
 
@@ -96,6 +103,7 @@ fn plain(head: Vec<u8>, config: Option<Vec<u8>>) -> Codec {
         },
         config: config.map(Bytes::from),
         size: None,
+        presentation: Presentation::default(),
     }
 }
 

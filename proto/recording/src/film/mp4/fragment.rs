@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 
 use model::Kind;
 
+use super::edit::Schedule;
 use super::table::Entry;
-use super::{Pace, Timed, Track, boxes, find, u32_at, u64_at};
+use super::{Timed, Track, boxes, find, u32_at, u64_at};
 use crate::limits::WAITING_FRAMES_MAX;
 
 /// Reads fragments.
@@ -17,8 +18,7 @@ pub(super) struct Fragments(Vec<Fragmented>);
 #[derive(Debug)]
 struct Fragmented {
     id: u32,
-    form: u8,
-    pace: Pace,
+    schedule: Schedule,
     usual: Usual,
     /// When its next frame is decoded, in units of the track.
     time: i64,
@@ -29,6 +29,7 @@ struct Fragmented {
 /// What a frame has unless its fragment says something else.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usual {
+    description: u32,
     duration: u32,
     len: u32,
     flags: u32,
@@ -39,23 +40,26 @@ const DEPENDS: u32 = 0x0001_0000;
 
 impl Fragments {
     /// The tracks, with the content of `mvex`.
-    pub(super) fn new<'a>(defaults: &[u8], tracks: impl Iterator<Item = &'a Track<'a>>) -> Self {
+    pub(super) fn new<'a>(
+        defaults: &[u8],
+        tracks: impl Iterator<Item = (&'a Track<'a>, Schedule)>,
+    ) -> Self {
         let usual = |id| {
             let all = boxes(defaults).filter(|(name, _)| name == b"trex");
             let mut all = all.filter(|(_, of)| u32_at(of, 4) == Some(id));
             let number = |of: &[u8], at| u32_at(of, at).unwrap_or_default();
             all.next().map_or_else(Usual::default, |(_, of)| Usual {
+                description: number(of, 8),
                 duration: number(of, 12),
                 len: number(of, 16),
                 flags: number(of, 20),
             })
         };
-        let tracks = tracks.zip(0..).map(|(track, form)| Fragmented {
+        let tracks = tracks.map(|(track, schedule)| Fragmented {
             id: track.id,
-            form,
-            pace: track.pace,
             usual: usual(track.id),
-            time: 0,
+            time: schedule.table_end,
+            schedule,
             waiting: VecDeque::new(),
         });
         Self(tracks.collect())
@@ -90,7 +94,7 @@ impl Fragments {
             return None;
         }
         let tracks = self.0.iter_mut();
-        let first = tracks.filter_map(|track| Some((track.waiting.front()?.0, track)));
+        let first = tracks.filter_map(|track| Some((track.waiting.front()?.time, track)));
         first.min_by_key(|(time, _)| *time)?.1.waiting.pop_front()
     }
 }
@@ -101,6 +105,7 @@ struct Header {
     base: Option<u64>,
     /// Places count from the beginning of the fragment.
     is_at_fragment: bool,
+    description: Option<u32>,
     duration: Option<u32>,
     len: Option<u32>,
     flags: Option<u32>,
@@ -136,11 +141,11 @@ impl Header {
             base = Some(u64_at(content, 8)?);
             fields.at += 8;
         }
-        let _description = fields.number(2);
         Some(Self {
             id: u32_at(content, 4)?,
             base,
             is_at_fragment: flags & 0x0002_0000 != 0,
+            description: fields.number(2),
             duration: fields.number(8),
             len: fields.number(0x10),
             flags: fields.number(0x20),
@@ -152,6 +157,7 @@ impl Fragmented {
     /// Takes a `traf`. Returns where its data ends.
     fn read(&mut self, traf: &[u8], header: &Header, base: u64) -> u64 {
         let usual = Usual {
+            description: header.description.unwrap_or(self.usual.description),
             duration: header.duration.unwrap_or(self.usual.duration),
             len: header.len.unwrap_or(self.usual.len),
             flags: header.flags.unwrap_or(self.usual.flags),
@@ -195,7 +201,7 @@ impl Fragmented {
             let flags = first_flags.take().or(own).unwrap_or(usual.flags);
             let composition = fields.number(0x800).unwrap_or_default().cast_signed();
             let end = at.checked_add(len.into())?;
-            if fields.at > content.len() || end > self.pace.len {
+            if fields.at > content.len() || end > self.schedule.pace.len {
                 // It is cut off.
                 return None;
             }
@@ -204,13 +210,13 @@ impl Fragmented {
                 len,
                 time: self.time,
                 composition,
-                is_key: self.pace.kind != Kind::Video || flags & DEPENDS == 0,
+                duration,
+                is_key: self.schedule.pace.kind != Kind::Video || flags & DEPENDS == 0,
+                description: usual.description,
             };
             at = end;
             self.time = self.time.checked_add(duration.into())?;
-            if self.pace.kind == Kind::Video || !self.pace.is_before(&entry) {
-                self.waiting.extend(self.pace.place(&entry, self.form));
-            }
+            self.waiting.extend(self.schedule.place_fragment(&entry));
             if self.waiting.len() > 2 * WAITING_FRAMES_MAX {
                 return None;
             }

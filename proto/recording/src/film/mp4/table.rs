@@ -14,7 +14,17 @@ pub(super) struct Entry {
     pub(super) time: i64,
     /// From then until it is shown.
     pub(super) composition: i32,
+    pub(super) duration: u32,
     pub(super) is_key: bool,
+    /// The number of its sample description, from 1.
+    pub(super) description: u32,
+}
+
+impl Entry {
+    /// When it is shown, in units of the track.
+    pub(super) const fn shown(&self) -> i64 {
+        self.time.saturating_add(self.composition as i64)
+    }
 }
 
 /// The frames of a track, from the content of `stbl`.
@@ -37,6 +47,7 @@ pub(super) struct Entries<'a> {
     /// What is left of the current one, and where.
     left: u32,
     at: u64,
+    description: u32,
     index: usize,
     time: i64,
     is_damaged: bool,
@@ -66,6 +77,7 @@ impl<'a> Entries<'a> {
                 run: 0,
                 left: 0,
                 at: 0,
+                description: 1,
                 index: 0,
                 time: 0,
                 is_damaged: false,
@@ -77,6 +89,11 @@ impl<'a> Entries<'a> {
     /// Whether it ended because the tables are damaged.
     pub(super) const fn is_damaged(&self) -> bool {
         self.is_damaged
+    }
+
+    /// When the next frame is decoded, in units of the track.
+    pub(super) const fn time(&self) -> i64 {
+        self.time
     }
 
     /// Goes to the next chunk. Returns whether there is one; `None` if the tables are damaged.
@@ -97,6 +114,7 @@ impl<'a> Entries<'a> {
             false => u32_at(self.chunks, 8 + 4 * self.chunk)?.into(),
         };
         self.left = u32_at(self.in_chunk, 8 + 12 * self.run + 4)?;
+        self.description = u32_at(self.in_chunk, 8 + 12 * self.run + 8)?;
         self.chunk += 1;
         Some(true)
     }
@@ -115,8 +133,12 @@ impl<'a> Entries<'a> {
             let number = u32_at(keys, 8 + 4 * self.next_key);
             let is_key = number.is_some_and(|number| number as usize == self.index + 1);
             self.next_key += usize::from(is_key);
-            is_key
+            // An empty table does not mean that nothing can be decoded.
+            is_key || number.is_none() && self.index == 0
         });
+        // Some writers correct their clock with a negative duration.
+        let duration = Some(self.times.next()?).filter(|it| it.cast_signed() >= 0);
+        let duration = duration.unwrap_or(1);
         let compositions = self.compositions.as_mut();
         let entry = Entry {
             at: self.at,
@@ -127,10 +149,12 @@ impl<'a> Entries<'a> {
                 .and_then(Runs::next)
                 .unwrap_or_default()
                 .cast_signed(),
+            duration,
             is_key,
+            description: self.description,
         };
         self.at = self.at.checked_add(len.into())?;
-        self.time = self.time.checked_add(self.times.next()?.into())?;
+        self.time = self.time.checked_add(duration.into())?;
         self.left -= 1;
         self.index += 1;
         Some(Some(entry))
