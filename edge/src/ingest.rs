@@ -137,8 +137,8 @@ impl Ingest {
         if let Some(meter) = &mut self.meter {
             meter.count(bytes, now_micros)?;
         }
-        if let Some(cut) = self.cutter.note(&frame, now_micros / 1000) {
-            self.publisher.push(cut.frame(frame.time), now_micros);
+        for stamp in self.cutter.note(&frame, now_micros / 1000) {
+            self.publisher.push(stamp, now_micros);
         }
         if let Some(at) = self.publisher.push(frame, now_micros)
             && class == Class::Key

@@ -1,7 +1,9 @@
-//! Converts AMF values to JSON and back.
+//! Reads JSON from the command line as AMF values.
 
 use amf::Value;
-use serde_json::{Map, Number, Value as Json, json};
+use amf::json::EXACT;
+pub(crate) use amf::json::show;
+use serde_json::Value as Json;
 
 /// Parses a value from the command line.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
@@ -16,9 +18,6 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     }
     Ok(to_amf(value))
 }
-
-/// The greatest integer below which AMF numbers are exact.
-const EXACT: u64 = 1 << 53;
 
 /// The first integer in a JSON text that AMF would round. It is found in the text, because the JSON
 /// parser rounds integers of more than 64 bits.
@@ -54,77 +53,6 @@ fn to_amf(json: Json) -> Value {
         Json::Array(values) => Value::array(values.into_iter().map(to_amf)),
         Json::Object(pairs) => Value::object(pairs.into_iter().map(|(k, v)| (k, to_amf(v)))),
     }
-}
-
-/// A value as JSON. What JSON does not support is an object whose key names the type.
-pub(crate) fn show(value: &Value) -> Json {
-    match value {
-        Value::Undefined | Value::Null | Value::Unsupported => Json::Null,
-        Value::Boolean(bool) => Json::Bool(*bool),
-        Value::Number(number) => show_number(*number),
-        Value::Integer(number) => Json::from(*number),
-        Value::String(text) => Json::from(text.as_ref()),
-        Value::XmlDocument(text) | Value::Xml(text) => json!({ "$xml": text.as_ref() }),
-        Value::Object(pairs) => show_pairs(pairs.iter().map(|(k, v)| (k.as_ref(), v))),
-        Value::EcmaArray(array) => {
-            let pairs = array.pairs.iter().map(|(k, v)| (k.as_ref(), v));
-            let mut shown = show_pairs(pairs);
-            if let Json::Object(shown) = &mut shown {
-                let dense = array.dense.iter().enumerate();
-                shown.extend(dense.map(|(index, value)| (index.to_string(), show(value))));
-            }
-            shown
-        }
-        Value::StrictArray(values) => values.iter().map(show).collect(),
-        Value::Date { millis, .. } => json!({ "$date": show_number(*millis) }),
-        Value::TypedObject(object) => {
-            let pairs = object.pairs.iter().map(|(k, v)| (k.as_ref(), v));
-            let mut shown = show_pairs(pairs);
-            if let Json::Object(shown) = &mut shown {
-                shown.insert("$class".to_owned(), object.class.as_ref().into());
-                if let Some(body) = &object.external {
-                    shown.insert("$external".to_owned(), show(body));
-                }
-            }
-            shown
-        }
-        Value::ByteArray(bytes) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "$bytes": hex })
-        }
-        Value::Vector(vector) => match vector.as_ref() {
-            amf::value::Vector::Int(values, _) => Json::from(values.clone()),
-            amf::value::Vector::Uint(values, _) => Json::from(values.clone()),
-            amf::value::Vector::Double(values, _) => {
-                values.iter().map(|n| show_number(*n)).collect()
-            }
-            amf::value::Vector::Object(_, values, _) => values.iter().map(show).collect(),
-        },
-        Value::Dictionary(dictionary) => {
-            let entries = dictionary.entries.iter();
-            let entries: Json = entries.map(|(k, v)| json!([show(k), show(v)])).collect();
-            json!({ "$dictionary": entries })
-        }
-        Value::Reference(number) => json!({ "$reference": number }),
-    }
-}
-
-fn show_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a Value)>) -> Json {
-    Json::Object(Map::from_iter(
-        pairs.map(|(key, value)| (key.to_owned(), show(value))),
-    ))
-}
-
-/// Whole numbers are shown without a fraction.
-fn show_number(number: f64) -> Json {
-    if number.fract() == 0.0 && number.abs() <= EXACT as f64 {
-        #[allow(
-            clippy::cast_possible_truncation,
-            reason = "it is whole and within 2^53"
-        )]
-        return Json::from(number as i64);
-    }
-    Number::from_f64(number).map_or_else(|| json!({ "$number": number.to_string() }), Json::Number)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     // Pure machines.
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["model"]),
-    ("segment", &["flv", "media", "model"]),
+    ("segment", &["amf", "flv", "media", "model"]),
     ("ledger", &["model"]),
     (
         "recording",

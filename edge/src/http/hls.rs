@@ -90,6 +90,7 @@ async fn find(lives: &Lives, grant: &Grant<Play>, query: &str, file: &str) -> Re
         Err(refusal) => {
             let status = match refusal {
                 Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
+                Refusal::Late => StatusCode::SERVICE_UNAVAILABLE,
                 Refusal::NoSuchFile | Refusal::NotPublished | Refusal::Problem(_) => {
                     StatusCode::NOT_FOUND
                 }
@@ -107,8 +108,9 @@ async fn answer(live: &Live, query: &str, file: &str) -> Result<segment::Respons
         let is_done = |packager: &Packager| packager.has(number, None).then_some(());
         live.wait(LAST_PART_TIMEOUT, is_done).await;
     }
-    let found = live.wait(TIMEOUT, |packager| packager.respond(request, QUERY));
-    let late = || live.look(|packager| packager.respond_late(request, QUERY));
+    let timeout = TIMEOUT.max(Duration::from_millis(live.look(Packager::timeout_ms)));
+    let found = live.wait(timeout, |packager| packager.respond(request, QUERY));
+    let late = || Err(live.look(|packager| packager.refuse_late(request)));
     found.await.unwrap_or_else(late)
 }
 

@@ -221,20 +221,22 @@ impl Recordings {
 
     /// A piece as a segment of HLS, or its init segment.
     async fn segment(&self, grant: &Grant<Play>, name: &str, is_init: bool) -> Response {
-        let loaded = match recording::read_name(name) {
-            Some((piece, from)) => self.store.load(grant, &piece).await.map(|it| (it, from)),
-            None => Err(Missing::Gone),
+        let gone = "there is no such segment";
+        let Some(named) = recording::read_name(name) else {
+            return missing(Missing::Gone, gone);
         };
-        let (content, from) = match loaded {
-            Ok(loaded) => loaded,
-            Err(why) => return missing(why, "there is no such segment"),
+        let content = match self.store.load(grant, &named.piece).await {
+            Ok(content) => content,
+            Err(why) => return missing(why, gone),
         };
-        let first = content.frames.partition_point(|item| item.at.seq < from);
-        let frames = content.frames[first..].iter().map(|item| &item.frame);
-        let Some(whole) = segment::film::whole(&content.in_force_at(first), frames) else {
-            let why = "HLS cannot carry the codecs of this recording: load it as .flv";
+        let Some(whole) = content.segment(&named.piece, named.from) else {
+            let why = "HLS cannot carry the codecs of this recording: download it as .flv";
             return refuse(StatusCode::NOT_FOUND, why);
         };
+        if whole.is_revised && !named.is_revised {
+            let why = "this name is from an earlier release: load the playlist again";
+            return refuse(StatusCode::NOT_FOUND, why);
+        }
         // The name of a piece never has another content.
         let kind = (SEGMENT, "max-age=86400, immutable");
         match is_init {

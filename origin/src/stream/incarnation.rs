@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use fabric::Arrival;
 use media::{Backlog, Cursor, Marks, Pushed};
-use model::{Class, Epoch, Position};
+use model::{Epoch, Position};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 
@@ -94,7 +94,7 @@ impl Incarnation {
                         seq,
                     };
                     let bytes = frame.payload.len() as u64;
-                    if frame.class == Class::Cut {
+                    if frame.is_boundary() {
                         // A slice would keep the whole message.
                         self.last_cut = Some(Bytes::copy_from_slice(&frame.payload));
                     }

@@ -77,6 +77,8 @@ pub mod error;
 pub mod fuzzing;
 mod graph;
 mod input;
+#[cfg(feature = "json")]
+pub mod json;
 pub mod limits;
 mod meter;
 pub mod value;

@@ -29,6 +29,14 @@ pub struct Frame {
     pub payload: Bytes,
 }
 
+impl Frame {
+    /// Whether a segment of HLS begins with the next frame.
+    #[must_use]
+    pub fn is_boundary(&self) -> bool {
+        self.class == Class::Cut && self.slot != Slot::SHIFT
+    }
+}
+
 impl fmt::Debug for Frame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -71,7 +79,8 @@ pub enum Class {
     Audio,
     /// Data that is delivered once and not kept.
     Data,
-    /// A segment of HLS begins with the next frame. The publisher's edge adds it. Never sent to players.
+    /// A stamp about the next frame, usually that a segment of HLS begins with it. The publisher's edge adds it. Never
+    /// sent to players.
     Cut,
 }
 
@@ -79,6 +88,16 @@ pub enum Class {
 /// and video, a hash of the data frame's name for data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u32);
+
+/// The slots of [`Class::Cut`].
+impl Slot {
+    /// A segment boundary at which a recording segment may begin.
+    pub const MAJOR_CUT: Self = Self(0);
+    /// Another segment boundary.
+    pub const MINOR_CUT: Self = Self(1);
+    /// No boundary: the encoder's clock jumps at the next frame.
+    pub const SHIFT: Self = Self(2);
+}
 
 /// A codec's four characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

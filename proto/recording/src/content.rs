@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use flv::file::Reader;
 use media::{Configs, Limits};
 use model::{Class, Frame, MediaTime, Position, Sequenced};
-use segment::Cut;
+use segment::{Whole, timeline};
 
 use crate::piece::Piece;
 
@@ -15,7 +15,7 @@ use crate::piece::Piece;
 pub struct Content {
     /// The configurations that are in force before the first frame.
     pub in_force: Vec<Frame>,
-    /// The frames, as they were published.
+    /// The frames, with the times of the [timeline](segment::timeline).
     pub frames: Vec<Sequenced>,
     /// The length of the file.
     pub bytes: u64,
@@ -69,10 +69,7 @@ impl Content {
                 .kind()
                 .and_then(|kind| flv::frame(kind, time, tag.payload).ok().flatten());
             // Every tag counts: frames are numbered.
-            frames.push(frame.map(|frame| match Cut::read(&frame.payload) {
-                Some(cut) if frame.class == Class::Data => cut.frame(time),
-                Some(_) | None => frame,
-            }));
+            frames.push(frame.map(timeline::restore_stamp));
         }
         let numbered = usize::try_from(piece.next - piece.first).unwrap_or(usize::MAX);
         let Some(given) = frames.len().checked_sub(numbered) else {
@@ -113,6 +110,21 @@ impl Content {
             configs.note(frame, &Limits::DEFAULT);
         }
         configs.frames().to_vec()
+    }
+
+    /// The frames from number `from` on as a segment of HLS. `None` if HLS cannot carry the codecs.
+    #[must_use]
+    pub fn segment(&self, piece: &Piece, from: u64) -> Option<Whole> {
+        let first = self.frames.partition_point(|item| item.at.seq < from);
+        let (before, frames) = self.frames.split_at(first);
+        let before = self
+            .in_force
+            .iter()
+            .chain(before.iter().map(|it| &it.frame));
+        let mut in_force = self.in_force_at(first);
+        in_force.extend(before.rev().find(|frame| frame.is_boundary()).cloned());
+        let end = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
+        segment::film::whole(&in_force, frames.iter().map(|it| &it.frame), Some(end))
     }
 
     /// Where decoders can begin, to show what is at `time`: the index of the last key frame until then. `from` is the

@@ -22,10 +22,10 @@ use ::flv::frame;
 use bytes::{Bytes, BytesMut};
 use media::{Configs, Limits};
 use model::{Class, Epoch, Frame, Kind, MediaTime, RecordMode};
-use segment::limits::LEAP_MS;
+use segment::Cut;
 
 use self::samples::{Before, Sample, Samples};
-use crate::limits::{FILM_BYTES_MAX, FILM_PIECE_MS, PIECE_BYTES_MAX};
+use crate::limits::{FILM_BYTES_MAX, FILM_PIECE_MS, PIECE_BYTES_MAX, PIECE_MS_MAX};
 use crate::piece::Piece;
 use crate::span::Span;
 use crate::writer::{EMPTY, encode, length};
@@ -50,6 +50,8 @@ struct Part {
     in_force: Arc<[Frame]>,
     /// Where its frames are in `samples`.
     place: usize,
+    /// The stamp that names its tracks.
+    cut: Option<Cut>,
 }
 
 /// How frames become messages.
@@ -151,7 +153,9 @@ impl Film {
             let data = read(sample.at, sample.len as usize)?;
             frames.extend(self.frame(&sample, data));
         }
-        let (data, bytes) = encode(&part.in_force, &frames);
+        let stamp = part.cut.map(|cut| cut.frame(piece.time));
+        let in_force: Vec<Frame> = part.in_force.iter().cloned().chain(stamp).collect();
+        let (data, bytes) = encode(&in_force, &frames);
         if bytes != piece.bytes {
             let changed = "the file has changed while it was read";
             return Err(io::Error::new(io::ErrorKind::InvalidData, changed));
@@ -202,7 +206,17 @@ struct Editor {
     /// The number of the next frame, and what it differs from.
     next: u64,
     before: Before,
+    /// The file has a video track, which may begin late.
     has_pictures: bool,
+    /// The time of the last video frame.
+    video: Option<MediaTime>,
+    /// Its distance from the one before.
+    step_ms: Option<u64>,
+    has_audio: bool,
+    /// A configuration has changed with this frame.
+    is_changed: bool,
+    /// The last cut, if the file has the stamps of a publish, and whether a piece begins with the next frame.
+    cut: Option<(Cut, bool)>,
     discontinuity: u64,
     /// Milliseconds of all pieces.
     duration_ms: u64,
@@ -216,6 +230,8 @@ struct Open {
     in_force: Arc<[Frame]>,
     span: Span,
     bytes: u64,
+    /// The last cut before one of its frames.
+    cut: Option<Cut>,
 }
 
 /// What the editor must know of a frame.
@@ -229,35 +245,60 @@ struct Shot<'a> {
 }
 
 impl Editor {
-    fn push(&mut self, sample: Sample, shot: &Shot<'_>) -> Result<(), Unplayable> {
-        if self.film.weight() >= FILM_BYTES_MAX {
-            return Err(Unplayable::TooLong);
-        }
-        let time = MediaTime(sample.time.into());
-        self.has_pictures |= matches!(shot.class, Class::Key | Class::Delta);
+    /// A segment of HLS begins with the next frame. From now on pieces begin only at such cuts.
+    fn handle_cut(&mut self, cut: Cut) {
+        let begins = self.cut.is_some_and(|(_, begins)| begins) || cut.is_major();
+        self.cut = Some((cut, begins));
+    }
+
+    /// Whether a piece begins with a frame of a file without cuts. Counts changed configurations.
+    fn begins_at(&mut self, time: MediaTime, shot: &Shot<'_>) -> bool {
         let is_changed = shot.config.is_some_and(|new| {
             let mut known = self.configs.frames().iter();
             let same = known.find(|old| (old.kind, old.slot) == (new.kind, new.slot));
             new.kind != Kind::Data && same.is_some_and(|old| old.payload != new.payload)
         });
+        let passed = |since: MediaTime| time.0.saturating_sub(since.0);
+        // A pause of video stays within a piece: browsers need the duration of the frame before it.
+        let began = self.open.as_ref().map(|open| open.time);
+        let video = self.video.or(began.filter(|_| self.has_pictures));
         let can_begin = match shot.class {
             Class::Key => true,
-            Class::Audio => !self.has_pictures,
+            Class::Audio => video.is_none_or(|video| passed(video) >= PIECE_MS_MAX),
             Class::Config | Class::Clear | Class::Delta | Class::Data | Class::Cut => false,
         };
+        let is_long = began.is_some_and(|began| passed(began) >= FILM_PIECE_MS);
+        self.is_changed |= is_changed;
+        is_changed || can_begin && is_long
+    }
+
+    fn push(&mut self, sample: Sample, shot: &Shot<'_>) -> Result<(), Unplayable> {
+        if self.film.weight() >= FILM_BYTES_MAX {
+            return Err(Unplayable::TooLong);
+        }
+        let time = MediaTime(sample.time.into());
+        let is_due = match &mut self.cut {
+            Some((_, begins)) => std::mem::take(begins),
+            None => self.begins_at(time, shot),
+        };
+        match shot.class {
+            Class::Key | Class::Delta => {
+                let step = self
+                    .video
+                    .replace(time)
+                    .map(|it| time.0.saturating_sub(it.0));
+                self.step_ms = step.filter(|step| *step > 0).or(self.step_ms);
+            }
+            Class::Audio => self.has_audio = true,
+            Class::Config | Class::Clear | Class::Data | Class::Cut => {}
+        }
         let begins = self.open.as_ref().is_none_or(|open| {
-            let newest = open.span.newest();
-            let has_leapt = newest.is_some_and(|newest| newest.0.abs_diff(time.0) > LEAP_MS);
-            let is_long = time.0.saturating_sub(open.time.0) >= FILM_PIECE_MS;
-            newest.is_some()
-                && (has_leapt
-                    || is_changed
-                    || can_begin && is_long
-                    || open.bytes + shot.bytes > PIECE_BYTES_MAX as u64)
+            let is_full = open.bytes + shot.bytes > PIECE_BYTES_MAX as u64;
+            open.span.newest().is_some() && (is_due || is_full)
         });
         if begins {
             self.close(Some(time));
-            self.discontinuity += u64::from(is_changed);
+            self.discontinuity += u64::from(self.is_changed);
             let in_force = self.configs.frames().clone();
             self.before = Before::default();
             self.open = Some(Open {
@@ -267,14 +308,20 @@ impl Editor {
                 bytes: EMPTY + in_force.iter().map(length).sum::<u64>(),
                 in_force,
                 span: Span::default(),
+                cut: None,
             });
         }
+        self.is_changed = false;
         if let Some(config) = shot.config {
             self.configs.note(config, &Limits::DEFAULT);
         }
         if let Some(open) = &mut self.open {
             open.span.note(shot.kind, shot.class, time);
             open.bytes += shot.bytes;
+            open.cut = self.cut.map(|(cut, _)| cut);
+            if self.film.parts.is_empty() {
+                open.time = open.span.earliest().unwrap_or(open.time);
+            }
         }
         self.film.samples.push(&mut self.before, &sample);
         self.next += 1;
@@ -283,7 +330,8 @@ impl Editor {
 
     fn close(&mut self, next: Option<MediaTime>) {
         let Some(open) = self.open.take() else { return };
-        let Some(duration_ms) = open.span.duration_ms(open.time, next) else {
+        let step_ms = self.step_ms;
+        let Some(duration_ms) = open.span.duration_ms(open.time, next, step_ms) else {
             return;
         };
         let piece = Piece {
@@ -294,7 +342,7 @@ impl Editor {
             next: self.next,
             time: open.time,
             duration_ms,
-            discontinuity: self.discontinuity,
+            discontinuity: open.cut.map_or(self.discontinuity, |cut| cut.discontinuity),
             bytes: open.bytes,
             mode: RecordMode::Replace,
         };
@@ -303,6 +351,7 @@ impl Editor {
             piece,
             in_force: open.in_force,
             place: open.place,
+            cut: open.cut,
         });
     }
 
@@ -314,7 +363,12 @@ impl Editor {
             return Err(Unplayable::Empty);
         }
         let began = changed_ms.saturating_sub(self.duration_ms).max(1);
+        let (video, audio) = (self.video.map(|_| 0), self.has_audio.then_some(0));
         for part in &mut self.film.parts {
+            let cut = part
+                .cut
+                .get_or_insert(Cut::of_file(video, audio, video.is_none()));
+            part.piece.bytes += length(&cut.frame(part.piece.time));
             part.piece.wall_ms += began;
             part.piece.epoch = Epoch(began);
         }

@@ -39,7 +39,12 @@ pub fn run(input: &[u8], start: Instant) -> usize {
         .collect();
     for content in recorded.values() {
         for item in &content.frames {
-            assert_eq!(Some(&&item.frame), known.get(&item.at), "at {:?}", item.at);
+            let time = item.frame.time;
+            let sent = known.get(&item.at).map(|it| Frame {
+                time,
+                ..(*it).clone()
+            });
+            assert_eq!(Some(&item.frame), sent.as_ref(), "at {:?}", item.at);
         }
     }
     play(&recorded, start);
@@ -110,17 +115,12 @@ fn publish(mut input: &[u8]) -> Vec<Sequenced> {
             continue;
         };
         // Edges send frames in this form, and no other.
-        if segment::Cut::read(&frame.payload).is_some()
+        if segment::timeline::restore_stamp(frame.clone()).class == Class::Cut
             || flv::frame(kind, frame.time, frame.payload.clone()) != Ok(Some(frame.clone()))
         {
             continue;
         }
-        let cut = cutter.note(&frame, START + time);
-        for frame in cut
-            .map(|cut| cut.frame(frame.time))
-            .into_iter()
-            .chain([frame])
-        {
+        for frame in cutter.note(&frame, START + time).into_iter().chain([frame]) {
             published.push(Sequenced { at, frame });
             at.seq += 1;
         }

@@ -1,7 +1,7 @@
 //! Recordings of files that people have.
 
 use flv::file::Tag;
-use model::{Epoch, Frame, MediaTime, Position, RecordMode, Sequenced};
+use model::{Epoch, Frame, Position, RecordMode, Sequenced, Unwrapper};
 use segment::Cutter;
 
 use crate::writer::{Finished, Writer};
@@ -14,8 +14,7 @@ pub struct Importer {
     /// The next frame.
     next: Position,
     began_ms: u64,
-    /// The time of the first frame.
-    first: Option<MediaTime>,
+    clock: Unwrapper,
 }
 
 impl Importer {
@@ -30,23 +29,21 @@ impl Importer {
             writer: Writer::new(RecordMode::Replace),
             next: Position { epoch, seq: 0 },
             began_ms,
-            first: None,
+            clock: Unwrapper::default(),
         }
     }
 
     /// Takes the next tag. Returns the pieces that end before it.
     pub fn push(&mut self, tag: Tag) -> impl Iterator<Item = Finished> + use<> {
-        let time = MediaTime(tag.time.into());
+        let time = self.clock.unwrap(tag.time);
         let frame = tag.kind();
         let frame = frame.and_then(|kind| flv::frame(kind, time, tag.payload).ok().flatten());
-        let finished = frame.map_or([None, None], |frame| {
-            let first = *self.first.get_or_insert(time);
-            let now = self.began_ms + time.0.saturating_sub(first.0);
-            let cut = self.cutter.note(&frame, now);
-            let cut = cut.and_then(|cut| self.take(cut.frame(time), now));
-            [cut, self.take(frame, now)]
-        });
-        finished.into_iter().flatten()
+        let stamps = frame
+            .as_ref()
+            .map(|it| self.cutter.note_stored(it, self.began_ms));
+        let frames = stamps.into_iter().flatten().chain(frame);
+        let finished: Vec<Finished> = frames.filter_map(|frame| self.take(frame)).collect();
+        finished.into_iter()
     }
 
     /// The file is over: returns the last piece.
@@ -54,9 +51,9 @@ impl Importer {
         self.writer.end()
     }
 
-    fn take(&mut self, frame: Frame, now: u64) -> Option<Finished> {
+    fn take(&mut self, frame: Frame) -> Option<Finished> {
         let at = self.next;
         self.next.seq += 1;
-        self.writer.push(&Sequenced { at, frame }, now)
+        self.writer.push(&Sequenced { at, frame }, self.began_ms)
     }
 }

@@ -44,7 +44,7 @@ pub use content::{Content, Damage};
 pub use continuation::Session;
 pub use export::{Exporter, File, Format, Plan, Reel};
 pub use import::Importer;
-pub use names::{name, read_name};
+pub use names::{Named, name, read_name};
 pub use piece::{NotAPiece, Piece};
 pub use player::{Next, Player, Wanted};
 pub use playlist::playlist;

@@ -88,7 +88,8 @@ mod tests {
             .zip(text.lines().filter(|it| !it.starts_with('#')))
         {
             let name = line.strip_suffix(".m4s?key=k").unwrap();
-            assert_eq!(read_name(name), Some((entry.piece, entry.from)));
+            let named = read_name(name).unwrap();
+            assert_eq!((named.piece, named.from), (entry.piece, entry.from));
         }
         assert!(!playlist(&timeline, true, "").contains("ENDLIST"));
         for wrong in [

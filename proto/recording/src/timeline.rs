@@ -30,10 +30,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Where a frame with this time is in the recording.
+    /// Where a frame with this time is in the recording. A track that lags has frames before the segment's position.
     #[must_use]
     pub const fn position_of(&self, time: MediaTime) -> u64 {
-        self.position_ms + time.0.saturating_sub(self.time.0)
+        (self.position_ms + time.0).saturating_sub(self.time.0)
     }
 
     /// The publisher's time at a place of the recording.

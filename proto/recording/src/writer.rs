@@ -8,14 +8,16 @@ use flv::limits::TAG_FORMAT_MAX;
 use media::limits::FRAME_PAYLOAD_MAX;
 use media::{Configs, Limits};
 use model::{Class, Frame, Kind, MediaTime, Position, RecordMode, Sequenced};
-use segment::Cut;
+use segment::limits::LEAP_MS;
+use segment::{Cut, timeline};
 
 use crate::limits::{LONG_SEGMENT_MS, PIECE_BYTES_MAX, PIECE_MS_MAX, PIECE_SEGMENTS, START_MS};
 use crate::metadata::{NAME, SET};
 use crate::piece::Piece;
 use crate::span::Span;
 
-/// Makes the pieces of a publish. See the [crate's documentation](crate).
+/// Makes the pieces of a publish. See the [crate's documentation](crate). Their frames have the times of the
+/// [timeline](segment::timeline), so no reader has to know of jumps.
 #[derive(Debug)]
 pub struct Writer {
     mode: RecordMode,
@@ -23,6 +25,7 @@ pub struct Writer {
     configs: Configs,
     /// The next frame, if none is missing.
     next: Option<Position>,
+    timeline: timeline::Reader,
     /// The newest cut, and its time.
     cut: Option<(Cut, MediaTime)>,
     /// The first frame that no piece has begun with.
@@ -62,6 +65,7 @@ impl Writer {
             mode,
             configs: Configs::new(),
             next: None,
+            timeline: timeline::Reader::default(),
             cut: None,
             waits_since: None,
             open: None,
@@ -84,6 +88,10 @@ impl Writer {
             // Frames are missing. What there is of the piece is kept.
             finished = self.end();
         }
+        let frame = &Frame {
+            time: self.timeline.place(frame),
+            ..frame.clone()
+        };
         self.is_at_start |= at.seq == 0;
         self.next = Some(Position {
             seq: at.seq + 1,
@@ -117,7 +125,9 @@ impl Writer {
                 frame.time.0.abs_diff(since.0) >= START_MS
             }
             (Some(open), None) if is_media => {
-                frame.time.0.abs_diff(open.time.0) >= PIECE_MS_MAX || open.bytes >= PIECE_BYTES_MAX
+                let has_cuts = open.cut.is_some_and(|cut| cut.layout.is_some());
+                let is_long = !has_cuts && frame.time.0.abs_diff(open.time.0) >= PIECE_MS_MAX;
+                is_long || open.bytes >= PIECE_BYTES_MAX
             }
             (None | Some(_), None) => false,
         };
@@ -148,6 +158,7 @@ impl Writer {
     /// No frame follows: returns the last piece.
     pub fn end(&mut self) -> Option<Finished> {
         let finished = self.finish(None);
+        self.timeline = timeline::Reader::default();
         self.cut = None;
         self.waits_since = None;
         self.is_at_start = false;
@@ -175,14 +186,32 @@ impl Writer {
 impl Open {
     /// The piece, if it ends before a frame with this time; `None` if there is no media.
     fn finished(&self, next: Option<MediaTime>, mode: RecordMode) -> Option<Finished> {
-        let duration_ms = Span::of(&self.frames).duration_ms(self.time, next)?;
+        let (mut span, mut cut) = (Span::default(), self.cut);
+        for frame in &self.frames {
+            if timeline::is_media(frame) {
+                span.note(frame.kind, frame.class, frame.time);
+            } else if frame.is_boundary() {
+                cut = Cut::read(&frame.payload);
+            }
+        }
+        // Either track may be the earlier one at the beginning of a publish.
+        let is_first = self.cut.is_some_and(|cut| !cut.is_settled());
+        let time = span.earliest().filter(|_| is_first);
+        let time = time.map_or(self.time, |time| time.min(self.time));
+        // An edge of release e8653ef3 does not close jumps.
+        let (is_closed, newest) = (
+            self.cut.is_some_and(|it| it.layout.is_some()),
+            span.newest()?,
+        );
+        let next = next.filter(|next| is_closed || next.0.abs_diff(newest.0) < LEAP_MS);
+        let duration_ms = span.duration_ms(time, next, cut.and_then(|cut| cut.step_ms()))?;
         let (data, bytes) = encode(&self.in_force, &self.frames);
         let piece = Piece {
             wall_ms: self.wall_ms,
             epoch: self.at.epoch,
             first: self.at.seq,
             next: self.at.seq + self.frames.len() as u64,
-            time: self.time,
+            time,
             duration_ms,
             discontinuity: self.cut.map_or(0, |cut| cut.discontinuity),
             bytes,
@@ -193,10 +222,11 @@ impl Open {
 
     /// Whether another piece begins with this segment. It depends on the segment, and not on when the recording began.
     fn ends_before(&self, cut: &Cut) -> bool {
-        let discontinuity = self.cut.map(|cut| cut.discontinuity);
-        cut.number.is_multiple_of(PIECE_SEGMENTS)
-            || cut.longest_ms > LONG_SEGMENT_MS
-            || discontinuity != Some(cut.discontinuity)
+        self.cut.is_none_or(|first| {
+            let is_due = first.number / PIECE_SEGMENTS != cut.number / PIECE_SEGMENTS
+                || cut.longest_ms > LONG_SEGMENT_MS;
+            first.discontinuity != cut.discontinuity || is_due && cut.is_major()
+        })
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
-use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey};
+use model::{Epoch, Frame, Kind, Position, Sequenced, StreamKey};
 
 use self::parameter_sets::ParameterSets;
 use crate::limits::{PAST_BYTES, PAST_MS};
@@ -457,7 +457,7 @@ impl<T: Traces> State<T> {
                         self.last_frame = Some(now);
                         // Outputs share the backlog's memory, not the transport's buffer.
                         let newest = self.backlog.newest()?.clone();
-                        if newest.frame.class == Class::Cut {
+                        if newest.frame.is_boundary() {
                             self.last_cut = Bytes::copy_from_slice(&newest.frame.payload);
                         }
                         Some(Item::Frame(newest))

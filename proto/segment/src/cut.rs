@@ -1,82 +1,189 @@
-//! The stamp of a frame that begins a segment.
+//! The stamp at a segment boundary.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
-use model::{Class, FourCc, Frame, Kind, MediaTime, Slot};
+use model::{Frame, MediaTime, Slot};
 
-/// What an edge must know of a segment that its frames do not say. The publisher's edge sends it before the frame
-/// that begins the segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use crate::limits::FIRST_TARGET_MS;
+use crate::stamp::{self, Numbers};
+use crate::timeline::{Both, Mapping, Medium};
+use crate::track;
+
+/// What an edge must know of a segment that its frames do not say. The publisher's edge sends it before the segment's
+/// first frame.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cut {
     /// The media sequence number. It goes on from publish to publish.
     pub number: u64,
-    /// Counts publishes and changed configurations.
+    /// Counts publishes and changes of the tracks.
     pub discontinuity: u64,
-    /// The time at which the frame was published: milliseconds since 1970. Between two cuts as much time passes as in
+    /// The time at which the segment began: milliseconds since 1970. Between two cuts as much time passes as in
     /// the media.
     pub wall_ms: u64,
-    /// Milliseconds of the longest segment of this publish so far.
+    /// Milliseconds from which the target duration is rounded.
     pub longest_ms: u64,
+    /// `None` if the publisher's edge runs release e8653ef3.
+    pub layout: Option<Layout>,
+}
+
+/// Where a segment is on the [timeline](crate::timeline), and which tracks it has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags on the wire")]
+pub struct Layout {
+    /// Where the segment begins.
+    pub(crate) time: MediaTime,
+    /// Until when the last video frame of the segment before is shown.
+    pub(crate) shown_until: MediaTime,
+    /// The usual distance between video frames, or 0.
+    pub(crate) step_ms: u64,
+    pub(crate) mapping: Mapping,
+    /// The tracks of its init segment.
+    pub(crate) has: Both<bool>,
+    /// Audio is track 1 of the MP4, because there was no video when the publish began. Otherwise video is.
+    pub(crate) is_audio_first: bool,
+    /// Segment boundaries follow the times of video frames, even if HLS cannot carry those.
+    pub(crate) is_led_by_video: bool,
+    /// The tracks and the target duration are known. Until then a track may begin without a discontinuity.
+    pub(crate) is_settled: bool,
+    /// A recording segment may begin here.
+    pub(crate) is_major: bool,
+    /// The segment has no frames: it fills a gap in all tracks.
+    pub(crate) is_gap: bool,
 }
 
 /// Edges of earlier releases pass it to players as a data message, which they ignore.
-const NAME: &[u8; 12] = b"onSelvageCut";
-
-/// AMF0 markers.
-const STRING: u8 = 2;
-const NUMBER: u8 = 0;
+const NAME: &str = "onSelvageCut";
 
 impl Cut {
+    /// The stamp for a segment of a VOD file, which names the tracks of the file with their IDs.
+    #[must_use]
+    pub fn of_file(video: Option<u8>, audio: Option<u8>, is_audio_first: bool) -> Self {
+        let mut layout = Layout {
+            has: Both([video.is_some(), audio.is_some()]),
+            is_audio_first,
+            is_settled: true,
+            is_major: true,
+            ..Layout::default()
+        };
+        layout.mapping.ids = Both([video, audio].map(Option::unwrap_or_default));
+        Self {
+            layout: Some(layout),
+            ..Self::default()
+        }
+    }
+
+    /// The stamp for frames that have none.
+    pub(crate) fn of_frames(configs: &[Frame], has_video: bool) -> Self {
+        let mut layout = Layout::configured(configs);
+        layout.is_audio_first &= !has_video;
+        Self {
+            layout: Some(layout),
+            ..Self::default()
+        }
+    }
+
     /// The frame that carries it.
     #[must_use]
-    #[allow(
-        clippy::cast_precision_loss,
-        reason = "AMF0 has 53 bits, which are enough"
-    )]
     pub fn frame(&self, time: MediaTime) -> Frame {
-        let mut payload = BytesMut::with_capacity(3 + NAME.len() + 4 * 9);
-        payload.put_u8(STRING);
-        payload.put_u16(12);
-        payload.put_slice(NAME);
-        for number in [
-            self.number,
-            self.discontinuity,
-            self.wall_ms,
-            self.longest_ms,
-        ] {
-            payload.put_u8(NUMBER);
-            payload.put_f64(number as f64);
-        }
-        Frame {
-            kind: Kind::Data,
-            class: Class::Cut,
-            slot: Slot(0),
-            codec: FourCc::NONE,
-            time,
-            payload: payload.freeze(),
-        }
+        let (number, discontinuity) = (self.number, self.discontinuity);
+        let own = [number, discontinuity, self.wall_ms, self.longest_ms].map(u64::cast_signed);
+        let layout = self.layout.iter().flat_map(Layout::numbers);
+        stamp::frame(NAME, own.into_iter().chain(layout), self.slot(), time)
     }
 
     /// Reads the payload of such a frame.
     #[must_use]
-    #[allow(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "it saturates"
-    )]
-    pub fn read(payload: &Bytes) -> Option<Self> {
-        let mut rest = payload.strip_prefix(&[STRING, 0, 12])?.strip_prefix(NAME)?;
-        let mut number = || {
-            let (number, behind) = rest.split_first_chunk::<9>()?;
-            rest = behind;
-            let (&marker, number) = number.split_first()?;
-            let number = f64::from_be_bytes(number.try_into().ok()?);
-            (marker == NUMBER && number >= 0.0).then_some(number as u64)
-        };
+    pub fn read(payload: &[u8]) -> Option<Self> {
+        let mut numbers = Numbers::of(NAME, payload)?;
         Some(Self {
-            number: number()?,
-            discontinuity: number()?,
-            wall_ms: number()?,
-            longest_ms: number()?,
+            number: numbers.unsigned()?,
+            discontinuity: numbers.unsigned()?,
+            wall_ms: numbers.unsigned()?,
+            longest_ms: numbers.unsigned()?,
+            layout: Layout::read(&mut numbers),
+        })
+    }
+
+    /// Whether a recording segment may begin here.
+    #[must_use]
+    pub fn is_major(&self) -> bool {
+        self.layout.is_none_or(|layout| layout.is_major)
+    }
+
+    /// Whether the beginning of the publish, where tracks are still awaited, is over.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.layout.is_none_or(|layout| layout.is_settled)
+    }
+
+    /// The usual milliseconds between video frames, if they are known.
+    #[must_use]
+    pub fn step_ms(&self) -> Option<u64> {
+        self.layout.map(|it| it.step_ms).filter(|step| *step > 0)
+    }
+
+    pub(crate) fn slot(&self) -> Slot {
+        match self.is_major() {
+            true => Slot::MAJOR_CUT,
+            false => Slot::MINOR_CUT,
+        }
+    }
+
+    /// Milliseconds that the segment may last: they round to the target duration (RFC 8216, 4.3.3.1).
+    pub(crate) fn limit_ms(&self) -> u64 {
+        let longest = match self.is_settled() {
+            true => self.longest_ms.min(FIRST_TARGET_MS),
+            false => FIRST_TARGET_MS,
+        };
+        target(longest) * 1_000 + 499
+    }
+}
+
+impl Layout {
+    /// The tracks of a segment whose stamp does not name them: the first configured one of each kind.
+    pub(crate) fn configured(configs: &[Frame]) -> Self {
+        let mut layout = Self::default();
+        for medium in Medium::BOTH {
+            let own = configs.iter().filter(|it| it.kind == medium.kind());
+            let id = own
+                .filter(|it| track::is_carried(it.codec))
+                .map(track::id)
+                .min();
+            (layout.has[medium], layout.mapping.ids[medium]) =
+                (id.is_some(), id.unwrap_or_default());
+        }
+        layout.is_audio_first = !layout.has[Medium::Video];
+        layout
+    }
+
+    fn numbers(&self) -> impl Iterator<Item = i64> {
+        let flags = [
+            self.has.0[0],
+            self.has.0[1],
+            self.is_audio_first,
+            self.is_led_by_video,
+            self.is_settled,
+            self.is_major,
+            self.is_gap,
+        ];
+        let flags = flags.iter().rfold(0, |all, it| all << 1 | u64::from(*it));
+        let own = [flags, self.time.0, self.shown_until.0, self.step_ms];
+        let own = own.map(u64::cast_signed);
+        own.into_iter().chain(self.mapping.numbers())
+    }
+
+    fn read(numbers: &mut Numbers<'_>) -> Option<Self> {
+        let flags = numbers.unsigned()?;
+        let flag = |bit: u8| flags >> bit & 1 == 1;
+        Some(Self {
+            time: MediaTime(numbers.unsigned()?),
+            shown_until: MediaTime(numbers.unsigned()?),
+            step_ms: numbers.unsigned()?,
+            mapping: Mapping::read(numbers)?,
+            has: Both([flag(0), flag(1)]),
+            is_audio_first: flag(2),
+            is_led_by_video: flag(3),
+            is_settled: flag(4),
+            is_major: flag(5),
+            is_gap: flag(6),
         })
     }
 }
@@ -90,18 +197,30 @@ pub(crate) const fn target(longest_ms: u64) -> u64 {
 mod tests {
     use super::*;
 
+    const EARLIER: Cut = Cut {
+        number: 1_766_000_000,
+        discontinuity: 3,
+        wall_ms: 1_766_000_000_123,
+        longest_ms: 2_000,
+        layout: None,
+    };
+
     #[test]
-    fn a_cut_comes_back_as_it_was_and_nothing_else_is_one() {
-        let cut = Cut {
-            number: 1_766_000_000,
-            discontinuity: 3,
-            wall_ms: 1_766_000_000_123,
-            longest_ms: 2_000,
-        };
-        let payload = cut.frame(MediaTime(7)).payload;
-        assert_eq!(Cut::read(&payload), Some(cut));
+    fn a_cut_of_the_earlier_release_is_read_and_nothing_shorter() {
+        let payload = EARLIER.frame(MediaTime(7)).payload;
+        assert_eq!(payload.len(), 15 + 4 * 9);
+        assert_eq!(Cut::read(&payload), Some(EARLIER));
         for len in 0..payload.len() {
-            assert_eq!(Cut::read(&payload.slice(..len)), None, "{len}");
+            assert_eq!(Cut::read(&payload[..len]), None, "{len}");
         }
+    }
+
+    #[test]
+    fn the_layout_follows_what_the_earlier_release_reads() {
+        let layout = Cut::of_file(Some(2), None, true).layout;
+        let cut = Cut { layout, ..EARLIER };
+        let payload = cut.frame(MediaTime(7)).payload;
+        assert!(payload.starts_with(&EARLIER.frame(MediaTime(7)).payload));
+        assert_eq!(Cut::read(&payload), Some(cut));
     }
 }

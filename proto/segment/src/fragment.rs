@@ -1,8 +1,10 @@
 //! Boxes of fragmented MP4: the init segment, and the header of each part.
 
-use shiguredo_mp4::boxes::{MfhdBox, MoofBox, TfdtBox, TfhdBox, TrafBox, TrunBox, TrunSample};
+use shiguredo_mp4::boxes::{
+    FtypBox, MfhdBox, MoofBox, MoovBox, TfdtBox, TfhdBox, TrafBox, TrunBox, TrunSample,
+};
 use shiguredo_mp4::mux::{Fmp4SegmentMuxer, Sample};
-use shiguredo_mp4::{Encode as _, SampleFlags, TrackKind};
+use shiguredo_mp4::{Decode as _, Encode as _, SampleFlags, TrackKind};
 
 use crate::track::Track;
 
@@ -32,13 +34,14 @@ const KEY: SampleFlags = SampleFlags::new(0x0200_0000);
 /// Depends on others, and is no sync sample.
 const DELTA: SampleFlags = SampleFlags::new(0x0101_0000);
 
-/// The init segment: `ftyp` and `moov`. Tracks are numbered from 1, in this order.
-pub(crate) fn init(tracks: &[(TrackKind, &Track)]) -> Option<Vec<u8>> {
+/// The init segment: `ftyp` and `moov`. Each track has its number.
+pub(crate) fn init(tracks: &[(u32, TrackKind, &Track)]) -> Option<Vec<u8>> {
+    tracks.first()?;
     let mut muxer = Fmp4SegmentMuxer::new().ok()?;
     let samples = tracks
         .iter()
         .zip(0..)
-        .map(|((kind, track), data_offset)| Sample {
+        .map(|((_, kind, track), data_offset)| Sample {
             track_kind: *kind,
             sample_entry: Some(track.entry.clone()),
             keyframe: true,
@@ -51,7 +54,22 @@ pub(crate) fn init(tracks: &[(TrackKind, &Track)]) -> Option<Vec<u8>> {
     // It learns the tracks from samples, which do not exist.
     let samples: Vec<Sample> = samples.collect();
     muxer.create_media_segment_metadata(&samples).ok()?;
-    muxer.init_segment_bytes().ok()
+    let mut init = muxer.init_segment_bytes().ok()?;
+    let (_, at) = FtypBox::decode(&init).ok()?;
+    let (made, _) = MoovBox::decode(&init[at..]).ok()?;
+    let mut moov = made.clone();
+    let extensions = &mut moov.mvex_box.as_mut()?.trex_boxes;
+    for ((trak, trex), (number, _, track)) in moov.trak_boxes.iter_mut().zip(extensions).zip(tracks)
+    {
+        (trak.tkhd_box.track_id, trex.track_id) = (*number, *number);
+        track.present(&mut trak.tkhd_box);
+        moov.mvhd_box.next_track_id = number + 1;
+    }
+    if moov != made {
+        init.truncate(at);
+        init.extend(moov.encode_to_vec().ok()?);
+    }
+    Some(init)
 }
 
 /// `moof`, and the header of `mdat`. The frames follow in the order of the runs.

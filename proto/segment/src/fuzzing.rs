@@ -47,12 +47,18 @@ pub fn run(mut input: &[u8]) -> usize {
         let Ok(Some(frame)) = flv::frame(kind, MediaTime(time), payload) else {
             continue;
         };
-        let cut = cutter.note(&frame, START + time);
-        for frame in cut.map(|cut| cut.frame(frame.time)).iter().chain([&frame]) {
+        for frame in cutter.note(&frame, START + time).iter().chain([&frame]) {
             packager.push(at, frame);
             at.seq += 1;
         }
     }
+    let listed = files(&packager);
+    packager.end();
+    listed.max(files(&packager))
+}
+
+/// Asks for every file that playlists name, and counts them.
+fn files(packager: &Packager) -> usize {
     let _ = packager.multivariant("a=b");
     let mut files = 0;
     for latency in [Latency::Usual, Latency::Low] {

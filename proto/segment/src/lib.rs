@@ -1,4 +1,4 @@
-//! HLS: where segments begin, what is in them, and playlists.
+//! HLS: the timeline of a publish, where segments begin, what is in them, and playlists.
 //!
 //! ```text
 //!  publisher's edge                     any other edge
@@ -11,10 +11,12 @@
 //!
 //! What frames do not say is how many segments there were before. So the publisher's edge numbers the segments: a
 //! [`Cutter`] decides at which frames they begin, and a [`Cut`] travels before each of these, as a frame of its own.
+//! These stamps also carry the [`timeline`].
 //! A [`Packager`] writes the frames as fragmented MP4.
 
 #![forbid(unsafe_code)]
 
+mod cue;
 mod cut;
 mod cutter;
 pub mod film;
@@ -30,13 +32,17 @@ mod picture;
 mod playlist;
 mod recorded;
 mod request;
+mod segment;
+mod stamp;
+pub mod timeline;
 mod track;
+mod tracks;
 
-pub use cut::Cut;
+pub use cut::{Cut, Layout};
 pub use cutter::Cutter;
 pub use packager::{File, Packager, Problem};
-pub use part::Whole;
 pub use picture::picture;
 pub use playlist::{Latency, suffix};
+pub use recorded::Whole;
 pub use request::{Refusal, Request, Response};
 pub use track::{Presentation, is_carried};

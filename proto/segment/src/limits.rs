@@ -7,12 +7,19 @@ pub const TARGET_MS: u64 = 2_000;
 /// A key frame may be this much early: encoders round.
 pub const EARLY_MS: u64 = TARGET_MS / 10;
 
-/// Milliseconds of a part, at least. A player asks twice for each.
+/// Milliseconds of a part, as a rule. A player asks twice for each.
 pub const PART_MS: u64 = 500;
 
-/// Milliseconds of a part, at most: it ends at a picture. Players are told this number, which must not change, and most
-/// parts must have 85 % of it (RFC 8216bis, 4.4.4.9).
+/// Milliseconds of a part, at most. Players are told this number, which must not change.
 pub const PART_MAX_MS: u64 = 550;
+
+/// All parts but the last one of a segment have 85 % of that (RFC 8216bis, 4.4.4.9).
+pub const PART_MIN_MS: u64 = (PART_MAX_MS * 85).div_ceil(100);
+
+/// Bytes of a cue point or a text that HLS carries, and of all those in one segment.
+pub const CUE_BYTES_MAX: usize = 64 << 10;
+/// See [`CUE_BYTES_MAX`].
+pub const CUES_BYTES_MAX: usize = 1 << 20;
 
 /// Milliseconds of finished segments in a playlist, at least: players may begin three segments behind, and lose their
 /// connection for a while.
@@ -31,9 +38,42 @@ pub const REACH_MS: u32 = 16_000;
 /// Bytes of media that one stream keeps. 24 s of 20 Mbit/s are 60 MB.
 pub const BYTES_MAX: usize = 64 << 20;
 
-/// If a stream has had no picture for this long, its sound begins segments.
-pub const AUDIO_ONLY_MS: u64 = 3_000;
+/// The greatest target duration: x264 puts 250 frames between key frames unless it is told otherwise.
+pub const FIRST_TARGET_MS: u64 = 10_000;
 
-/// If the times of two frames in a row differ by this much, the clock was set, or media is missing. Encoders mix sound and
-/// pictures more closely.
+/// The part of a gap that the next segment takes over. For a longer gap there are segments without frames.
+pub const CARRY_MS: u64 = 1_000;
+
+/// A recording segment waits this long for a key frame before it may begin elsewhere. The publisher's edge must keep a
+/// whole recording segment for the next origin.
+pub const MINOR_MS: u64 = 10_000;
+
+/// How long the first playlist waits for a track that a configuration or the metadata has announced. A request waits 10 s.
+pub const ANNOUNCED_WAIT_MS: u64 = 6_000;
+
+/// The same for a missing track of a publish without metadata.
+pub const UNANNOUNCED_WAIT_MS: u64 = 3_000;
+
+/// A track has ended when the other one has gone on alone for this long.
+pub const ENDED_MS: u64 = 15_000;
+
+/// Frames this far apart have a pause between them.
+pub const PAUSE_MS: u64 = 1_000;
+
+/// A step back of this size is jitter, or the order of B-frames. A greater one is a jump.
+pub const JITTER_MS: u64 = 250;
+
+/// If video and audio both step forward by this much, the encoder's clock has jumped.
 pub const LEAP_MS: u64 = 3_000;
+
+/// Tracks that are further apart than this do not have the same clock.
+pub const APART_MS: u64 = 10_000;
+
+/// The longest gap in a single flowing track of a file: a microphone that sends no silence, or a still screen.
+pub const GAP_MS: u64 = 15_000;
+
+/// The same for a track whose frames are a second or more apart: slides.
+pub const SPARSE_GAP_MS: u64 = 60_000;
+
+/// The longest gap that the clock of the publisher's edge has witnessed. Each 2 s of it are a segment.
+pub const WITNESSED_GAP_MS: u64 = 600_000;

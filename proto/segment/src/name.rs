@@ -4,7 +4,7 @@ use std::fmt;
 
 use model::Epoch;
 
-/// `EPOCH-NUMBER[.PART][-LAST].m4s`. A name determines the frames in its file.
+/// `EPOCH-NUMBER[.PART][-LAST][r].m4s`. A name determines the frames in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) epoch: Epoch,
@@ -13,11 +13,16 @@ pub(crate) struct Name {
     pub(crate) part: Option<usize>,
     /// The number of the last frame, if the file ends there because the edge received no more.
     pub(crate) last: Option<u64>,
+    /// Release e8653ef3 makes other bytes of these frames.
+    pub(crate) is_revised: bool,
 }
 
 impl Name {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (epoch, rest) = text.strip_suffix(".m4s")?.split_once('-')?;
+        let (rest, is_revised) = rest
+            .strip_suffix('r')
+            .map_or((rest, false), |it| (it, true));
         let (rest, last) = match rest.split_once('-') {
             Some((rest, last)) => (rest, Some(last.parse().ok()?)),
             None => (rest, None),
@@ -31,6 +36,7 @@ impl Name {
             number: number.parse().ok()?,
             part,
             last,
+            is_revised,
         })
     }
 }
@@ -44,6 +50,6 @@ impl fmt::Display for Name {
         if let Some(last) = self.last {
             write!(f, "-{last}")?;
         }
-        f.write_str(".m4s")
+        f.write_str(if self.is_revised { "r.m4s" } else { ".m4s" })
     }
 }

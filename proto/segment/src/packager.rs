@@ -1,17 +1,18 @@
 //! Segments of a stream, made of its frames.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
-use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Slot};
+use model::{Class, FourCc, Frame, MediaTime, Position};
 
 use crate::cut::{Cut, target};
 use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN, WINDOW_MS};
 use crate::name::Name;
-use crate::part::{Draft, Part, Tracks};
-use crate::track::Track;
+use crate::segment::{Beginning, End, Open, Purpose, Segment};
+use crate::timeline::Reader;
 
 /// Packs a stream into segments and parts. See the [crate's documentation](crate).
 #[derive(Debug, Default)]
@@ -22,8 +23,9 @@ pub struct Packager {
     configs: Configs,
     /// Those that apply to this frame, if it follows a gap.
     primed: Option<(Position, Configs)>,
-    /// The next frame begins this segment.
-    cut: Option<Cut>,
+    timeline: Reader,
+    /// The time of the last frame.
+    newest: MediaTime,
     open: Option<Open>,
     /// Finished ones, in order and without gaps.
     segments: VecDeque<Segment>,
@@ -33,6 +35,8 @@ pub struct Packager {
     problem: Option<Problem>,
     /// There is no playlist before the frame before this one has come.
     behind: Option<Position>,
+    /// Viewers no longer wait for a publisher.
+    pub(crate) has_ended: bool,
 }
 
 /// Why a stream has no segments.
@@ -40,38 +44,8 @@ pub struct Packager {
 pub enum Problem {
     /// MP4 has no place for its codecs.
     Codec(FourCc),
-    /// It has frames, and none was stamped: the publisher's edge runs an earlier release, or there are no key frames.
+    /// It has frames, and none was stamped: the publisher's edge runs an earlier release.
     NoCuts,
-}
-
-/// A segment.
-#[derive(Clone, Debug)]
-pub(crate) struct Segment {
-    pub(crate) epoch: Epoch,
-    pub(crate) cut: Cut,
-    pub(crate) tracks: Arc<Tracks>,
-    pub(crate) parts: Vec<Part>,
-    truncated: Option<Truncated>,
-}
-
-/// The end of a segment whose publish was over before the next boundary. Another edge may have received more frames, or
-/// fewer, so the names of the segment and of its last part include the last frame.
-#[derive(Clone, Copy, Debug)]
-struct Truncated {
-    /// The index of the part that was being made.
-    part: usize,
-    /// The number of the last frame.
-    last: u64,
-}
-
-#[derive(Debug)]
-struct Open {
-    segment: Segment,
-    /// The time of the last frame.
-    newest: MediaTime,
-    /// The number of the last frame.
-    last: u64,
-    draft: Draft,
 }
 
 /// A file of a stream.
@@ -87,33 +61,6 @@ pub enum File {
 
 /// Frames without a cut, after which there is none to come.
 const FRAMES_WITHOUT_CUT: u64 = 1_000;
-
-impl Segment {
-    pub(crate) fn duration_ms(&self) -> u64 {
-        self.parts.iter().map(|part| part.duration_ms).sum()
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.parts.iter().map(|part| part.bytes).sum()
-    }
-
-    pub(crate) fn pictures(&self) -> usize {
-        self.parts.iter().map(|part| part.pictures).sum()
-    }
-
-    /// The name of the whole segment, or of a part.
-    pub(crate) fn name(&self, part: Option<usize>) -> Name {
-        let truncated = self
-            .truncated
-            .filter(|truncated| part.is_none_or(|part| part == truncated.part));
-        Name {
-            epoch: self.epoch,
-            number: self.cut.number,
-            part,
-            last: truncated.map(|truncated| truncated.last),
-        }
-    }
-}
 
 impl Packager {
     /// Takes a configuration that is in force before the first frame.
@@ -157,7 +104,7 @@ impl Packager {
                     true => self.open = None,
                     false => self.truncate(),
                 }
-                self.cut = None;
+                self.timeline = Reader::default();
                 self.configs = primed.unwrap_or_default();
             }
             None => self.configs = primed.unwrap_or_else(|| self.configs.clone()),
@@ -169,11 +116,25 @@ impl Packager {
         if self.behind.is_some_and(|behind| self.next >= Some(behind)) {
             self.stop_waiting();
         }
+        self.has_ended = false;
+        self.prime(frame);
+        let time = self.timeline.place(frame);
+        let placed = match time == frame.time {
+            true => Cow::Borrowed(frame),
+            false => Cow::Owned(Frame {
+                time,
+                ..frame.clone()
+            }),
+        };
         match frame.class {
-            Class::Config | Class::Clear => self.prime(frame),
-            Class::Cut => self.cut = Cut::read(&frame.payload),
-            Class::Key | Class::Delta | Class::Audio => self.pack(at, frame),
-            Class::Data => {}
+            Class::Cut => self.stamp(at, frame, time),
+            Class::Key | Class::Delta | Class::Audio => self.pack(at, &placed, frame.time),
+            Class::Config | Class::Data => {
+                if let Some(open) = &mut self.open {
+                    open.push_data(at.seq, &placed);
+                }
+            }
+            Class::Clear => {}
         }
     }
 
@@ -192,21 +153,19 @@ impl Packager {
         }
     }
 
-    /// No more frames are expected: the last segment ends with the frames that it has.
+    /// No more frames are expected: the last segment ends with the frames that it has, and playlists end.
     pub fn end(&mut self) {
         self.stop_waiting();
         self.truncate();
-    }
-
-    /// The first segment.
-    pub(crate) fn into_first(mut self) -> Option<Segment> {
-        self.segments.pop_front()
+        self.has_ended = true;
+        self.parts += 1;
     }
 
     /// Why there are no segments, if there will be none.
     #[must_use]
     pub fn problem(&self) -> Option<Problem> {
-        if self.open.is_some() || !self.segments.is_empty() {
+        let open = self.open.as_ref();
+        if open.is_some_and(|it| it.segment.tracks.is_some()) || !self.segments.is_empty() {
             return None;
         }
         let frames = self.next.map_or(0, |next| next.seq);
@@ -219,14 +178,15 @@ impl Packager {
     #[must_use]
     pub fn has(&self, number: u64, part: Option<u64>) -> bool {
         let part = part.unwrap_or(u64::MAX);
-        if let Some(last) = self.segments.back()
+        let (finished, open) = self.listed();
+        if let Some(last) = finished.last()
             && (last.cut.number > number
                 || last.cut.number == number
                     && (part == u64::MAX || part < last.parts.len() as u64))
         {
             return true;
         }
-        let Some(Open { segment: open, .. }) = &self.open else {
+        let Some(open) = open else {
             return false;
         };
         let parts = open.parts.len() as u64;
@@ -264,8 +224,10 @@ impl Packager {
         let open = self.open.as_ref().map(|open| &open.segment);
         let mut all = self.segments.iter().chain(open);
         if name.starts_with("init-") {
-            let tracks = all.find(|it| it.tracks.name == name);
-            return tracks.map_or(File::Unknown, |it| File::Here(vec![it.tracks.init.clone()]));
+            let tracks = all
+                .filter_map(|it| it.tracks.as_ref())
+                .find(|it| it.name == name);
+            return tracks.map_or(File::Unknown, |it| File::Here(vec![it.init.clone()]));
         }
         let Some(name) = Name::parse(name) else {
             return File::Unknown;
@@ -297,132 +259,142 @@ impl Packager {
 
     /// The finished segments of a playlist, oldest first, and the one that is being made.
     pub(crate) fn listed(&self) -> (impl Iterator<Item = &Segment>, Option<&Segment>) {
+        let (end, open) = self.final_ones();
         let (mut count, mut duration) = (0, 0);
         let mut longest = self.longest_ms();
-        for segment in self.segments.iter().rev() {
+        for segment in self.segments.range(..end).rev() {
             if count >= SEGMENTS_MIN && duration >= window_ms(longest) {
                 break;
             }
             count += 1;
             duration += segment.duration_ms();
-            longest = longest.max(segment.duration_ms());
+            longest = longest
+                .max(segment.duration_ms())
+                .max(segment.cut.longest_ms);
         }
-        let finished = self.segments.iter().skip(self.segments.len() - count);
-        (finished, self.open.as_ref().map(|open| &open.segment))
+        (self.segments.range(end - count..end), open)
+    }
+
+    /// How many finished segments a playlist may name, and the open one if it may. What is listed must not change, and
+    /// at the beginning of a publish a track may still be added, and the target duration may grow.
+    fn final_ones(&self) -> (usize, Option<&Segment>) {
+        let Some(Open { segment: open, .. }) = &self.open else {
+            return (self.segments.len(), None);
+        };
+        let earlier = self.segments.len() - self.unsettled(open);
+        let is_final = open
+            .tracks
+            .as_ref()
+            .is_some_and(|tracks| open.cut.is_settled() || tracks.has_both() && earlier > 0);
+        match is_final {
+            true => (self.segments.len(), Some(open)),
+            false => (earlier, None),
+        }
+    }
+
+    /// How many segments right before the open one may lack one of its tracks.
+    fn unsettled(&self, open: &Segment) -> usize {
+        let before = self.segments.iter().rev();
+        before
+            .take_while(|it| it.epoch == open.epoch && !it.cut.is_settled())
+            .count()
     }
 
     /// The longest segment of this publish.
-    fn longest_ms(&self) -> u64 {
+    pub(crate) fn longest_ms(&self) -> u64 {
         let open = self.open.as_ref().map(|open| &open.segment);
         open.or(self.segments.back())
             .map_or(0, |newest| newest.cut.longest_ms)
     }
 
-    fn pack(&mut self, at: Position, frame: &Frame) {
-        if let Some(cut) = self.cut.take() {
-            self.close(Some(frame.time));
-            self.begin(at, cut, frame);
-        }
+    fn stamp(&mut self, at: Position, frame: &Frame, time: MediaTime) {
+        let Some(cut) = Cut::read(&frame.payload) else {
+            if let Some((open, ids)) = self.open.as_mut().zip(self.timeline.ids()) {
+                open.set_ids(ids);
+            }
+            return;
+        };
+        let follows = (self.newest.0..self.newest.0 + LEAP_MS).contains(&time.0);
+        let shown_until = cut.layout.map(|layout| layout.shown_until);
+        let shown_until = shown_until.or(follows.then_some(time));
+        self.close(
+            shown_until.map_or(End::LastFrame, |shown_until| End::Boundary {
+                time,
+                shown_until,
+                published: frame.time,
+            }),
+        );
+        let is_before = |it: &&Segment| (it.epoch, it.cut.number + 1) == (at.epoch, cut.number);
+        let beginning = Beginning {
+            epoch: at.epoch,
+            at: (at.seq, time),
+            cut,
+            configs: self.configs.frames(),
+            before: self.segments.back().filter(is_before),
+        };
+        self.open = Some(Open::new(&beginning, Purpose::Live));
+        self.handle_tracks();
+        self.parts += 1;
+    }
+
+    fn pack(&mut self, at: Position, frame: &Frame, published: MediaTime) {
         let Some(open) = &mut self.open else {
             return;
         };
-        if !open.segment.tracks.has(frame) {
-            return;
+        if open.has_leapt(frame) {
+            return self.close(End::LastFrame);
         }
-        if open.newest.0.abs_diff(frame.time.0) >= LEAP_MS {
-            // What follows has its place after the next cut.
-            return self.close(None);
+        let state = |it: &Segment| (it.parts.len(), it.tracks.as_ref().map(Arc::as_ptr));
+        let before = state(&open.segment);
+        open.push(at.seq, frame, published, self.configs.frames());
+        if open.leads(frame) {
+            self.newest = frame.time;
         }
-        (open.newest, open.last) = (frame.time, at.seq);
-        if open.draft.ends_before(frame) {
-            let tracks = open.segment.tracks.clone();
-            let next = Draft::new(tracks, at.seq);
-            let done = std::mem::replace(&mut open.draft, next);
-            open.segment.parts.extend(done.finish(Some(frame.time)));
+        if open.segment.tracks.is_none() {
+            self.problem.get_or_insert(Problem::Codec(frame.codec));
+        }
+        if state(&open.segment) != before {
+            self.handle_tracks();
             self.parts += 1;
         }
-        open.draft.push(frame);
     }
 
-    fn begin(&mut self, at: Position, cut: Cut, frame: &Frame) {
-        let (video, audio) = (
-            self.track(Kind::Video, frame),
-            self.track(Kind::Audio, frame),
-        );
-        let Some(tracks) = Tracks::new(video, audio) else {
-            self.problem = Some(Problem::Codec(frame.codec));
+    /// The open segment may have got its tracks.
+    fn handle_tracks(&mut self) {
+        let Some(Open { segment: open, .. }) = &self.open else {
             return;
         };
-        // Most segments have the tracks of the one before.
-        let before = self.segments.back().map(|last| &last.tracks);
-        let tracks = match before.filter(|before| before.name == tracks.name) {
-            Some(before) => before.clone(),
-            None => Arc::new(tracks),
-        };
+        let Some(later) = &open.tracks else { return };
         let number = self.segments.back().map(|last| last.cut.number);
-        if number.is_some_and(|last| last + 1 != cut.number) {
+        if number.is_some_and(|last| last + 1 != open.cut.number) {
             // Numbers in a playlist have no gaps.
             self.segments.clear();
         }
-        self.open = Some(Open {
-            segment: Segment {
-                epoch: at.epoch,
-                cut,
-                tracks: tracks.clone(),
-                parts: Vec::new(),
-                truncated: None,
-            },
-            newest: frame.time,
-            last: at.seq,
-            draft: Draft::new(tracks, at.seq),
-        });
-    }
-
-    /// The first track of a kind that MP4 can have. `first` is the first frame of the segment.
-    fn track(&self, kind: Kind, first: &Frame) -> Option<(Slot, Track)> {
-        let content = |frame: &Frame| flv::content(kind, &frame.payload).map(|it| it.data);
-        let sample = if first.kind == kind {
-            content(first)
-        } else {
-            None
-        };
-        let sample = sample.unwrap_or_default();
-        let configs = self.configs.frames().iter();
-        let mut configs: Vec<&Frame> = configs.filter(|config| config.kind == kind).collect();
-        configs.sort_by_key(|config| config.slot);
-        configs.into_iter().find_map(|config| {
-            let data = content(config)?;
-            let track = match kind {
-                Kind::Video => Track::video(config.codec, &data, &sample),
-                Kind::Audio => Track::audio(config.codec, &data, &sample),
-                Kind::Data => None,
-            };
-            Some((config.slot, track?))
-        })
+        // The first segments of a publish get the tracks that began after them: players take the tracks from the first
+        // init segment that they get.
+        let count = self.unsettled(open);
+        for segment in self.segments.iter_mut().rev().take(count) {
+            if let Some(joined) = segment.tracks.as_ref().and_then(|it| it.joined(later)) {
+                segment.tracks = Some(Arc::new(joined));
+            }
+        }
     }
 
     /// Ends the segment that is being made at a point that does not follow from the frames.
     fn truncate(&mut self) {
         if let Some(open) = &mut self.open {
-            let (part, last) = (open.segment.parts.len(), open.last);
-            open.segment.truncated = Some(Truncated { part, last });
+            open.truncate();
         }
-        self.close(None);
+        self.close(End::LastFrame);
     }
 
     /// Ends the segment that is being made.
-    fn close(&mut self, next: Option<MediaTime>) {
-        let Some(Open {
-            mut segment, draft, ..
-        }) = self.open.take()
-        else {
+    fn close(&mut self, end: End) {
+        let Some(open) = self.open.take() else {
             return;
         };
-        segment.parts.extend(draft.finish(next));
+        self.segments.extend(open.close(end));
         self.parts += 1;
-        if !segment.parts.is_empty() {
-            self.segments.push_back(segment);
-        }
         self.evict();
     }
 

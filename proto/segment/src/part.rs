@@ -1,77 +1,10 @@
-//! Parts: some frames of a segment, which players can load before it is complete.
-
-use std::sync::Arc;
+//! Parts: some frames of a segment, which players can download before it is complete.
 
 use bytes::Bytes;
-use model::{Class, Frame, Kind, MediaTime, Slot};
-use sha2::{Digest as _, Sha256};
-use shiguredo_mp4::TrackKind;
 
 use crate::fragment::{self, Run, RunFrame};
-use crate::limits::{LEAP_MS, PART_MAX_MS, PART_MS};
+use crate::timeline::{Both, Medium};
 use crate::track::Track;
-
-/// A part of a recording as a segment of HLS.
-#[derive(Clone, Debug)]
-pub struct Whole {
-    /// The init segment.
-    pub init: Bytes,
-    /// The media, in pieces that share the memory of the frames.
-    pub media: Vec<Bytes>,
-}
-
-/// The tracks of a segment, and their init segment.
-#[derive(Debug)]
-pub(crate) struct Tracks {
-    pub(crate) video: Option<(Slot, Track)>,
-    pub(crate) audio: Option<(Slot, Track)>,
-    /// The init segment.
-    pub(crate) init: Bytes,
-    /// Its name, which depends only on its bytes.
-    pub(crate) name: String,
-}
-
-impl Tracks {
-    /// `None` if there is no track that MP4 can have.
-    pub(crate) fn new(video: Option<(Slot, Track)>, audio: Option<(Slot, Track)>) -> Option<Self> {
-        let of =
-            |kind, track: &Option<(Slot, Track)>| track.as_ref().map(|(_, it)| (kind, it.clone()));
-        let tracks = [of(TrackKind::Video, &video), of(TrackKind::Audio, &audio)];
-        let tracks: Vec<_> = tracks.into_iter().flatten().collect();
-        let tracks: Vec<_> = tracks.iter().map(|(kind, track)| (*kind, track)).collect();
-        if tracks.is_empty() {
-            return None;
-        }
-        let init = fragment::init(&tracks)?;
-        let hash = Sha256::digest(&init);
-        let hash: String = hash
-            .iter()
-            .take(6)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        Some(Self {
-            video,
-            audio,
-            init: init.into(),
-            name: format!("init-{hash}.mp4"),
-        })
-    }
-
-    /// Whether a frame is of one of the tracks.
-    pub(crate) fn has(&self, frame: &Frame) -> bool {
-        let track = match frame.kind {
-            Kind::Video => &self.video,
-            Kind::Audio => &self.audio,
-            Kind::Data => return false,
-        };
-        track.as_ref().is_some_and(|(slot, _)| *slot == frame.slot)
-    }
-
-    /// Whether the segment is divided at this frame: at pictures, if there are any.
-    fn leads(&self, frame: &Frame) -> bool {
-        self.has(frame) && (frame.kind == Kind::Video || self.video.is_none())
-    }
-}
 
 /// A finished part.
 #[derive(Clone, Debug)]
@@ -79,118 +12,89 @@ pub(crate) struct Part {
     pub(crate) duration_ms: u64,
     /// Whether decoders can begin with it.
     pub(crate) is_independent: bool,
-    pub(crate) pictures: usize,
-    /// `moof`, `mdat` and the frames, which share the memory of the stream.
+    pub(crate) video_frames: usize,
+    /// `emsg`, `moof`, `mdat` and the frames, which share the memory of the stream.
     pub(crate) data: Vec<Bytes>,
     pub(crate) bytes: usize,
+    /// Audio frames overlapped, and were shortened.
+    pub(crate) is_squeezed: bool,
 }
 
-/// A part that goes on.
-#[derive(Debug)]
+/// The content of a part that goes on.
+#[derive(Debug, Default)]
 pub(crate) struct Draft {
-    tracks: Arc<Tracks>,
     /// The number of its first frame in the publish.
-    number: u64,
-    /// The first frame that leads, and the newest.
-    lead: Option<(MediaTime, MediaTime)>,
-    video: Vec<Taken>,
-    audio: Vec<Taken>,
+    pub(crate) number: u64,
+    pub(crate) samples: Both<Vec<Sample>>,
+    /// `emsg` boxes.
+    pub(crate) cues: Vec<u8>,
 }
 
 #[derive(Debug)]
-struct Taken {
-    time: MediaTime,
-    composition: i32,
-    is_key: bool,
-    data: Bytes,
+pub(crate) struct Sample {
+    pub(crate) time: u64,
+    pub(crate) composition: i32,
+    pub(crate) is_key: bool,
+    pub(crate) data: Bytes,
 }
 
 impl Draft {
-    pub(crate) const fn new(tracks: Arc<Tracks>, number: u64) -> Self {
+    pub(crate) fn new(number: u64) -> Self {
         Self {
-            tracks,
             number,
-            lead: None,
-            video: Vec::new(),
-            audio: Vec::new(),
+            ..Self::default()
         }
     }
 
-    /// Whether a new part begins with this frame.
-    pub(crate) fn ends_before(&self, frame: &Frame) -> bool {
-        let Some((began, newest)) = self.lead.filter(|_| self.tracks.leads(frame)) else {
-            return false;
-        };
-        let passed = frame.time.0.saturating_sub(began.0);
-        // The next picture probably comes after the same pause.
-        let pause = frame.time.0.saturating_sub(newest.0);
-        passed >= PART_MS || passed + pause > PART_MAX_MS
-    }
-
-    /// Adds a frame of one of the tracks.
-    pub(crate) fn push(&mut self, frame: &Frame) {
-        let Some(content) = flv::content(frame.kind, &frame.payload) else {
-            return;
-        };
-        if self.tracks.leads(frame) {
-            let (began, _) = self.lead.unwrap_or((frame.time, frame.time));
-            self.lead = Some((began, frame.time));
-        }
-        let taken = Taken {
-            time: frame.time,
-            composition: content.composition_ms,
-            is_key: frame.class != Class::Delta,
-            data: content.data,
-        };
-        match frame.kind {
-            Kind::Video => self.video.push(taken),
-            Kind::Audio => self.audio.push(taken),
-            Kind::Data => {}
+    /// Takes out all video and the first `ms` of audio.
+    pub(crate) fn take_first(&mut self, ms: u64) -> Self {
+        let audio = &mut self.samples[Medium::Audio];
+        let end = audio.first().map_or(0, |first| first.time + ms);
+        let count = audio.iter().take_while(|it| it.time < end).count();
+        let audio = audio.drain(..count).collect();
+        let video = std::mem::take(&mut self.samples[Medium::Video]);
+        Self {
+            number: self.number,
+            samples: Both([video, audio]),
+            cues: std::mem::take(&mut self.cues),
         }
     }
 
-    /// Ends the part before the frame at this time; at the end of a publish there is none.
-    pub(crate) fn finish(self, next: Option<MediaTime>) -> Option<Part> {
-        let (began, newest) = self.lead?;
-        let frames = match self.tracks.video {
-            Some(_) => self.video.len(),
-            None => self.audio.len(),
-        };
-        let pauses = frames.saturating_sub(1).max(1) as u64;
-        let usual = newest.0.saturating_sub(began.0) / pauses;
-        // After a step in time the next frame does not say how long the last one is.
-        let next = next.filter(|next| (newest.0..newest.0 + LEAP_MS).contains(&next.0));
-        let end = next.map_or(newest.0 + usual.max(1), |next| next.0);
-        let is_independent = self.video.first().is_none_or(|first| first.is_key);
-        let pictures = self.video.len();
-        let mut runs = Vec::new();
-        if !self.video.is_empty() {
-            runs.push(video(&self.video, end));
+    /// Packs the part. Its last video frame is shown until `shown_until`.
+    pub(crate) fn finish(
+        self,
+        (duration_ms, shown_until): (u64, u64),
+        numbers: Both<u32>,
+        audio_track: Option<&Track>,
+    ) -> Option<Part> {
+        let Both([video, audio]) = self.samples;
+        let (mut runs, mut is_squeezed) = (Vec::new(), false);
+        if !video.is_empty() {
+            runs.push(video_run(&video, shown_until, numbers[Medium::Video]));
         }
-        if let Some((_, track)) = self
-            .tracks
-            .audio
-            .as_ref()
-            .filter(|_| !self.audio.is_empty())
-        {
-            let number = 1 + u32::from(self.tracks.video.is_some());
-            runs.push(audio(&self.audio, track, number));
+        if let Some(track) = audio_track.filter(|_| !audio.is_empty()) {
+            let run;
+            (run, is_squeezed) = audio_run(&audio, track, numbers[Medium::Audio]);
+            runs.push(run);
         }
         let number = u32::try_from(self.number & 0xffff_ffff).unwrap_or_default();
-        let header = fragment::header(number.wrapping_add(1), &runs)?;
-        let frames = self.video.into_iter().chain(self.audio);
-        let data = join(header, frames.map(|taken| taken.data));
+        let mut header = self.cues;
+        header.extend(fragment::header(number.wrapping_add(1), &runs)?);
+        let is_independent = video.first().is_none_or(|first| first.is_key);
+        let video_frames = video.len();
+        let data = join(header, video.into_iter().chain(audio).map(|it| it.data));
         Some(Part {
-            duration_ms: end - began.0.min(end),
+            duration_ms,
             is_independent,
-            pictures,
+            video_frames,
             bytes: data.iter().map(Bytes::len).sum(),
             data,
+            is_squeezed,
         })
     }
 }
 
-/// Frames from this size on stay where they are. Smaller ones are copied together: sending more pieces to each player would
+/// Frames from this size on stay where they are. Smaller ones are copied together: sending more slices to each player would
 /// cost more.
 const COPIED_MAX: usize = 2048;
 
@@ -212,48 +116,58 @@ fn join(header: Vec<u8>, frames: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
     joined
 }
 
-/// A picture lasts until the next one.
-fn video(taken: &[Taken], end: u64) -> Run {
-    let nexts = taken.iter().skip(1).map(|next| next.time.0).chain([end]);
-    let frames = taken.iter().zip(nexts).map(|(taken, next)| RunFrame {
-        len: taken.data.len(),
-        duration: u32::try_from(next.saturating_sub(taken.time.0)).unwrap_or_default(),
-        composition: taken.composition,
-        is_key: taken.is_key,
+/// A video frame lasts until the next one.
+fn video_run(samples: &[Sample], end: u64, track: u32) -> Run {
+    let nexts = samples.iter().skip(1).map(|next| next.time).chain([end]);
+    let frames = samples.iter().zip(nexts).map(|(sample, next)| RunFrame {
+        len: sample.data.len(),
+        duration: u32::try_from(next.saturating_sub(sample.time)).unwrap_or_default(),
+        composition: sample.composition,
+        is_key: sample.is_key,
     });
     Run {
-        track: 1,
-        time: taken.first().map_or(0, |first| first.time.0),
+        track,
+        time: samples.first().map_or(0, |first| first.time),
         frames: frames.collect(),
     }
 }
 
-/// An audio frame has its own length, unless the next one is missing: times in milliseconds are too coarse.
-fn audio(taken: &[Taken], track: &Track, number: u32) -> Run {
+/// An audio frame has its own length, because times in milliseconds are too coarse, and some encoders stamp frames in
+/// bursts. It is longer if the next one is missing, and shorter if the frames stay ahead of their times to the end of the
+/// part. Returns whether one is shorter.
+fn audio_run(samples: &[Sample], track: &Track, number: u32) -> (Run, bool) {
     let rate = u64::from(track.timescale.get());
-    let samples = |time: MediaTime| (time.0 * rate + 500) / 1000;
-    let mut frames = Vec::with_capacity(taken.len());
-    let first = taken.first().map_or(0, |first| samples(first.time));
-    let mut at = first;
-    for (index, frame) in taken.iter().enumerate() {
-        let length = u64::from(track.length(&frame.data));
-        let next = taken.get(index + 1).map(|next| samples(next.time));
-        let gap = next.and_then(|next| next.checked_sub(at + length));
-        let duration = match gap {
-            Some(gap) if gap > length => length + gap,
-            Some(_) | None => length,
-        };
-        at += duration;
+    let units = |sample: &Sample| sample.time.saturating_mul(rate).saturating_add(500) / 1_000;
+    let time = samples.first().map_or(0, units);
+    // Where each frame begins, and its length.
+    let mut places: Vec<(u64, u64)> = Vec::with_capacity(samples.len());
+    for sample in samples {
+        let due = places.last().map_or(time, |(at, length)| at + length);
+        let tolerance = places.last().map_or(0, |(_, length)| *length);
+        let at = Some(units(sample)).filter(|at| *at > due + tolerance);
+        places.push((at.unwrap_or(due), track.length(&sample.data).into()));
+    }
+    let (mut lasting, mut next, mut is_squeezed) = (u64::MAX, None, false);
+    let mut frames = Vec::with_capacity(samples.len());
+    for (sample, (mut at, length)) in samples.iter().zip(places).rev() {
+        lasting = lasting.min(at.saturating_sub(units(sample)));
+        if lasting > length / 2 {
+            (at, is_squeezed) = (at - lasting, true);
+        }
+        let duration = next.map_or(length, |next: u64| next.saturating_sub(at).max(1));
+        next = Some(next.map_or(at, |next| next.saturating_sub(duration)));
         frames.push(RunFrame {
-            len: frame.data.len(),
+            len: sample.data.len(),
             duration: u32::try_from(duration).unwrap_or_default(),
             composition: 0,
             is_key: true,
         });
     }
-    Run {
+    frames.reverse();
+    let run = Run {
         track: number,
-        time: first,
+        time,
         frames,
-    }
+    };
+    (run, is_squeezed)
 }

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use crate::Packager;
 use crate::cut::target;
 use crate::limits::PART_MAX_MS;
-use crate::packager::Segment;
+use crate::segment::Segment;
+use crate::timeline::Medium;
 
 /// Which players a media playlist is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,10 +28,9 @@ impl Packager {
         self.newest()?;
         let (finished, open) = self.listed();
         let all: Vec<&Segment> = finished.chain(open).collect();
-        let newest = all.last()?;
-        let tracks = [&newest.tracks.video, &newest.tracks.audio];
-        let tracks = tracks.iter().filter_map(|track| track.as_ref());
-        let codecs: Vec<&str> = tracks.map(|(_, track)| track.codec.as_str()).collect();
+        let tracks = &all.last()?.tracks.as_ref()?.each;
+        let codecs = tracks.0.iter().flatten().map(|track| track.codec.as_str());
+        let codecs: Vec<&str> = codecs.collect();
         let bits = |segment: &&Segment| {
             let duration = segment.duration_ms().max(1);
             segment.bytes() as u64 * 8_000 / duration
@@ -48,12 +48,12 @@ impl Packager {
             "#EXT-X-STREAM-INF:BANDWIDTH={peak},AVERAGE-BANDWIDTH={average},CODECS=\"{}\"",
             codecs.join(",")
         );
-        if let Some((_, track)) = &newest.tracks.video
+        if let Some(track) = &tracks[Medium::Video]
             && let Some((width, height)) = track.size
         {
             let _ = write!(text, ",RESOLUTION={width}x{height}");
-            let pictures: usize = all.iter().map(|it| it.pictures()).sum();
-            let rate = pictures as u64 * 1_000_000 / duration.max(1);
+            let frames: usize = all.iter().map(|it| it.video_frames()).sum();
+            let rate = frames as u64 * 1_000_000 / duration.max(1);
             let _ = write!(text, ",FRAME-RATE={}", seconds(rate));
         }
         let _ = writeln!(text, "\nlow.m3u8{suffix}");
@@ -68,20 +68,20 @@ impl Packager {
         let (finished, open) = self.listed();
         let mut finished: Vec<&Segment> = finished.collect();
         let first = finished.first().copied()?;
+        let mut longest = open.map_or(0, |open| open.cut.longest_ms);
         let mut open = open.filter(|_| latency == Latency::Low);
         let is_growing = open.is_some();
-        if latency == Latency::Low && !is_growing && finished.len() > 1 {
+        if latency == Latency::Low && !is_growing && !self.has_ended && finished.len() > 1 {
             // The publisher has left. A playlist with parts must not end with a finished segment: players would expect
             // that the next one belongs to the same publish.
             open = finished.pop();
         }
-        let newest = open.or(finished.last().copied())?;
-        let longest = finished
-            .iter()
-            .map(|it| it.duration_ms())
-            .max()
-            .unwrap_or_default();
-        let target = target(longest.max(newest.cut.longest_ms));
+        for segment in finished.iter().copied().chain(open) {
+            longest = longest
+                .max(segment.duration_ms())
+                .max(segment.cut.longest_ms);
+        }
+        let target = target(longest);
         let mut text = String::from("#EXTM3U\n");
         let version = if latency == Latency::Low { 9 } else { 6 };
         let _ = writeln!(
@@ -89,19 +89,11 @@ impl Packager {
             "#EXT-X-VERSION:{version}\n#EXT-X-TARGETDURATION:{target}"
         );
         if latency == Latency::Low {
-            let parts = finished
-                .iter()
-                .copied()
-                .chain(open)
-                .flat_map(|it| &it.parts);
-            let part = parts.map(|part| part.duration_ms).max().unwrap_or_default();
-            // Only if pictures come at irregular times.
-            let part = part.max(PART_MAX_MS);
             let _ = writeln!(
                 text,
                 "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK={}\n#EXT-X-PART-INF:PART-TARGET={}",
-                seconds(3 * part),
-                seconds(part),
+                seconds(3 * PART_MAX_MS),
+                seconds(PART_MAX_MS),
             );
         }
         let _ = writeln!(
@@ -119,6 +111,9 @@ impl Packager {
                 parts(&mut text, segment, suffix);
             }
             left = left.saturating_sub(segment.duration_ms());
+            if segment.is_gap() {
+                text.push_str("#EXT-X-GAP\n");
+            }
             let duration = seconds(segment.duration_ms());
             let _ = writeln!(text, "#EXTINF:{duration},\n{}{suffix}", segment.name(None));
             before = Some(segment);
@@ -131,6 +126,9 @@ impl Packager {
                 let _ = writeln!(text, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"{hint}{suffix}\"");
             }
         }
+        if self.has_ended {
+            text.push_str("#EXT-X-ENDLIST\n");
+        }
         Some(text)
     }
 }
@@ -140,8 +138,9 @@ fn begin(text: &mut String, segment: &Segment, before: Option<&Segment>, suffix:
     if before.is_some_and(|before| before.cut.discontinuity != segment.cut.discontinuity) {
         text.push_str("#EXT-X-DISCONTINUITY\n");
     }
-    if before.is_none_or(|before| before.tracks.name != segment.tracks.name) {
-        let _ = writeln!(text, "#EXT-X-MAP:URI=\"{}{suffix}\"", segment.tracks.name);
+    let known = before.and_then(|before| Some(&before.tracks.as_ref()?.name));
+    if let Some(tracks) = segment.tracks.as_ref().filter(|it| Some(&it.name) != known) {
+        let _ = writeln!(text, "#EXT-X-MAP:URI=\"{}{suffix}\"", tracks.name);
     }
     let _ = writeln!(
         text,
@@ -157,7 +156,9 @@ fn parts(text: &mut String, segment: &Segment, suffix: &str) {
             text,
             "#EXT-X-PART:DURATION={duration},URI=\"{name}{suffix}\""
         );
-        text.push_str(if part.is_independent {
+        text.push_str(if segment.is_gap() {
+            ",GAP=YES\n"
+        } else if part.is_independent {
             ",INDEPENDENT=YES\n"
         } else {
             "\n"

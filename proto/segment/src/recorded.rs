@@ -1,61 +1,104 @@
-//! A recording segment as one segment of HLS.
+//! A recording segment as one segment of HLS. Its frames have the times of the timeline already.
 
 mod fragment;
 
-use model::{Class, Epoch, Frame, Position};
+use bytes::Bytes;
+use media::{Configs, Limits};
+use model::{Class, Epoch, Frame, Kind, MediaTime};
 
 use crate::cut::Cut;
-use crate::packager::{Packager, Segment};
-use crate::part::Whole;
+use crate::segment::{Beginning, End, Open, Purpose, Segment};
+use crate::track::is_carried;
 
-/// Packs frames into one segment. `None` if MP4 has no place for their codecs.
+/// A recording segment as a segment of HLS.
+#[derive(Clone, Debug)]
+pub struct Whole {
+    /// The init segment.
+    pub init: Bytes,
+    /// The media, in slices that share the memory of the frames.
+    pub media: Vec<Bytes>,
+    /// Release e8653ef3 makes other bytes of these frames.
+    pub is_revised: bool,
+}
+
+/// Packs frames into one segment that lasts until `end`. A stamp among `in_force`, or before the frames, names the tracks.
+/// `None` if MP4 has no place for the codecs.
 #[must_use]
-pub fn whole<'a>(in_force: &[Frame], frames: impl IntoIterator<Item = &'a Frame>) -> Option<Whole> {
-    let segment = pack(in_force, frames)?;
+pub fn whole<'a>(
+    in_force: &[Frame],
+    frames: impl IntoIterator<Item = &'a Frame>,
+    end: Option<MediaTime>,
+) -> Option<Whole> {
+    let segment = pack(in_force, frames, end)?;
     let media = segment.parts.into_iter().flat_map(|part| part.data);
     Some(Whole {
-        init: segment.tracks.init.clone(),
+        init: segment.tracks?.init.clone(),
         media: media.collect(),
+        is_revised: segment.revised_from.is_some(),
     })
 }
 
-/// The same with a single `moof`: in files with an index, some players see only one at each place.
+/// The same with a single `moof` and no timed metadata: in files with an index, some players see only one at each place.
 #[must_use]
 pub fn fragment<'a>(
     in_force: &[Frame],
     frames: impl IntoIterator<Item = &'a Frame>,
 ) -> Option<Whole> {
-    let segment = pack(in_force, frames)?;
+    let frames = frames.into_iter();
+    let frames = frames.filter(|it| it.kind != Kind::Data || it.class == Class::Cut);
+    let segment = pack(in_force, frames, None)?;
     Some(Whole {
-        init: segment.tracks.init.clone(),
+        init: segment.tracks?.init.clone(),
         media: fragment::join(segment.parts)?,
+        is_revised: segment.revised_from.is_some(),
     })
 }
 
-fn pack<'a>(in_force: &[Frame], frames: impl IntoIterator<Item = &'a Frame>) -> Option<Segment> {
-    let mut packager = Packager::default();
+fn pack<'a>(
+    in_force: &[Frame],
+    frames: impl IntoIterator<Item = &'a Frame>,
+    end: Option<MediaTime>,
+) -> Option<Segment> {
+    let frames: Vec<&Frame> = frames.into_iter().collect();
+    let stamps = in_force.iter().chain(frames.iter().copied());
+    let cuts = stamps.filter(|it| it.is_boundary());
+    let cut = cuts.filter_map(|it| Cut::read(&it.payload)).last();
+    let mut configs = Configs::new();
+    let mut open: Option<Open> = None;
     for config in in_force {
-        packager.prime(config);
+        configs.note(config, &Limits::DEFAULT);
     }
-    let mut frames = frames
-        .into_iter()
-        .filter(|it| it.class != Class::Cut)
-        .peekable();
-    let cut = Cut {
-        number: 1,
-        discontinuity: 0,
-        wall_ms: 0,
-        longest_ms: 0,
+    let has = |kind| {
+        frames
+            .iter()
+            .any(|it| it.kind == kind && is_carried(it.codec))
     };
-    let first = cut.frame(frames.peek()?.time);
-    let at = |seq| Position {
-        epoch: Epoch(1),
-        seq,
-    };
-    packager.push(at(0), &first);
-    for (frame, seq) in frames.zip(1..) {
-        packager.push(at(seq), frame);
+    let frames_at = frames.iter().filter(|it| it.class != Class::Cut).zip(1..);
+    for (frame, seq) in frames_at {
+        configs.note(frame, &Limits::DEFAULT);
+        let configs = configs.frames();
+        match frame.class {
+            Class::Key | Class::Delta | Class::Audio => {
+                let open = open.get_or_insert_with(|| {
+                    let beginning = Beginning {
+                        epoch: Epoch(1),
+                        at: (seq, frame.time),
+                        cut: cut.unwrap_or_else(|| Cut::of_frames(configs, has(Kind::Video))),
+                        configs,
+                        before: None,
+                    };
+                    Open::new(&beginning, Purpose::Recorded)
+                });
+                if open.has_leapt(frame) {
+                    break;
+                }
+                open.push(seq, frame, frame.time, configs);
+            }
+            Class::Config | Class::Data => open.iter_mut().for_each(|it| it.push_data(seq, frame)),
+            Class::Clear | Class::Cut => {}
+        }
     }
-    packager.end();
-    packager.into_first()
+    let mut open = open?;
+    open.keep_described();
+    open.close(end.map_or(End::LastFrame, End::Pause))
 }

@@ -2,12 +2,13 @@
 //!
 //! 1. [`Packager::request`] reads a request.
 //! 2. Call [`Packager::respond`] at once and whenever [`Packager::parts`] changes, until it has a response.
-//! 3. After a timeout, [`Packager::respond_late`] has the response.
+//! 3. After a timeout, [`Packager::refuse_late`] has the reason.
 
 use std::fmt;
 
 use bytes::Bytes;
 
+use crate::cut::target;
 use crate::limits::AHEAD_MAX;
 use crate::{File, Latency, Packager, Problem};
 
@@ -42,6 +43,8 @@ pub enum Refusal {
     NoSuchFile,
     /// The stream has no publisher.
     NotPublished,
+    /// The stream is published, but the playlist or its awaited part has not come in time.
+    Late,
     /// The stream cannot be packed.
     Problem(Problem),
 }
@@ -58,6 +61,7 @@ impl Packager {
             "low.m3u8" => {
                 let awaited = awaited(query).map_err(Refusal::Invalid)?;
                 if let (Some((number, _)), Some(newest)) = (awaited, self.newest())
+                    && !self.has_ended
                     && number > newest + AHEAD_MAX
                 {
                     return Err(Refusal::Invalid("this segment is too far in the future"));
@@ -74,7 +78,11 @@ impl Packager {
         let playlist = match request {
             Request::Multivariant => self.multivariant(suffix),
             Request::Playlist => self.playlist(Latency::Usual, suffix),
-            Request::LowLatency(Some((number, part))) if !self.has(number, part) => None,
+            Request::LowLatency(Some((number, part)))
+                if !self.has_ended && !self.has(number, part) =>
+            {
+                None
+            }
             Request::LowLatency(_) => self.playlist(Latency::Low, suffix),
             Request::Media(name) => {
                 return match self.file(name) {
@@ -88,22 +96,23 @@ impl Packager {
         playlist.map(|text| Ok(Response::Playlist(text)))
     }
 
-    /// The response to a request that has waited too long.
-    ///
-    /// # Errors
-    /// Why the file is missing.
-    pub fn respond_late(&self, request: Request<'_>, suffix: &str) -> Result<Response, Refusal> {
-        let found = match request {
-            // While the publisher is away, players get the last playlist: an error would end them.
-            Request::LowLatency(_) => self.respond(Request::LowLatency(None), suffix),
-            Request::Media(_) => self.newest().map(|_| Err(Refusal::NoSuchFile)),
-            Request::Multivariant | Request::Playlist => None,
-        };
-        found.unwrap_or_else(|| {
-            Err(self
-                .problem()
-                .map_or(Refusal::NotPublished, Refusal::Problem))
-        })
+    /// How long a request should wait, at least: three target durations (RFC 8216bis, 6.2.5.2).
+    #[must_use]
+    pub fn timeout_ms(&self) -> u64 {
+        3_000 * target(self.longest_ms())
+    }
+
+    /// Why a request that has waited too long fails.
+    #[must_use]
+    pub fn refuse_late(&self, request: Request<'_>) -> Refusal {
+        match (request, self.problem(), self.newest()) {
+            (_, Some(problem), _) => Refusal::Problem(problem),
+            (_, None, None) => Refusal::NotPublished,
+            (Request::Media(_), None, Some(_)) => Refusal::NoSuchFile,
+            (Request::LowLatency(_) | Request::Multivariant | Request::Playlist, None, Some(_)) => {
+                Refusal::Late
+            }
+        }
     }
 }
 
@@ -127,11 +136,12 @@ impl fmt::Display for Refusal {
             Self::Invalid(why) => f.write_str(why),
             Self::NoSuchFile => f.write_str("there is no such segment"),
             Self::NotPublished => f.write_str("the stream is not published"),
+            Self::Late => f.write_str("the publisher has not sent this segment yet: try again"),
             Self::Problem(Problem::Codec(codec)) => {
                 write!(f, "HLS cannot carry {codec}: play the stream as .flv")
             }
             Self::Problem(Problem::NoCuts) => f.write_str(
-                "the stream has no key frames, or its publisher's edge runs an earlier release",
+                "the stream has no segments: its publisher's edge runs an earlier release",
             ),
         }
     }

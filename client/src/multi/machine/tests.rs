@@ -445,7 +445,7 @@ fn a_server_that_requests_a_reconnect_is_left_once_another_is_connected() {
     let mut lab = Lab::running(2);
     lab.lose(1);
     lab.leave(0);
-    assert_eq!(lab.hung_up, []);
+    assert!(lab.hung_up.is_empty());
     let ticket = lab.set("a", "x");
     lab.up(1);
     assert_eq!(lab.hung_up, [0]);
@@ -466,7 +466,7 @@ fn a_server_that_requests_a_reconnect_is_kept_during_the_setup() {
     lab.up(0);
     lab.up(1);
     lab.leave(0);
-    assert_eq!(lab.hung_up, []);
+    assert!(lab.hung_up.is_empty());
     lab.up(2);
     assert!(lab.reported.contains(&Notice::Setup { complete: true }));
     assert_eq!(lab.hung_up, [0]);

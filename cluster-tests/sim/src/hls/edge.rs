@@ -228,13 +228,14 @@ impl World {
         let true_ms = START_MS + self.now.as_millis() as u64;
         let wall_ms = true_ms.saturating_add_signed(self.edges[ingest.edge].skew_ms);
         for frame in ingest.encoder.frames(self.now) {
-            if let Some(cut) = ingest.cutter.note(&frame, wall_ms) {
-                if let Some((last, _)) = ingest.last_cut.replace((cut, self.now))
+            for stamp in ingest.cutter.note(&frame, wall_ms) {
+                if let Some(cut) = Cut::read(&stamp.payload)
+                    && let Some((last, _)) = ingest.last_cut.replace((cut, self.now))
                     && (cut.number <= last.number || cut.wall_ms <= last.wall_ms)
                 {
                     return Err(format!("{cut:?} follows {last:?} in {:?}", ingest.epoch));
                 }
-                ingest.publisher.push(cut.frame(frame.time), 0);
+                ingest.publisher.push(stamp, 0);
             }
             ingest.publisher.push(frame, 0);
         }

@@ -89,7 +89,7 @@ fn a_running_publish_begins_a_new_recording_after_a_deletion() {
         for _ in 0..2 {
             catalog.delete(Some(Epoch(9)), 0..0, NOW + 13_000);
         }
-        assert_eq!(played(&catalog, &[&live[..2]]), []);
+        assert!(played(&catalog, &[&live[..2]]).is_empty());
         record(&mut catalog, &live[1..]);
         assert_eq!(played(&catalog, &[&live]), [9]);
         assert_eq!(catalog.garbage(live.clone()), live[..2]);
@@ -137,7 +137,7 @@ fn sessions_of_a_lost_log_stay_in_place_when_the_new_log_reaches_their_epochs() 
     );
     catalog.delete(None, 0..0, NOW + 800_000);
     catalog.bound = Epoch(100);
-    assert_eq!(played(&catalog, &[&old, &new, &same_epoch]), []);
+    assert!(played(&catalog, &[&old, &new, &same_epoch]).is_empty());
 }
 
 #[test]

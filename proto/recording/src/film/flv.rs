@@ -4,7 +4,8 @@ use ::flv::file::{Piece as Part, Repairer, Tag};
 use ::flv::frame;
 use bytes::BytesMut;
 use media::limits::FRAME_PAYLOAD_MAX;
-use model::{Class, Kind, MediaTime};
+use model::{Class, Epoch, Kind, Unwrapper};
+use segment::{Cut, Cutter, timeline};
 
 use super::{Editor, Film, Form, Sample, Shot, Unplayable};
 use crate::writer::length;
@@ -17,6 +18,10 @@ pub struct Scan {
     /// Bytes that were read.
     read: u64,
     editor: Editor,
+    /// The file has the timeline and the segments that it would have as a publish.
+    clock: Unwrapper,
+    cutter: Cutter,
+    timeline: timeline::Reader,
 }
 
 const KINDS: [Kind; 3] = [Kind::Audio, Kind::Video, Kind::Data];
@@ -30,7 +35,12 @@ impl Default for Scan {
             heads: [Vec::new(), Vec::new()],
             has_composition: false,
         }));
+        let mut cutter = Cutter::default();
+        cutter.begin(Epoch(1), None);
         Self {
+            clock: Unwrapper::default(),
+            cutter,
+            timeline: timeline::Reader::default(),
             reader: Repairer::new(),
             input: BytesMut::new(),
             read: 0,
@@ -64,16 +74,22 @@ impl Scan {
         let (Some(kind), Ok(bytes)) = (tag.kind(), u32::try_from(len)) else {
             return Ok(());
         };
-        let time = MediaTime(tag.time.into());
+        let time = self.clock.unwrap(tag.time);
         let frame = frame(kind, time, tag.payload).ok().flatten();
         let Some(frame) = frame.filter(|_| len <= FRAME_PAYLOAD_MAX) else {
             return Ok(());
         };
+        for stamp in self.cutter.note_stored(&frame, 0) {
+            self.timeline.place(&stamp);
+            Cut::read(&stamp.payload)
+                .into_iter()
+                .for_each(|it| self.editor.handle_cut(it));
+        }
         let form = KINDS.iter().position(|it| *it == kind);
         let sample = Sample {
             at,
             len: bytes,
-            time: tag.time,
+            time: self.timeline.place(&frame).wire(),
             composition: 0,
             form: u8::try_from(form.unwrap_or_default()).unwrap_or_default(),
         };

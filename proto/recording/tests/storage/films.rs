@@ -150,7 +150,7 @@ fn recorded(seconds: u64) -> (Timeline, Vec<Content>) {
             } else {
                 0x27
             };
-            let head = [first, 1, 0, 0, 0, 0, 0, 0, 4];
+            let head = [first, 1, 0, 0, 0, 0, 0, 0, 5, 0x41];
             let payload = [&head[..], &pictures.to_be_bytes()].concat();
             made.extend(importer.push(tag(9, picture, &payload)));
             pictures += 1;

@@ -51,8 +51,7 @@ fn publish(epoch: u64, pictures: u64, gop: u64) -> Vec<Sequenced> {
     }
     let mut sent = Vec::new();
     for frame in frames {
-        let cut = cutter.note(&frame, NOW + epoch * 1_000_000 + frame.time.0);
-        sent.extend(cut.map(|cut| cut.frame(frame.time)));
+        sent.extend(cutter.note(&frame, NOW + epoch * 1_000_000 + frame.time.0));
         sent.push(frame);
     }
     let epoch = Epoch(epoch);
@@ -116,7 +115,7 @@ fn long_segments_are_pieces_of_their_own_and_streams_without_key_frames_are_cut_
     assert_eq!(record(&[], &publish(7, 1_000, 250)).len(), 4);
     let lengths = record(&[], &publish(7, 2_000, 10_000));
     let lengths: Vec<u64> = lengths.iter().map(|it| it.piece.duration_ms).collect();
-    assert_eq!(lengths, [30_000, 30_000, 20_000]);
+    assert_eq!(lengths, [&[10_480; 7][..], &[6_640]].concat());
 }
 
 /// Plays until `until`, or to the end. Returns the times of pictures with their numbers, and when they were sent.

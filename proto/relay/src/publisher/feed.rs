@@ -305,7 +305,7 @@ impl<U: Uplink> Feed<U> {
     /// Whether a new epoch waits, and may begin with this frame.
     pub(super) fn is_boundary(&self, frame: &Frame) -> bool {
         self.successor.as_ref().is_some_and(|successor| {
-            frame.class == Class::Cut || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
+            frame.is_boundary() || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
         })
     }
 

@@ -58,7 +58,7 @@ fn a_segment_that_is_cut_short_has_a_name_of_its_own() {
     let last = sent.len() - 1;
     let name = format!("1-1766000002-{last}.m4s");
     assert!(
-        list.ends_with(&format!("#EXTINF:1.200,\n{name}\n")),
+        list.ends_with(&format!("#EXTINF:1.200,\n{name}\n#EXT-X-ENDLIST\n")),
         "{list}"
     );
     assert!(matches!(waiting.file(&name), File::Soon));

@@ -62,7 +62,8 @@ pub(crate) fn publish(
             0,
             0,
             0,
-            1,
+            2,
+            0x41,
             u8::try_from(picture % 251).unwrap(),
         ];
         frames.push(frame(
@@ -86,9 +87,7 @@ pub(crate) fn publish(
     let mut sent = Vec::new();
     for frame in frames {
         let now = NOW + (epoch - 1) * 1_000_000 + frame.time.0;
-        if let Some(cut) = cutter.note(&frame, now) {
-            sent.push(cut.frame(frame.time));
-        }
+        sent.extend(cutter.note(&frame, now));
         sent.push(frame);
     }
     let at = |seq| Position {
@@ -208,7 +207,10 @@ fn the_last_segment_is_finished_when_the_next_publish_begins() {
     let away = packager.playlist(Latency::Low, "").unwrap();
     let last = sent.len() - 1;
     let part = format!("URI=\"1-1766000005.0-{last}.m4s\",INDEPENDENT=YES\n");
-    assert!(away.ends_with(&part), "{away}");
+    assert!(
+        away.contains(&part) && away.ends_with("#EXT-X-ENDLIST\n"),
+        "{away}"
+    );
     for (at, frame) in publish(&mut cutter, 2, 2, 50) {
         packager.push(at, &frame);
     }
@@ -229,7 +231,7 @@ fn numbers_and_old_segments_survive_the_next_publish() {
     let names: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let numbers: Vec<u64> = names
         .iter()
-        .map(|name| name.split(['-', '.']).nth(1).unwrap().parse().unwrap())
+        .map(|name| name.split(['-', '.', 'r']).nth(1).unwrap().parse().unwrap())
         .collect();
     assert!(
         numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]),
@@ -266,7 +268,7 @@ proptest! {
     #[test]
     fn damaged_frames_do_no_harm(payloads in proptest::collection::vec(any::<Vec<u8>>(), 1..40)) {
         let mut packager = Packager::default();
-        let cut = Cut { number: 5, discontinuity: 0, wall_ms: NOW, longest_ms: 2_000 };
+        let cut = Cut { number: 5, discontinuity: 0, wall_ms: NOW, longest_ms: 2_000, layout: None };
         packager.push(Position { epoch: Epoch(1), seq: 0 }, &frame(Kind::Video, Class::Config, 0, AVC.into()));
         for (payload, seq) in payloads.into_iter().zip(1_u64..) {
             let class = [Class::Cut, Class::Key, Class::Delta, Class::Config][payload.len() % 4];

@@ -153,12 +153,8 @@ impl World<'_> {
         };
         publish.frames += 1;
         let wall_ms = publish.clock_ms + self.now.as_millis() as u64;
-        let cut = publish.cutter.note(&frame, wall_ms);
-        for frame in cut
-            .map(|cut| cut.frame(frame.time))
-            .into_iter()
-            .chain([frame])
-        {
+        let stamps = publish.cutter.note(&frame, wall_ms);
+        for frame in stamps.into_iter().chain([frame]) {
             let publish = self.publish.as_mut().unwrap();
             let at = Position {
                 epoch: publish.epoch,

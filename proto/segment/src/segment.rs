@@ -1,0 +1,455 @@
+//! A segment, and how it is divided into parts.
+
+mod earlier;
+
+use std::sync::Arc;
+
+use model::{Class, Epoch, Frame, MediaTime};
+
+use self::earlier::Earlier;
+use crate::cut::{Cut, Layout};
+use crate::limits::{
+    CUES_BYTES_MAX, EARLY_MS, LEAP_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, TARGET_MS,
+};
+use crate::name::Name;
+use crate::part::{Draft, Part, Sample};
+use crate::timeline::{Both, Medium};
+use crate::track::{self, Track};
+use crate::tracks::Tracks;
+use crate::{cue, timeline};
+
+/// A finished segment, or the finished parts of one.
+#[derive(Clone, Debug)]
+pub(crate) struct Segment {
+    pub(crate) epoch: Epoch,
+    pub(crate) cut: Cut,
+    /// `None` while a track lacks its description.
+    pub(crate) tracks: Option<Arc<Tracks>>,
+    pub(crate) parts: Vec<Part>,
+    truncated: Option<Truncated>,
+    /// From this part on, release e8653ef3 has other bytes.
+    pub(crate) revised_from: Option<usize>,
+}
+
+/// The end of a segment whose publish was over before the next boundary. Another edge may have received more frames, or
+/// fewer, so the names of the segment and of its last parts include the last frame.
+#[derive(Clone, Copy, Debug)]
+struct Truncated {
+    /// The index of the part that was being made.
+    part: usize,
+    /// The number of the last frame.
+    last: u64,
+}
+
+impl Segment {
+    pub(crate) fn duration_ms(&self) -> u64 {
+        self.parts.iter().map(|part| part.duration_ms).sum()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.bytes).sum()
+    }
+
+    pub(crate) fn video_frames(&self) -> usize {
+        self.parts.iter().map(|part| part.video_frames).sum()
+    }
+
+    pub(crate) fn is_gap(&self) -> bool {
+        self.cut.layout.is_some_and(|layout| layout.is_gap)
+    }
+
+    /// The name of the whole segment, or of a part.
+    pub(crate) fn name(&self, part: Option<usize>) -> Name {
+        let is_from = |first: usize| part.is_none_or(|part| part >= first);
+        let truncated = self.truncated.filter(|truncated| is_from(truncated.part));
+        Name {
+            epoch: self.epoch,
+            number: self.cut.number,
+            part,
+            last: truncated.map(|truncated| truncated.last),
+            is_revised: self.revised_from.is_some_and(is_from),
+        }
+    }
+}
+
+/// What a segment is made for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Playlists name its parts, so these must have the announced length.
+    Live,
+    /// It is sent whole.
+    Recorded,
+}
+
+/// Where a segment ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum End {
+    /// Where the next one begins.
+    Boundary {
+        time: MediaTime,
+        /// Until when the last video frame is shown.
+        shown_until: MediaTime,
+        /// The publisher's time of the next frame.
+        published: MediaTime,
+    },
+    /// After its last frame.
+    LastFrame,
+    /// There, or at this time if the last frame is followed by a pause.
+    Pause(MediaTime),
+}
+
+/// The segment that is being made. Its frames have the times of the timeline.
+#[derive(Debug)]
+pub(crate) struct Open {
+    pub(crate) segment: Segment,
+    purpose: Purpose,
+    /// Where the segment begins, and where its draft does.
+    time: u64,
+    began: u64,
+    ids: Both<u8>,
+    numbers: Both<u32>,
+    /// The tracks that it must have.
+    wanted: Both<bool>,
+    described: Both<Option<Track>>,
+    /// The times of the first frame and the newest one of each track.
+    spans: Both<Option<(u64, u64)>>,
+    /// The time of the newest audio frame when the newest video frame came.
+    audio_then: Option<u64>,
+    draft: Draft,
+    cue_bytes: usize,
+    /// The number of the last frame.
+    last: u64,
+    /// `None` before the first frame.
+    earlier: Option<Earlier>,
+}
+
+/// What a segment begins with.
+pub(crate) struct Beginning<'a> {
+    pub(crate) epoch: Epoch,
+    /// The number and the time of its stamp.
+    pub(crate) at: (u64, MediaTime),
+    pub(crate) cut: Cut,
+    pub(crate) configs: &'a [Frame],
+    /// The segment before, if it is of the same publish.
+    pub(crate) before: Option<&'a Segment>,
+}
+
+impl Open {
+    pub(crate) fn new(beginning: &Beginning<'_>, purpose: Purpose) -> Self {
+        let (&Beginning { cut, configs, .. }, (seq, time)) = (beginning, beginning.at);
+        let layout = cut.layout.unwrap_or_else(|| Layout::configured(configs));
+        let known = beginning.before.and_then(|before| {
+            let is_same = before.cut.discontinuity == cut.discontinuity && cut.layout.is_some();
+            Some((before.tracks.clone()?, is_same))
+        });
+        let describe = |medium: Medium| {
+            let known = known.as_ref();
+            let inherited = known.and_then(|(tracks, _)| tracks.each[medium].clone());
+            if inherited.is_some() && known.is_some_and(|(_, is_same)| *is_same) {
+                return inherited;
+            }
+            let id = (medium.kind(), layout.mapping.ids[medium]);
+            Track::of(configs, id, None).or(inherited)
+        };
+        let described = Medium::BOTH.map(|it| layout.has[it].then(|| describe(it)).flatten());
+        let mut this = Self {
+            segment: Segment {
+                epoch: beginning.epoch,
+                cut,
+                // Most segments have the tracks of the one before.
+                tracks: known.map(|(tracks, _)| tracks),
+                parts: Vec::new(),
+                truncated: None,
+                revised_from: None,
+            },
+            purpose,
+            time: time.0,
+            began: time.0,
+            ids: layout.mapping.ids,
+            numbers: Both(if layout.is_audio_first {
+                [2, 1]
+            } else {
+                [1, 2]
+            }),
+            wanted: layout.has,
+            described: Both(described),
+            spans: Both::default(),
+            audio_then: None,
+            draft: Draft::new(seq),
+            cue_bytes: 0,
+            last: seq,
+            earlier: None,
+        };
+        this.renew_tracks();
+        this
+    }
+
+    /// The main tracks have other IDs from now on.
+    pub(crate) const fn set_ids(&mut self, ids: Both<u8>) {
+        self.ids = ids;
+    }
+
+    /// Whether the clock has jumped before this frame. Release e8653ef3 has its next cut after that, at a key frame.
+    pub(crate) fn has_leapt(&self, frame: &Frame) -> bool {
+        let earlier = self.earlier.as_ref();
+        self.segment.cut.layout.is_none() && earlier.is_some_and(|it| it.has_leapt(frame))
+    }
+
+    /// Adds timed metadata.
+    pub(crate) fn push_data(&mut self, seq: u64, frame: &Frame) {
+        if self.cue_bytes < CUES_BYTES_MAX
+            && let Some(emsg) = cue::emsg(frame, u32::try_from(seq & 0xffff_ffff).unwrap_or(0))
+        {
+            self.cue_bytes += emsg.len();
+            self.draft.cues.extend(emsg);
+            self.last = seq;
+            self.revise_if(true);
+        }
+    }
+
+    /// Adds video or audio. `published` is the publisher's time of the frame.
+    pub(crate) fn push(
+        &mut self,
+        seq: u64,
+        frame: &Frame,
+        published: MediaTime,
+        configs: &[Frame],
+    ) {
+        let mut earlier = self.earlier.take().unwrap_or_else(|| {
+            self.draft.number = seq;
+            Earlier::new(configs, frame)
+        });
+        let taken = self.take(frame, configs);
+        let has_it = earlier.has(frame);
+        if has_it || taken.is_some() {
+            self.last = seq;
+        }
+        let is_same = match &taken {
+            Some((medium, content)) => {
+                let track = (self.described[*medium].as_ref(), self.numbers[*medium]);
+                frame.time == published && earlier.packs(frame, content, track)
+            }
+            None => !has_it || flv::content(frame.kind, &frame.payload).is_none(),
+        };
+        let position = taken.as_ref();
+        let position = position.and_then(|(medium, _)| self.position(*medium, frame.time.0));
+        let ends = position.is_some_and(|position| self.ends_before(position));
+        let is_divided = position.is_some_and(|position| self.is_too_long(position));
+        let ended = earlier.ends_before(frame);
+        self.revise_if(ends != ended || is_divided || earlier.has_leapt(frame));
+        // The frame's time is also the end of the part before it.
+        self.revise_if(ends && !is_same);
+        if let Some(position) = position.filter(|_| ends) {
+            self.divide(position, frame.time.0);
+            if self.purpose == Purpose::Recorded || position >= self.began + PART_MIN_MS {
+                let draft = std::mem::replace(&mut self.draft, Draft::new(seq));
+                self.finish(draft, position, frame.time.0);
+            }
+        }
+        self.revise_if(!is_same);
+        earlier.note(frame, ended);
+        self.earlier = Some(earlier);
+        let Some((medium, content)) = taken else {
+            return;
+        };
+        let time = frame.time.0;
+        self.spans[medium] = Some((self.spans[medium].map_or(time, |(first, _)| first), time));
+        if medium == Medium::Video {
+            self.audio_then = self.spans[Medium::Audio].map(|(_, newest)| newest);
+        }
+        self.draft.samples[medium].push(Sample {
+            time,
+            composition: content.composition_ms,
+            is_key: frame.class != Class::Delta,
+            data: content.data,
+        });
+    }
+
+    /// The sample of a frame, if the segment has its track or may get it.
+    fn take(&mut self, frame: &Frame, configs: &[Frame]) -> Option<(Medium, flv::Content)> {
+        let medium = Medium::of(frame.kind).filter(|it| self.ids[*it] == track::id(frame))?;
+        let may_grow = !self.segment.cut.is_settled() || self.purpose == Purpose::Recorded;
+        if !self.wanted[medium] && !may_grow || !timeline::is_media(frame) {
+            return None;
+        }
+        let content = track::sample(frame)?;
+        if self.spans[medium].is_none() || self.described[medium].is_none() {
+            // The bytes of a segment must not depend on what an edge knows of earlier ones.
+            let first = Some(frame).filter(|frame| frame.class != Class::Delta);
+            let known = self.described[medium].clone().filter(|_| first.is_none());
+            let own = known.or_else(|| Track::of(configs, (frame.kind, self.ids[medium]), first));
+            if own.is_some() {
+                (self.wanted[medium], self.described[medium]) = (true, own);
+                self.renew_tracks();
+            }
+        }
+        // Only key frames may describe the track.
+        let is_known = self.segment.cut.layout.is_some() && frame.class == Class::Delta;
+        let is_known = is_known && self.wanted[medium] && track::is_carried(frame.codec);
+        let is_packed = self.described[medium].is_some() || is_known;
+        is_packed.then_some((medium, content))
+    }
+
+    fn renew_tracks(&mut self) {
+        let is_described = |it: Medium| self.described[it].is_some() == self.wanted[it];
+        let known = self.segment.tracks.take();
+        if Medium::BOTH.into_iter().all(is_described) {
+            let known = known.filter(|it| it.each == self.described && it.numbers == self.numbers);
+            let new = || Tracks::new(self.described.clone(), self.numbers).map(Arc::new);
+            self.segment.tracks = known.or_else(new);
+        }
+    }
+
+    /// Gives up the tracks that still lack a description.
+    pub(crate) fn keep_described(&mut self) {
+        self.wanted = Both(self.described.0.each_ref().map(Option::is_some));
+        self.renew_tracks();
+    }
+
+    /// The track at whose frames parts begin.
+    fn lead(&self) -> Medium {
+        match self.wanted[Medium::Video] {
+            true => Medium::Video,
+            false => Medium::Audio,
+        }
+    }
+
+    pub(crate) fn leads(&self, frame: &Frame) -> bool {
+        frame.kind == self.lead().kind()
+    }
+
+    /// How far the segment has come with a frame, if a part may begin there.
+    fn position(&self, medium: Medium, time: u64) -> Option<u64> {
+        let layout = self.segment.cut.layout;
+        let is_beside = self.purpose == Purpose::Live && medium == Medium::Audio;
+        if medium != self.lead() {
+            None
+        } else if is_beside && layout.is_some_and(|layout| layout.is_led_by_video) {
+            // The next boundary is on the clock of video that HLS cannot carry.
+            let passed = time.saturating_sub(self.spans[medium].map_or(time, |(first, _)| first));
+            (passed < TARGET_MS - EARLY_MS).then_some(self.time + passed)
+        } else {
+            Some(time.min(self.latest()))
+        }
+    }
+
+    /// The end of the segment, at the latest.
+    fn latest(&self) -> u64 {
+        match (self.purpose, self.segment.cut.layout) {
+            (Purpose::Live, Some(_)) => self.time + self.segment.cut.limit_ms(),
+            _ => u64::MAX,
+        }
+    }
+
+    fn ends_before(&self, position: u64) -> bool {
+        let samples = &self.draft.samples[self.lead()];
+        let began = match self.purpose {
+            Purpose::Live => self.began,
+            Purpose::Recorded => samples.first().map_or(position, |first| first.time),
+        };
+        let passed = position.saturating_sub(began);
+        // The next frame probably comes after the same pause.
+        let pause = samples
+            .last()
+            .map_or(0, |it| position.saturating_sub(it.time));
+        let is_enough = self.purpose == Purpose::Recorded || passed >= PART_MIN_MS;
+        passed >= PART_MS || is_enough && passed + pause > PART_MAX_MS
+    }
+
+    fn is_too_long(&self, end: u64) -> bool {
+        self.purpose == Purpose::Live && end > self.began + PART_MAX_MS
+    }
+
+    /// Finishes parts of the usual length until the rest up to `end` fits into one. A pause is divided only when it is
+    /// over: browsers drop the video that follows a frame whose duration was too short.
+    fn divide(&mut self, end: u64, shown_until: u64) {
+        while self.is_too_long(end) {
+            self.revise_if(true);
+            let draft = self.draft.take_first(PART_MS);
+            self.finish(draft, self.began + PART_MS, shown_until);
+        }
+    }
+
+    fn finish(&mut self, draft: Draft, end: u64, shown_until: u64) {
+        let end = end.max(self.began + 1);
+        let audio = self.described[Medium::Audio].as_ref();
+        let part = draft.finish((end - self.began, shown_until), self.numbers, audio);
+        self.revise_if(part.as_ref().is_none_or(|part| part.is_squeezed));
+        self.segment.parts.extend(part);
+        self.began = end;
+    }
+
+    fn revise_if(&mut self, differs: bool) {
+        if differs {
+            let part = self.segment.parts.len();
+            self.segment.revised_from.get_or_insert(part);
+        }
+    }
+
+    /// The segment ends at a point that does not follow from the frames.
+    pub(crate) fn truncate(&mut self) {
+        let (part, last) = (self.segment.parts.len(), self.last);
+        self.segment.truncated = Some(Truncated { part, last });
+    }
+
+    /// The finished segment; `None` if players could not use it.
+    pub(crate) fn close(mut self, end: End) -> Option<Segment> {
+        if self.segment.cut.layout.is_none() {
+            self.keep_described();
+        }
+        let (end, shown_until) = match end {
+            End::Boundary {
+                time,
+                shown_until,
+                published,
+            } => {
+                let last = self.draft.samples[Medium::Video].last();
+                let is_same = |last: &Sample| {
+                    shown_until == published
+                        && (last.time..last.time + LEAP_MS).contains(&published.0)
+                };
+                self.revise_if(!last.is_none_or(is_same));
+                (time.0, shown_until.0)
+            }
+            End::LastFrame => self.last_frame_ends(None)?,
+            End::Pause(end) => self.last_frame_ends(Some(end.0))?,
+        };
+        self.revise_if(!self.earlier.as_ref().is_some_and(Earlier::has_part));
+        let end = end.min(self.latest());
+        self.divide(end, shown_until);
+        let draft = std::mem::take(&mut self.draft);
+        self.finish(draft, end, shown_until);
+        Some(self.segment).filter(|segment| segment.tracks.is_some())
+    }
+
+    /// Where the segment ends, and its last video frame, if no frame follows. `None` if it has no frames.
+    fn last_frame_ends(&mut self, paused_until: Option<u64>) -> Option<(u64, u64)> {
+        let lead = self.lead();
+        let samples = &self.draft.samples[lead];
+        let (Some(first), Some(last)) = (samples.first(), samples.last()) else {
+            let (first, newest) = self.spans[lead.other()]?;
+            let end = self.time + newest.saturating_sub(first);
+            return Some((end, end));
+        };
+        let steps = (samples.len() as u64 - 1).max(1);
+        let (last, usual) = (
+            last.time,
+            (last.time.saturating_sub(first.time) / steps).max(1),
+        );
+        let step = self.segment.cut.step_ms().filter(|_| lead == Medium::Video);
+        let end = match paused_until {
+            Some(end) if samples.len() == 1 || end > last + 2 * usual + PART_MS => end,
+            None if samples.len() == 1 => last + step.unwrap_or(usual),
+            Some(_) | None => last + usual,
+        };
+        self.revise_if(end != last + usual);
+        let audio = self.spans[Medium::Audio].filter(|_| lead == Medium::Video);
+        let alone =
+            audio.map(|(first, newest)| newest.saturating_sub(self.audio_then.unwrap_or(first)));
+        let end = alone
+            .filter(|it| *it > PART_MS)
+            .map_or(end, |alone| end.max(last + alone));
+        self.revise_if(end != last + usual);
+        Some((self.position(lead, end).unwrap_or(self.began), end))
+    }
+}

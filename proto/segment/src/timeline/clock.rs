@@ -1,0 +1,166 @@
+//! Tells the gaps of a publish, which keep their length, from the jumps of the encoder's clock, which are closed.
+
+use model::MediaTime;
+
+use super::{Both, Mapping, Medium};
+use crate::limits::{
+    APART_MS, GAP_MS, JITTER_MS, LEAP_MS, PAUSE_MS, SPARSE_GAP_MS, WITNESSED_GAP_MS,
+};
+
+/// Decides the times of the frames of one video track and one audio track.
+///
+/// * A step back of up to [`JITTER_MS`] only holds the track until it has caught up. A longer one is a jump.
+/// * A track that pauses while the other one goes on has a gap.
+/// * If both tracks were flowing, a step of [`LEAP_MS`] is a jump.
+/// * Any other step forward is a gap if as much time has passed at the edge. For a file, and for a publisher that is
+///   faster than real time, it is a gap up to [`GAP_MS`], or [`SPARSE_GAP_MS`] if frames are rare.
+///
+/// After a jump a track goes on where its next frame was due. When the other track jumps, too, it gets the same offset, so
+/// the tracks stay in sync.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Clock {
+    pub(crate) mapping: Mapping,
+    tracks: Both<Option<Progress>>,
+}
+
+/// How far a track has come. All times are on the timeline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// The time of the newest frame.
+    pub(crate) last: u64,
+    /// The same before it was raised to keep the order.
+    stamped: u64,
+    /// The last two distances between frames, the newest first.
+    steps: [Option<u64>; 2],
+    /// How far the other track has advanced since the newest frame.
+    pub(crate) missed: u64,
+    pace: Option<Pace>,
+}
+
+/// Compares a track with the clock of the edge.
+#[derive(Clone, Copy, Debug)]
+struct Pace {
+    /// The most by which a frame was ahead of that clock. Late frames say nothing: the network may have held them.
+    lead: i64,
+    /// The time and the lead of the last frame that was much further ahead than those before.
+    surge: (u64, i64),
+}
+
+/// Milliseconds between two frames until a track has shown them.
+const STEP_MS: u64 = 33;
+
+impl Progress {
+    /// The usual distance between frames. One gap does not change it.
+    pub(crate) fn step(&self) -> Option<u64> {
+        self.steps.into_iter().flatten().min()
+    }
+
+    fn is_dense(&self) -> bool {
+        self.step().is_some_and(|step| step < PAUSE_MS)
+    }
+
+    /// When the next frame is due.
+    fn due(&self) -> u64 {
+        let step = self.step().unwrap_or(STEP_MS);
+        self.last
+            + Some(self.missed)
+                .filter(|it| *it >= PAUSE_MS)
+                .unwrap_or(step)
+    }
+}
+
+impl Clock {
+    pub(crate) fn track(&self, medium: Medium) -> Option<&Progress> {
+        self.tracks[medium].as_ref()
+    }
+
+    /// Closes the jump before a frame, if there is one. Returns whether the mapping has changed.
+    pub(crate) fn adjust(&mut self, medium: Medium, time: MediaTime, now_ms: Option<u64>) -> bool {
+        let (own, other) = (self.tracks[medium], self.tracks[medium.other()]);
+        let Some(due) = own.map(|own| own.due()).or(other.map(|other| other.last)) else {
+            return false;
+        };
+        let (time, due) = (time.0.cast_signed(), due.cast_signed());
+        let before = self.mapping.offsets[medium];
+        let shared = self.mapping.offsets[medium.other()];
+        let distance = |offset: i64| (time + offset).abs_diff(due);
+        let is_shared = other.is_some()
+            && distance(shared) < distance(before)
+            && (own.is_none() || distance(shared) < APART_MS);
+        let offset = if is_shared { shared } else { before };
+        let stamped = time + offset;
+        let is_jump = match (own, u64::try_from(stamped - due)) {
+            (Some(own), Ok(excess)) => !is_gap(&own, other.as_ref(), (stamped, excess), now_ms),
+            (Some(own), Err(_)) => {
+                !is_shared && stamped + JITTER_MS.cast_signed() < own.stamped.cast_signed()
+            }
+            // A track that begins far from the other one has a clock of its own.
+            (None, _) => {
+                let slack = other.and_then(|other| other.step()).unwrap_or_default();
+                distance(offset) >= APART_MS + slack
+            }
+        };
+        self.mapping.offsets[medium] = if is_jump { due - time } else { offset };
+        self.mapping.offsets[medium] != before
+    }
+
+    /// The time of a frame, after [`Self::adjust`].
+    pub(crate) fn place(&mut self, medium: Medium, time: MediaTime, now_ms: Option<u64>) -> u64 {
+        let stamped = time.0.saturating_add_signed(self.mapping.offsets[medium]);
+        let last = self.mapping.place(medium, time);
+        let before = self.tracks[medium];
+        let step = before.map(|before| last - before.last);
+        if let Some(other) = &mut self.tracks[medium.other()] {
+            other.missed += step.unwrap_or_default();
+        }
+        let pace = now_ms.map(|now| {
+            let lead = last.cast_signed() - now.cast_signed();
+            let known = before.and_then(|before| before.pace);
+            let surge = known.map(|known| known.surge);
+            let surge = surge.filter(|(_, then)| lead - then < PAUSE_MS.cast_signed());
+            Pace {
+                lead: known.map_or(lead, |known| known.lead.max(lead)),
+                surge: surge.unwrap_or((last, lead)),
+            }
+        });
+        self.tracks[medium] = Some(Progress {
+            last,
+            stamped,
+            steps: [step, before.and_then(|before| before.steps[0])],
+            missed: 0,
+            pace,
+        });
+        last
+    }
+}
+
+/// Whether time has really passed before a frame that is `excess` later than it was due.
+fn is_gap(
+    own: &Progress,
+    other: Option<&Progress>,
+    (stamped, excess): (i64, u64),
+    now_ms: Option<u64>,
+) -> bool {
+    let other = other.filter(|other| other.missed < other.step().unwrap_or_default() + APART_MS);
+    if excess <= PAUSE_MS + other.and_then(Progress::step).unwrap_or_default() {
+        return true;
+    }
+    let is_other_flowing = other.is_some_and(|it| it.is_dense() && it.missed < LEAP_MS);
+    if is_other_flowing && excess >= LEAP_MS {
+        return false;
+    }
+    if let Some((pace, now)) = own.pace.zip(now_ms) {
+        let early = stamped - now.cast_signed() - pace.lead;
+        if early <= (excess / 2).cast_signed() {
+            return excess <= WITNESSED_GAP_MS;
+        }
+        if own.last - pace.surge.0 >= LEAP_MS {
+            // The publisher sends in real time, and this frame is too early.
+            return false;
+        }
+    }
+    match own.is_dense() {
+        true => excess <= GAP_MS,
+        false => excess <= SPARSE_GAP_MS,
+    }
+}
