@@ -6,6 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use flv::Tracks;
 use media::{Backlog, Read, View};
 use model::{Frame, MediaTime, StreamKey};
 use relay::limits::SOUND_WAIT;
@@ -36,6 +37,7 @@ pub(crate) struct Reader {
     feed: Arc<Feed>,
     changed: watch::Receiver<()>,
     view: View,
+    tracks: Tracks,
     /// What was read and not taken.
     found: VecDeque<Found>,
     /// It has read everything since the stream changed.
@@ -188,10 +190,18 @@ impl Reader {
             changed: feed.shared.changed.subscribe(),
             feed,
             view,
+            tracks: Tracks::All,
             found: VecDeque::new(),
             is_current: false,
             ends,
         }
+    }
+
+    /// Reads these tracks, instead of all.
+    #[must_use]
+    pub(crate) const fn with_tracks(mut self, tracks: Tracks) -> Self {
+        self.tracks = tracks;
+        self
     }
 
     /// Waits until there is a frame to read. Cancel safe.
@@ -263,6 +273,7 @@ impl Reader {
             self.is_current = true;
             return;
         };
+        self.view.select_tracks(self.tracks, backlog);
         while self.found.len() < FOUND_MAX {
             if let Some((run, after)) = read_run(&self.view, backlog, bursts) {
                 self.view = after;
@@ -272,12 +283,12 @@ impl Reader {
             }
             let next = match self.view.read(backlog) {
                 Read::InForce { frame, time, .. } => Next::Frame {
-                    frame: frame.clone(),
+                    frame: self.view.present(frame).into_owned(),
                     time,
                 },
                 // A run has it.
                 Read::Frame(item) => Next::Frame {
-                    frame: item.frame.clone(),
+                    frame: self.view.present(&item.frame).into_owned(),
                     time: item.frame.time,
                 },
                 Read::Skipped { .. } => Next::Skipped,
@@ -308,7 +319,7 @@ fn read_run(view: &View, backlog: &Backlog, bursts: &mut Vec<Burst>) -> Option<(
         && let Read::Frame(item) = reader.read(backlog)
     {
         bytes += item.frame.payload.len();
-        frames.push(item.frame.clone());
+        frames.push(view.present(&item.frame).into_owned());
         after = reader.clone();
     }
     if frames.is_empty() {

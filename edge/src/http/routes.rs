@@ -122,7 +122,8 @@ impl Streams {
             let why = "too many clients receive streams over HTTP";
             return Ok(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
         };
-        let mut reader = self.web.readers.join(&grant);
+        let tracks = flv::Tracks::of_query(sender.query());
+        let mut reader = self.web.readers.join(&grant).with_tracks(tracks);
         let begun = guest.unless_ended(tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()));
         if begun
             .await

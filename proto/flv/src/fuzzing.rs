@@ -2,10 +2,10 @@
 //! corpus.
 
 use bytes::{Bytes, BytesMut};
-use model::{Class, Kind, MediaTime};
+use model::{Class, Frame, Kind, MediaTime};
 
-use crate::Error;
 use crate::file::{Piece, Reader, Repairer, Tag, Writer};
+use crate::{Error, Tracks};
 
 /// Takes the input as a message of each kind and as a file, and checks what must hold for
 /// any bytes.
@@ -32,6 +32,7 @@ pub fn run(input: &[u8]) {
             kind == Kind::Data || frame.payload == payload,
             "{frame:?} was cut"
         );
+        check_first_track(&frame);
     }
 
     let (mut reader, mut file) = (Reader::new(), BytesMut::from(input));
@@ -65,6 +66,16 @@ pub fn run(input: &[u8]) {
         }
     }
     assert!(end <= input.len() as u64, "more was read than there is");
+}
+
+fn check_first_track(frame: &Frame) {
+    let selected = Tracks::First.select(frame);
+    assert_eq!(selected.is_some(), Tracks::First.has(frame), "{frame:?}");
+    if let Some(selected) = selected {
+        assert!(!crate::is_multitrack(&selected), "{frame:?} stays wrapped");
+        assert!(selected.payload.len() <= frame.payload.len(), "{frame:?}");
+        assert!(crate::is_multitrack(frame) || *selected == *frame);
+    }
 }
 
 fn repaired(file: &[u8], step: usize) -> Result<Vec<Piece>, Error> {

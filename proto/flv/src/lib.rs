@@ -3,7 +3,8 @@
 //! Media enters the system through [`frame`]: it takes a message's body, looks at its first
 //! bytes once, and gives a [`model::Frame`] with the verdict that everything behind it goes
 //! by. Nothing here decodes pictures or reads a codec's configuration; the body is never
-//! rewritten, only sliced. [`content`] finds the codec's own data in it.
+//! rewritten, only sliced. [`content`] finds the codec's own data in it. [`Tracks`] makes a new
+//! message of track 0 for players without multitrack.
 //!
 //! ```
 //! # use selvage_flv as flv;
@@ -45,6 +46,7 @@ mod codec;
 mod content;
 mod error;
 mod metadata;
+mod multitrack;
 mod tag;
 mod verdict;
 mod video;
@@ -57,6 +59,7 @@ pub use codec::codec_name;
 pub use content::{Content, content, first_content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
+pub use multitrack::{Tracks, is_multitrack};
 pub use verdict::{Verdict, slot};
 pub use video::classify_video;
 

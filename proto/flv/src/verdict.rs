@@ -53,6 +53,10 @@ impl<'a> Head<'a> {
         Some(())
     }
 
+    pub(crate) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..len)
+    }
+
     pub(crate) fn fourcc(&mut self) -> Option<FourCc> {
         let (code, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
@@ -71,7 +75,7 @@ impl<'a> Head<'a> {
         Some(i32::from_be_bytes([*a, *b, *c, 0]) >> 8)
     }
 
-    fn u24(&mut self) -> Option<usize> {
+    pub(crate) fn u24(&mut self) -> Option<usize> {
         let ([a, b, c], rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(u32::from_be_bytes([0, *a, *b, *c]) as usize)
@@ -186,5 +190,5 @@ impl Fnv {
 
 /// The packet type of an extension before the actual one.
 pub(crate) const MOD_EX: u8 = 7;
-const ONE_TRACK: u8 = 0;
-const MANY_TRACKS_MANY_CODECS: u8 = 2;
+pub(crate) const ONE_TRACK: u8 = 0;
+pub(crate) const MANY_TRACKS_MANY_CODECS: u8 = 2;

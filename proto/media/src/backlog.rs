@@ -43,6 +43,8 @@ pub struct Backlog {
     /// No reader joins until there is another frame.
     concluded: bool,
     video: Video,
+    /// It has had a multitrack message.
+    is_multitrack: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +106,7 @@ impl Backlog {
             ended: None,
             concluded: false,
             video: Video::default(),
+            is_multitrack: false,
         }
     }
 
@@ -127,6 +130,7 @@ impl Backlog {
             ended: self.ended,
             concluded: self.concluded,
             video: self.video.clone(),
+            is_multitrack: self.is_multitrack,
         }
     }
 
@@ -331,6 +335,7 @@ impl Backlog {
             self.primed.clear();
         }
         for frame in std::mem::take(&mut self.primed) {
+            self.is_multitrack |= flv::is_multitrack(&frame);
             self.configs.note(&frame, &self.limits);
         }
         self.base = self.configs.clone();
@@ -358,10 +363,15 @@ impl Backlog {
         self.configs.clear();
     }
 
+    pub(crate) const fn is_multitrack(&self) -> bool {
+        self.is_multitrack
+    }
+
     /// Adds the next frame.
     fn take(&mut self, mut item: Sequenced) {
         let payload = std::mem::take(&mut item.frame.payload);
         item.frame.payload = self.payloads.keep(payload);
+        self.is_multitrack |= flv::is_multitrack(&item.frame);
         self.configs.note(&item.frame, &self.limits);
         let at_ms = self.clock.note(&item.frame);
         if item.frame.kind == Kind::Video {

@@ -1,6 +1,9 @@
 //! A player's view: a cursor, and a selection of the stream.
 
-use model::{Class, Kind, Position, Sequenced, Slot};
+use std::borrow::Cow;
+
+use flv::Tracks;
+use model::{Class, Frame, Kind, Position, Sequenced, Slot};
 
 use crate::backlog::{Backlog, Read};
 use crate::cursor::{Cursor, JoinAt};
@@ -58,12 +61,38 @@ impl View {
             match backlog.read(&mut self.cursor) {
                 Read::Frame(item) if !self.selection.admits(item, backlog.is_keyless(item.at)) => {}
                 read @ (Read::Frame(_) | Read::Pending) => return read,
+                Read::InForce { frame, .. } if !self.selection.tracks.has(frame) => {
+                    self.selection.restart();
+                }
                 read @ (Read::InForce { .. } | Read::Skipped { .. }) => {
                     self.selection.restart();
                     return read;
                 }
             }
         }
+    }
+
+    /// Sets the tracks that the player wants. Call it before each read, and before comparing views.
+    ///
+    /// It has no effect until the backlog has had a multitrack message. So all players of other streams have equal views, and
+    /// share what is encoded for them.
+    pub const fn select_tracks(&mut self, wanted: Tracks, backlog: &Backlog) {
+        self.selection.tracks = match backlog.is_multitrack() {
+            true => wanted,
+            false => Tracks::All,
+        };
+    }
+
+    /// The tracks that are selected.
+    #[must_use]
+    pub const fn tracks(&self) -> Tracks {
+        self.selection.tracks
+    }
+
+    /// A frame that this view has read, in the form in which the player gets it.
+    #[must_use]
+    pub fn present<'a>(&self, frame: &'a Frame) -> Cow<'a, Frame> {
+        self.tracks().select(frame).unwrap_or(Cow::Borrowed(frame))
     }
 
     /// NetStream `receiveAudio`.
@@ -111,11 +140,13 @@ impl View {
 /// picture that is keyless: no key frame is expected. Gaps are detected from the frames' positions.
 ///
 /// A slot below [`Selection::TRACKS`] is a track. Any greater one is a bundle of several tracks in one
-/// message, and its key frame counts for all of them.
+/// message, and its key frame counts for all of them. A player of [`Tracks::First`] gets only frames that
+/// have track 0, so it waits for a key frame of that track.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
     audio: bool,
     video: bool,
+    tracks: Tracks,
     /// The position behind the last frame.
     next: Option<Position>,
     /// The video tracks that can be decoded, one bit each.
@@ -132,6 +163,7 @@ impl Selection {
         Self {
             audio: true,
             video: true,
+            tracks: Tracks::All,
             next: None,
             open: [0; 4],
         }
@@ -145,6 +177,11 @@ impl Selection {
     /// Turns video on or off.
     pub const fn receive_video(&mut self, wanted: bool) {
         self.video = wanted;
+    }
+
+    /// Sets the tracks that the player wants.
+    pub const fn select_tracks(&mut self, wanted: Tracks) {
+        self.tracks = wanted;
     }
 
     /// The player joins again: pictures wait for a key frame.
@@ -169,6 +206,7 @@ impl Selection {
         });
         let frame = &item.frame;
         match frame.class {
+            _ if !self.tracks.has(frame) => false,
             Class::Clear | Class::Cut => false,
             Class::Config => true,
             Class::Data => true,
@@ -222,5 +260,58 @@ impl Selection {
 impl Default for Selection {
     fn default() -> Self {
         Self::all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use model::{Epoch, MediaTime};
+
+    use super::*;
+
+    fn backlog(payloads: &[&'static [u8]]) -> Backlog {
+        let mut backlog = Backlog::default();
+        for payload in payloads {
+            let frame = flv::frame(Kind::Video, MediaTime(0), Bytes::from_static(payload));
+            backlog.append(Epoch(1), frame.unwrap().unwrap());
+        }
+        backlog
+    }
+
+    fn played(backlog: &Backlog, tracks: Tracks) -> (Vec<Bytes>, View) {
+        let (mut view, mut payloads) = (View::join(), Vec::new());
+        view.select_tracks(tracks, backlog);
+        while let Read::InForce { frame, .. } | Read::Frame(Sequenced { frame, .. }) =
+            view.read(backlog)
+        {
+            payloads.push(view.present(frame).payload.clone());
+        }
+        (payloads, view)
+    }
+
+    #[test]
+    fn a_late_player_of_track_0_gets_its_configuration_and_waits_for_its_key_frame() {
+        let backlog = backlog(&[
+            b"\x96\x00av01\x01other",
+            b"\x96\x10av01\x02\0\0\x01x\0\0\0\x01c",
+            // Players join here.
+            b"\x96\x01av01\x01key",
+            b"\xa6\x11av01\x02\0\0\x01x\0\0\0\x01d",
+            b"\x96\x11av01\x02\0\0\x01x\0\0\0\x01k",
+            b"\xa6\x01av01\x01delta",
+            b"\xa6\x11av01\x02\0\0\x01x\0\0\0\x01e",
+        ]);
+        let expected = [b"\x90av01c", b"\x91av01k", b"\xa1av01e"].map(|it| &it[..]);
+        assert_eq!(played(&backlog, Tracks::First).0, expected);
+        assert_eq!(played(&backlog, Tracks::All).0.len(), 7);
+    }
+
+    #[test]
+    fn all_players_of_a_stream_without_multitrack_have_equal_views() {
+        let backlog = backlog(&[b"\x90av01c", b"\x91av01k"]);
+        let (payloads, view) = played(&backlog, Tracks::First);
+        assert_eq!(payloads.len(), 2);
+        assert_eq!((payloads, view), played(&backlog, Tracks::All));
     }
 }

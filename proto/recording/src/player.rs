@@ -193,6 +193,11 @@ impl Player {
         self.buffer_ms = ms as u64;
     }
 
+    /// Leaves out the frames that have none of these tracks. The others still need [`flv::Tracks::select`].
+    pub const fn select_tracks(&mut self, tracks: flv::Tracks) {
+        self.selection.select_tracks(tracks);
+    }
+
     /// `receiveAudio`.
     pub const fn receive_audio(&mut self, wanted: bool) {
         self.selection.receive_audio(wanted);

@@ -219,6 +219,12 @@ impl Capabilities {
     pub const fn reconnect(&self) -> bool {
         self.caps_ex & 1 != 0
     }
+
+    /// Whether the client reads multitrack messages.
+    #[must_use]
+    pub const fn multitrack(&self) -> bool {
+        self.caps_ex & 2 != 0
+    }
 }
 
 /// Whether a publish is recorded. It is live in any case.

@@ -50,7 +50,7 @@ fn a_second_audio_track_passes_through() {
     let mut dev = Dev::start(2, 2);
     let _publisher = peer::publish_fast(Fixture::Multitrack, &dev.url(0, "live", "a"));
     until_on_air(dev.rtmp(1), "a");
-    let tracks = peer::packets(Ffmpeg::Modern, &dev.url(1, "live", "a"), 3);
+    let tracks = peer::packets(Ffmpeg::Modern, &dev.url(1, "live", "a?multitrack=1"), 3);
     assert_eq!(
         tracks.len(),
         3,

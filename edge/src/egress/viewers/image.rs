@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use flv::slot_of;
+use flv::{Tracks, slot_of};
 use media::{Backlog, Marks, Read, View};
 use model::{Frame, Kind, MediaTime, Position, Slot};
 use rtmp::{MessageKind, StreamId};
@@ -36,6 +36,16 @@ pub(super) const fn message_kind(kind: Kind) -> MessageKind {
 pub(super) struct Shape {
     pub(super) stream: StreamId,
     pub(super) chunk_size: u32,
+    pub(super) tracks: Tracks,
+}
+
+impl Shape {
+    /// The payload of track 0 without chunks, as RTMFP sends it.
+    pub(super) const UNWRAPPED: Self = Self {
+        stream: USUAL,
+        chunk_size: 0,
+        tracks: Tracks::First,
+    };
 }
 
 /// One message in chunks.
@@ -47,8 +57,15 @@ pub(super) fn image(frame: &Frame, time: MediaTime, shape: Shape) -> Bytes {
 
 /// Appends one message in chunks.
 fn encode(frame: &Frame, time: MediaTime, shape: Shape, out: &mut BytesMut) {
+    let Shape {
+        stream,
+        chunk_size,
+        tracks,
+    } = shape;
+    let Some(frame) = tracks.select(frame) else {
+        return;
+    };
     let kind = message_kind(frame.kind);
-    let Shape { stream, chunk_size } = shape;
     let time = time.wire();
     out.reserve(rtmp::chunk::image_len(
         time,
@@ -118,19 +135,22 @@ impl Burst {
         shape: Shape,
         traced: &Marks<()>,
     ) -> Option<Self> {
-        let (mut len, mut reader) = (0, view.clone());
+        // An unwrapped track is shorter than its message, so `len` may be too great.
+        let (mut count, mut len, mut reader) = (0, 0, view.clone());
         while len < BURST_BYTES
             && let Read::Frame(item) = reader.read(backlog)
         {
             let time = shown_at(&item.frame, item.frame.time).wire();
             len += rtmp::chunk::image_len(time, item.frame.payload.len(), shape.chunk_size);
+            count += 1;
         }
         let mut out = BytesMut::with_capacity(len);
         let mut ends = Vec::new();
         let mut after = view.clone();
-        while out.len() < len
+        while count > 0
             && let Read::Frame(item) = after.read(backlog)
         {
+            count -= 1;
             let time = shown_at(&item.frame, item.frame.time);
             encode(&item.frame, time, shape, &mut out);
             if !traced.is_empty() && traced.get(item.at).is_some() {
@@ -211,7 +231,10 @@ struct Row {
 const USUAL: StreamId = StreamId(1);
 
 /// Shapes kept per stream.
-const SHAPES: usize = 4;
+const SHAPES: usize = 6;
+
+/// Those among them that are reserved for the usual message stream: all tracks, track 0, and [`Shape::UNWRAPPED`].
+const RESERVED: usize = 3;
 
 impl Images {
     pub(super) fn get(
@@ -222,8 +245,7 @@ impl Images {
     ) -> Bytes {
         let row = match self.rows.iter().position(|row| row.shape == shape) {
             Some(found) => &mut self.rows[found],
-            // The last row is reserved for the usual shape.
-            None if self.rows.len() + usize::from(shape.stream != USUAL) < SHAPES => {
+            None if self.rows.len() + RESERVED * usize::from(shape.stream != USUAL) < SHAPES => {
                 self.rows.push(Row {
                     shape,
                     first: at,
@@ -295,6 +317,7 @@ mod tests {
         let shape = Shape {
             stream: StreamId(1),
             chunk_size: 128,
+            tracks: Tracks::All,
         };
         let of = |time| image(&frame, MediaTime(time), shape);
         for (from, to) in [(0, 1), (70_000, 0xff_fffe), (0xff_fffe, 5)] {

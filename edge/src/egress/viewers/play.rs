@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flv::Tracks;
 use media::{Backlog, Read, View};
 use model::{Class, Frame, MediaTime, Position};
 use rtmp::{Message, StreamId};
@@ -25,6 +26,7 @@ pub(crate) struct Play {
     /// The session reviews a grant for as long as it is kept.
     _grant: Grant<access::Play>,
     view: View,
+    tracks: Tracks,
     is_paused: bool,
     /// Milliseconds of media to play, and the time of the first frame.
     length: Option<u64>,
@@ -92,7 +94,7 @@ impl Play {
     pub(crate) fn new(
         id: StreamId,
         (stream, grant): (Rc<WatchedStream>, Grant<access::Play>),
-        window: PlayWindow,
+        (window, tracks): (PlayWindow, Tracks),
         join_age: Duration,
     ) -> Self {
         // Longer than any stream is the same as no limit.
@@ -108,6 +110,7 @@ impl Play {
             stream,
             _grant: grant,
             view: View::join_within(join_ms),
+            tracks,
             is_paused: false,
             length,
             began: None,
@@ -142,6 +145,7 @@ impl Play {
             stream,
             _grant: recording.grant().clone(),
             view,
+            tracks: recording.tracks,
             is_paused: false,
             length: None,
             began: None,
@@ -418,9 +422,11 @@ impl Play {
             file,
             traced,
         } = &mut *store;
+        self.view.select_tracks(self.tracks, backlog);
         let shape = Shape {
             stream: self.id,
             chunk_size: to.chunk_size(),
+            tracks: self.view.tracks(),
         };
         let is_shared = self.stream.is_shared();
         let shift = self.shift;
@@ -480,15 +486,27 @@ impl Play {
         if !self.may_read() {
             return Found::Nothing;
         }
-        let backlog = &self.stream.store.borrow().backlog;
+        let mut store = self.stream.store.borrow_mut();
+        let Store {
+            backlog, images, ..
+        } = &mut *store;
+        self.view.select_tracks(self.tracks, backlog);
         match read(&mut self.view, backlog, self.length, &mut self.began) {
             Found::Media(current) => {
                 let time = shifted(current.time, self.shift);
                 if let (Some(recording), Some(at)) = (&mut self.recording, current.at) {
                     recording.note_live(at, time);
                 }
+                let mut frame = current.frame.clone();
+                if self.view.tracks() == Tracks::First && flv::is_multitrack(&frame) {
+                    let build = || self.view.present(current.frame).payload.clone();
+                    frame.payload = match current.at.filter(|_| self.stream.is_shared()) {
+                        Some(at) => images.get(Shape::UNWRAPPED, at, build),
+                        None => build(),
+                    };
+                }
                 Found::Media(WholeFrame {
-                    frame: current.frame.clone(),
+                    frame,
                     time: shown_at(current.frame, time),
                     depends: current.frame.class == Class::Delta
                         && !current.at.is_some_and(|at| backlog.is_keyless(at)),
@@ -596,7 +614,12 @@ mod tests {
             is_transition: false,
         };
         let join_age = Duration::from_millis(media::limits::JOIN_MS.into());
-        let mut play = Play::new(StreamId(1), (stream.clone(), grant), window, join_age);
+        let mut play = Play::new(
+            StreamId(1),
+            (stream.clone(), grant),
+            (window, Tracks::First),
+            join_age,
+        );
         let mut depending = |seconds| {
             stream.attach(film(seconds), None);
             let mut depending = Vec::new();

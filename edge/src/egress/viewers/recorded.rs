@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Instant;
 
+use flv::Tracks;
 use model::{Class, Frame, MediaTime, Position, StreamKey};
 use recording::{Next, Piece, Player, Wanted};
 use rtmp::chunk::Writer;
@@ -36,6 +37,7 @@ pub(crate) struct Recorded {
     buffer_ms: u32,
     audio: bool,
     video: bool,
+    pub(super) tracks: Tracks,
     /// Nothing is sent before.
     waits_until: Option<Instant>,
     /// The library is asked for something.
@@ -86,7 +88,15 @@ const BURST_BYTES: usize = 128 * 1024;
 
 impl Recorded {
     /// A play on the message stream `id`.
-    pub(crate) fn new(id: StreamId, grant: Grant<Play>, found: Found, wanted: Wanted) -> Self {
+    pub(crate) fn new(
+        id: StreamId,
+        grant: Grant<Play>,
+        found: Found,
+        wanted: Wanted,
+        tracks: Tracks,
+    ) -> Self {
+        let mut player = Player::new(found.newest, found.is_growing, wanted);
+        player.select_tracks(tracks);
         Self {
             id,
             grant,
@@ -94,7 +104,7 @@ impl Recorded {
             is_live_wanted: wanted.length_ms.is_none(),
             live: None,
             reached: None,
-            player: Player::new(found.newest, found.is_growing, wanted),
+            player,
             queue: VecDeque::new(),
             begins: Some(MediaTime(0)),
             shift: 0,
@@ -103,6 +113,7 @@ impl Recorded {
             buffer_ms: 0,
             audio: true,
             video: true,
+            tracks,
             waits_until: None,
             is_asking: false,
             before: (0, 0),
@@ -298,7 +309,9 @@ impl Recorded {
                 let end = loop {
                     match self.player.next(now) {
                         Next::Frame(frame, time) => {
-                            writer.message(&self.message(frame, time));
+                            if let Some(message) = self.message(&frame, time) {
+                                writer.message(&message);
+                            }
                             if writer.len() >= BURST_BYTES {
                                 break None;
                             }
@@ -322,9 +335,10 @@ impl Recorded {
                 }
                 match self.player.next(now) {
                     Next::Frame(frame, time) => {
-                        let message = self.message(frame, time);
-                        // It is never too late for a recording.
-                        flows.write_media(&message, Class::Data, false, now);
+                        if let Some(message) = self.message(&frame, time) {
+                            // It is never too late for a recording.
+                            flows.write_media(&message, Class::Data, false, now);
+                        }
                         Step::Written
                     }
                     end @ (Next::Load(_)
@@ -338,19 +352,20 @@ impl Recorded {
         }
     }
 
-    /// The message for a frame at this place of the recording.
-    fn message(&mut self, frame: Frame, time: MediaTime) -> Message {
+    /// The message for a frame at this place of the recording. `None` if it has none of the client's tracks.
+    fn message(&mut self, frame: &Frame, time: MediaTime) -> Option<Message> {
+        let frame = self.tracks.select(frame)?;
         if let Some(begins) = self.begins.take() {
             self.shift = begins.0.wrapping_sub(time.0);
         }
         let time = MediaTime(time.0.wrapping_add(self.shift));
         self.time = self.time.max(time);
-        Message {
+        Some(Message {
             kind: message_kind(frame.kind),
             stream: self.id,
             time: shown_at(&frame, time).wire(),
-            payload: frame.payload,
-        }
+            payload: frame.payload.clone(),
+        })
     }
 
     fn step(&mut self, end: Next) -> Step {
@@ -400,6 +415,7 @@ impl Recorded {
         self.reached = None;
         self.player = Player::new(found.newest, found.is_growing, wanted);
         self.player.set_buffer(self.buffer_ms);
+        self.player.select_tracks(self.tracks);
         self.player.receive_audio(self.audio);
         self.player.receive_video(self.video);
         if is_transition {

@@ -118,7 +118,7 @@ impl State {
             match state.streams.get_mut(&id) {
                 Some(Role::Recorded(play)) if !is_nothing => play.append(grant, found, wanted),
                 None if !is_nothing => {
-                    let play = Recorded::new(id, grant, found, wanted);
+                    let play = Recorded::new(id, grant, found, wanted, state.tracks);
                     state.streams.insert(id, Role::Recorded(Box::new(play)));
                 }
                 None if wanted.start_ms == 0 && may_be_live => {
@@ -228,7 +228,7 @@ impl State {
         if let Some(live) = self.streams.remove(&id) {
             self.drop_role(own, live);
         }
-        let play = Recorded::new(id, grant, found, wanted(window));
+        let play = Recorded::new(id, grant, found, wanted(window), self.tracks);
         self.streams.insert(id, Role::Recorded(Box::new(play)));
         self.session.handle_notice(id, Notice::Recorded, now);
     }

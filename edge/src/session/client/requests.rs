@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use amf::Value;
+use flv::Tracks;
 use model::{RecordMode, StreamKey};
 use node::telemetry::Phase;
 use rtmp::StreamId;
@@ -67,7 +68,10 @@ impl State {
                 query,
                 window,
                 ..
-            } => self.admit_play(own, (request, stream), (key, query), window, now),
+            } => {
+                self.note_tracks(&query);
+                self.admit_play(own, (request, stream), (key, query), window, now);
+            }
             Event::Frame { stream, frame } => {
                 if let Err(why) = self.push_frame(own, stream, frame) {
                     self.expel(own, why, now);
@@ -106,7 +110,18 @@ impl State {
     ) {
         debug!(client = own.number, at = %connect.at, flash = connect.flash_ver, "connect");
         self.figures.connect(&connect);
+        if connect.capabilities.multitrack() {
+            self.tracks = Tracks::All;
+        }
+        self.note_tracks(&connect.query);
         self.admit_connection(own, request, connect, now);
+    }
+
+    /// FFmpeg reads multitrack messages, but does not announce it. So a URL can announce it, for the rest of the connection.
+    fn note_tracks(&mut self, query: &str) {
+        if Tracks::of_query(query) == Tracks::All {
+            self.tracks = Tracks::All;
+        }
     }
 
     /// The client may connect.
@@ -223,7 +238,8 @@ impl State {
         if !self.is_playing(&stream) {
             stream.add(own.clone());
         }
-        let play = Play::new(id, (stream, grant), window, own.context.settings.join_age);
+        let join_age = own.context.settings.join_age;
+        let play = Play::new(id, (stream, grant), (window, self.tracks), join_age);
         self.streams.insert(id, Role::Playing(Box::new(play)));
     }
 

@@ -34,6 +34,8 @@ pub(super) struct State {
     pub(super) application: Application,
     /// How much media the script lets it have.
     pub(super) pace: Pace,
+    /// The tracks that the client gets of the streams that it plays.
+    pub(super) tracks: flv::Tracks,
     /// What operators learn of the client.
     pub(super) figures: Figures,
     /// What the gate has granted.
@@ -89,6 +91,7 @@ impl State {
             objects: Objects::new(context.draw_session()),
             application: Application::default(),
             pace: Pace::default(),
+            tracks: flv::Tracks::First,
             figures: Figures::default(),
             grants: Grants::default(),
             early: 0,

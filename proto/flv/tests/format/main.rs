@@ -10,4 +10,5 @@ mod classify;
 mod corpus;
 mod data;
 mod file;
+mod multitrack;
 mod repair;
