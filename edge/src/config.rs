@@ -119,6 +119,10 @@ pub struct Rtmfp {
     /// A key that clients must present: as an argument of `connect`, as a segment of their URL's path, or as
     /// `developerKey` in its query. No key is needed if absent.
     pub developer_key: Option<Secret>,
+    /// How long a live video frame is worth sending to a player. After that time it is dropped, and so is video up to the
+    /// next key frame. Audio has 1.5 times as long, and key frames 2.5 times.
+    #[serde(with = "node::config::duration")]
+    pub late_after: Duration,
 }
 
 /// Which clients are introduced to each other.
@@ -291,6 +295,7 @@ impl Default for Rtmfp {
             peers: Introductions::default(),
             groups: true,
             developer_key: None,
+            late_after: Duration::from_secs(2),
         }
     }
 }

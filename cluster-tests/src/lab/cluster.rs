@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::http;
 use super::ports;
 use super::process::{Launch, Process};
+use super::settings::Settings;
 use super::until::{SOON, until};
 
 /// Origins and edges, each in its own process.
@@ -92,6 +93,25 @@ impl Cluster {
             });
         }
         Self { origins, edges }
+    }
+
+    /// Like [`Self::start`], with edges that have [`Settings::LOSSLESS`].
+    ///
+    /// # Panics
+    /// One does not start.
+    #[track_caller]
+    pub fn start_lossless(origins: usize, edges: usize) -> Self {
+        Self::start_with(origins, edges, &Settings::LOSSLESS)
+    }
+
+    /// The RTMFP address of an edge.
+    ///
+    /// # Panics
+    /// The edge has none.
+    #[track_caller]
+    pub fn rtmfp(&mut self, edge: usize) -> SocketAddr {
+        let Node { id, process, .. } = &mut self.edges[edge];
+        process.listening(id, "rtmfp")
     }
 
     /// The URL of a stream at an edge, such as `rtmp://…/live/a`.

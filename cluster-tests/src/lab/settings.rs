@@ -7,6 +7,12 @@ use tempfile::NamedTempFile;
 pub struct Settings(NamedTempFile);
 
 impl Settings {
+    /// The arguments of an edge that never drops late frames for RTMFP players. Tests that demand every frame need them.
+    pub const LOSSLESS: [&str; 2] = [
+        "--config",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/src/lab/lossless.toml"),
+    ];
+
     /// Writes this TOML text.
     ///
     /// # Panics

@@ -151,7 +151,7 @@ impl Parts {
             let forwarding = Forwarding::new(shards.iter().cloned().collect(), count);
             let shared = rtmfp::Shared::new(
                 seed,
-                config.limits.connections,
+                (config.limits.connections, config.rtmfp.late_after),
                 permits.clone(),
                 edge_metrics.clone(),
                 peers.clone(),

@@ -74,6 +74,12 @@ impl Config {
             let is_short = coalesce.time() <= Some(Duration::from_secs(1));
             require(is_short, (key, coalesce), "at most 1s")?;
         }
+        let late_after = self.rtmfp.late_after;
+        require(
+            (Duration::from_millis(100)..=TIMEOUT_MAX).contains(&late_after),
+            ("rtmfp.late_after", format_duration(late_after)),
+            "from 100ms to one day",
+        )?;
         let join_age = self.play.join_age;
         require(
             join_age <= JOIN_AGE_MAX,

@@ -54,6 +54,8 @@ pub(crate) struct Shared {
     seed: u64,
     begin: Instant,
     sessions_max: usize,
+    /// `rtmfp.late_after`.
+    late_after: Duration,
     permits: Permits,
     metrics: EdgeMetrics,
     peers: peers::Handle,
@@ -67,7 +69,7 @@ impl Shared {
     /// The keys cannot be made.
     pub(crate) fn new(
         seed: u64,
-        sessions_max: usize,
+        (sessions_max, late_after): (usize, Duration),
         permits: Permits,
         metrics: EdgeMetrics,
         peers: peers::Handle,
@@ -83,6 +85,7 @@ impl Shared {
             seed,
             begin: Instant::now(),
             sessions_max,
+            late_after,
             permits,
             metrics,
             peers,
@@ -169,6 +172,8 @@ pub(crate) struct Listener {
     seed: Cell<u64>,
     /// Sessions accepted and refused.
     sessions: Cell<(u64, u64)>,
+    /// `rtmfp.late_after`.
+    late_after: Duration,
     permits: Permits,
     edge_metrics: EdgeMetrics,
     metrics: Rc<ShardMetrics>,
@@ -212,6 +217,7 @@ impl Listener {
             expects_more: Cell::default(),
             seed: Cell::new(shared.seed ^ u64::from(index) << 32),
             sessions: Cell::default(),
+            late_after: shared.late_after,
             permits: shared.permits,
             edge_metrics: shared.metrics,
             metrics,

@@ -2,7 +2,7 @@
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-use selvage_cluster_tests::lab::{Dev, Live, PLAYER, Pace, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::{Cluster, Dev, Live, PLAYER, Pace, Process, SOON, ports, until};
 
 #[test]
 fn a_file_is_unchanged_after_publish_and_play() {
@@ -13,11 +13,8 @@ fn a_file_is_unchanged_after_publish_and_play() {
 
 #[test]
 fn a_file_is_unchanged_after_publish_and_play_by_rtmfp() {
-    let mut dev = Dev::start(2, 2);
-    let urls = [0, 1].map(|edge| {
-        let addr = dev.process.listening(&format!("edge-{edge}"), "rtmfp");
-        format!("rtmfp://{addr}/live/a")
-    });
+    let mut cluster = Cluster::start_lossless(2, 2);
+    let urls = [0, 1].map(|edge| format!("rtmfp://{}/live/a", cluster.rtmfp(edge)));
     is_the_same_film(urls);
 }
 

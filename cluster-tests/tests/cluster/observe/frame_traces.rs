@@ -54,7 +54,11 @@ impl Traced {
         let told = std::fs::read_to_string(collector.config()).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("edge.toml");
-        std::fs::write(&path, format!("shards = 1\n{told}frames = {every}\n")).unwrap();
+        std::fs::write(
+            &path,
+            format!("shards = 1\nrtmfp.late_after = '1h'\n{told}frames = {every}\n"),
+        )
+        .unwrap();
         let (edge, origin) = (path.to_str().unwrap(), collector.config());
         let cluster = Cluster::start_configured(
             origins,

@@ -8,7 +8,7 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::netstream::{LivePoint, is_picture};
 use selvage_cluster_tests::lab::peer;
 use selvage_cluster_tests::lab::raw::{Message, kind};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, http, until};
 use tokio::time::timeout;
 
 /// The next picture, as other players of the tests have it.
@@ -37,7 +37,7 @@ async fn a_player_over_rtmfp_changes_from_a_recording_to_live_without_a_missing_
     let config = folder.path().join("record.toml");
     std::fs::write(&config, "[record]\nstreams = ['live/*']\n").unwrap();
     let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(2, &args, 1, &[]);
+    let mut cluster = Cluster::start_configured(2, &args, 1, &Settings::LOSSLESS);
     let edge = cluster.edges[0].addr;
     let _publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut live = LivePoint::watch(edge, "a");

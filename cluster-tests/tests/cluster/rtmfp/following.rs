@@ -64,7 +64,7 @@ fn following(options: Options, others: &[Target]) -> Options {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
     // An edge ends in time only if all its clients have left.
-    let settings = Settings::new("drain_grace = '1h'");
+    let settings = Settings::new("drain_grace = '1h'\nrtmfp.late_after = '1h'");
     let (origin, mut edges) = nodes(&settings);
     let at = |edge: &mut Node| {
         let id = edge.id.clone();

@@ -372,20 +372,15 @@ fn reliable_in(what: &str, up: &Weather, down: &Weather, clean: SocketAddr, bega
 }
 
 #[test]
-fn audio_is_complete_and_late_video_is_dropped() {
+fn late_video_is_dropped_and_the_rest_keeps_its_order() {
     play_on_bad_paths(LARGE, |name, sent, got| {
-        let messages = || got.iter().map(|(_, message)| message);
-        assert_eq!(
-            bodies(messages(), kind::AUDIO),
-            bodies(sent, kind::AUDIO),
-            "{name}"
-        );
-        let (part, whole) = (bodies(messages(), kind::VIDEO), bodies(sent, kind::VIDEO));
-        assert!(is_part(&part, &whole), "{name}");
-        match name {
-            "clear" => assert_eq!(part.len(), whole.len()),
-            "narrow" => assert!(part.len() < whole.len(), "nothing was dropped"),
-            _ => {}
+        for kind in [kind::AUDIO, kind::VIDEO] {
+            let part = bodies(got.iter().map(|(_, message)| message), kind);
+            let whole = bodies(sent, kind);
+            assert!(!part.is_empty() && is_part(&part, &whole), "{name}");
+            if (name, kind) == ("narrow", kind::VIDEO) {
+                assert!(part.len() < whole.len(), "nothing was dropped");
+            }
         }
     });
 }
@@ -526,6 +521,18 @@ mod timed {
     /// Abandoned messages are not retransmitted, but packets in flight still arrive: after the
     /// queue of the narrow path, and the time to restore their order.
     const UNDER_WAY: Duration = Duration::from_millis(1500);
+
+    /// A slow machine makes frames late on any path, and a longer `rtmfp.late_after` would not test their priority.
+    #[test]
+    fn audio_is_complete_and_so_is_video_on_a_clear_path() {
+        play_on_bad_paths(LARGE, |name, sent, got| {
+            let got = |kind| bodies(got.iter().map(|(_, message)| message), kind);
+            assert_eq!(got(kind::AUDIO), bodies(sent, kind::AUDIO), "{name}");
+            if name == "clear" {
+                assert_eq!(got(kind::VIDEO), bodies(sent, kind::VIDEO));
+            }
+        });
+    }
 
     #[test]
     fn media_arrive_before_they_expire_or_not_at_all() {

@@ -70,10 +70,12 @@ async fn next_media(player: &mut Player) -> Message {
 
 #[tokio::test]
 async fn a_stream_published_by_rtmfp_is_played_at_another_edge_by_both_protocols() {
-    let mut dev = Dev::start(2, 2);
-    let target = rtmfp(&mut dev, 0, "live/a");
-    let far = rtmfp(&mut dev, 1, "live/a");
-    let near: Target = dev.url(1, "live", "a").parse().unwrap();
+    let mut cluster = Cluster::start_lossless(2, 2);
+    let [target, far] = [0, 1].map(|edge| {
+        let url = format!("rtmfp://{}/live/a", cluster.rtmfp(edge));
+        url.parse::<Target>().unwrap()
+    });
+    let near: Target = cluster.url(1, "live", "a").parse().unwrap();
     let mut players = Vec::new();
     for target in [far, near] {
         players.push(Player::open(&target, &Options::player()).await.unwrap());

@@ -1,10 +1,9 @@
 //! RTMFP and RTMP clients at different edges receive each other's streams unchanged.
 
-use std::net::SocketAddr;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
-use selvage_cluster_tests::lab::Dev;
+use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 
@@ -67,20 +66,16 @@ fn same(sent: &[Message], got: &[Message]) {
     }
 }
 
-fn rtmfp(dev: &mut Dev, edge: usize) -> SocketAddr {
-    dev.process.listening(&format!("edge-{edge}"), "rtmfp")
-}
-
 #[test]
 fn an_rtmfp_publisher_is_played_from_another_edge_by_both_protocols() {
-    let mut dev = Dev::start(2, 2);
-    let (near, far) = (rtmfp(&mut dev, 0), rtmfp(&mut dev, 1));
+    let mut cluster = Cluster::start_lossless(2, 2);
+    let (near, far) = (cluster.rtmfp(0), cluster.rtmfp(1));
     let mut publisher = Datagrams::connect(near, "live").unwrap();
     let stream = publisher.create_stream().unwrap();
     let code = publisher.ask(stream, "publish", "a").unwrap();
     assert_eq!(code, "NetStream.Publish.Start");
 
-    let mut player = Raw::connect(dev.rtmp(1), "live").unwrap();
+    let mut player = Raw::connect(cluster.edges[1].addr, "live").unwrap();
     let raw_stream = player.create_stream().unwrap();
     assert_eq!(
         player.play(raw_stream, "a").unwrap(),
@@ -127,14 +122,14 @@ fn an_rtmfp_publisher_is_played_from_another_edge_by_both_protocols() {
 
 #[test]
 fn an_rtmfp_player_gets_an_rtmp_stream_and_continues_from_another_port() {
-    let mut dev = Dev::start(2, 2);
-    let far = rtmfp(&mut dev, 1);
+    let mut cluster = Cluster::start_lossless(2, 2);
+    let far = cluster.rtmfp(1);
     let mut player = Datagrams::connect(far, "live").unwrap();
     let stream = player.create_stream().unwrap();
     let code = player.ask(stream, "play", "b").unwrap();
     assert_eq!(code, "NetStream.Play.Start");
 
-    let mut publisher = Raw::connect(dev.rtmp(0), "live").unwrap();
+    let mut publisher = Raw::connect(cluster.edges[0].addr, "live").unwrap();
     let raw_stream = publisher.create_stream().unwrap();
     let code = publisher.publish(raw_stream, "b").unwrap();
     assert_eq!(code, "NetStream.Publish.Start");
@@ -158,12 +153,12 @@ fn an_rtmfp_player_gets_an_rtmp_stream_and_continues_from_another_port() {
 
 #[test]
 fn a_name_is_refused_to_a_second_publisher_of_either_protocol() {
-    let mut dev = Dev::start(1, 1);
-    let mut first = Datagrams::connect(rtmfp(&mut dev, 0), "live").unwrap();
+    let mut cluster = Cluster::start_lossless(1, 1);
+    let mut first = Datagrams::connect(cluster.rtmfp(0), "live").unwrap();
     let stream = first.create_stream().unwrap();
     let code = first.ask(stream, "publish", "c").unwrap();
     assert_eq!(code, "NetStream.Publish.Start");
-    let mut second = Raw::connect_from_elsewhere(dev.rtmp(0), "live").unwrap();
+    let mut second = Raw::connect_from_elsewhere(cluster.edges[0].addr, "live").unwrap();
     let stream = second.create_stream().unwrap();
     let asking = std::thread::spawn(move || second.publish(stream, "c").unwrap());
     while !asking.is_finished() {

@@ -23,14 +23,17 @@ use super::groups::{Joined, SERVER_CHANNEL};
 use crate::cluster::peers::{Membership, Report, ToPeers};
 use crate::limits::STRANGER_FLOWS_BYTES;
 
-/// How long a picture that no other needs is worth sending. Later it would be shown too late.
-const DELTA_LIFE: Duration = Duration::from_secs(2);
-
-/// The same for sound, which is small, and whose gaps are heard.
-const AUDIO_LIFE: Duration = Duration::from_secs(3);
-
-/// The same for a key frame. By then the next one has arrived.
-const KEY_LIFE: Duration = Duration::from_secs(5);
+/// How long a frame is worth sending, if `rtmfp.late_after` is `delta`. `None`: it is never dropped.
+fn lifetime(class: Class, delta: Duration) -> Option<Duration> {
+    match class {
+        Class::Config | Class::Clear | Class::Data | Class::Cut => None,
+        Class::Delta => Some(delta),
+        // Audio is small, and its gaps are heard.
+        Class::Audio => Some(delta * 3 / 2),
+        // All video up to the next key frame depends on it.
+        Class::Key => Some(delta * 5 / 2),
+    }
+}
 
 /// Keepalive intervals of clients towards the server and towards peers, milliseconds: enough for usual
 /// NATs.
@@ -247,13 +250,7 @@ impl Flows {
             let (server, peer) = KEEPALIVE_PLAYING_MS;
             self.write_message(&tc::keepalive(server, peer));
         }
-        let life = match class {
-            Class::Config | Class::Clear | Class::Data | Class::Cut => None,
-            Class::Key => Some(KEY_LIFE),
-            Class::Delta => Some(DELTA_LIFE),
-            Class::Audio => Some(AUDIO_LIFE),
-        };
-        let deadline = life.map(|life| now + life);
+        let deadline = lifetime(class, self.listener.late_after).map(|life| now + life);
         if let Some(mut session) = self.listener.session(self.session) {
             self.inner
                 .write_media(&mut session, message, !depends, deadline, now);
