@@ -63,7 +63,7 @@ pub(super) async fn serve(
         Err(refusal) => return *refusal,
     };
     match guest
-        .unless_ended(find(lives, &guest.grant, sender.query(), file))
+        .unless_ended(find(lives, &guest.grant, sender, file))
         .await
     {
         Ok(response) => {
@@ -76,15 +76,19 @@ pub(super) async fn serve(
     }
 }
 
-async fn find(lives: &Lives, grant: &Grant<Play>, query: &str, file: &str) -> Response {
+async fn find(lives: &Lives, grant: &Grant<Play>, sender: &Sender, file: &str) -> Response {
+    let query = sender.query();
     let Some(live) = lives.get(grant) else {
         let why = "too many streams are watched over HTTP";
         return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
     };
     match answer(&live, query, file).await {
-        Ok(segment::Response::Playlist(template)) => {
-            playlist::respond(template.into(), segment::suffix(query), CHANGES)
-        }
+        Ok(segment::Response::Playlist(template)) => playlist::respond(
+            template.into(),
+            segment::suffix(query),
+            CHANGES,
+            &sender.headers,
+        ),
         Ok(segment::Response::Media(data)) => media(data),
         Err(Refusal::NotPublished) => absent(lives.is_cut_off()),
         Err(refusal) => {

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use axum::body::Body;
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 
@@ -15,7 +15,12 @@ pub(super) const QUERY: &str = "\0";
 const CHUNK: usize = 16 * 1024;
 
 /// The response with a playlist, in which each [`QUERY`] becomes `suffix`.
-pub(super) fn respond(template: Bytes, suffix: String, cached: &'static str) -> Response {
+pub(super) fn respond(
+    template: Bytes,
+    suffix: String,
+    cached: &'static str,
+    _request: &HeaderMap,
+) -> Response {
     let marks = template.split(is_mark).count() - 1;
     let len = template.len() - marks + marks * suffix.len();
     let mut rest = template;
@@ -64,7 +69,12 @@ mod tests {
         let long = format!("?token={}", "t".repeat(4000));
         for (lines, suffix) in [(3, ""), (3, "?key=k"), (5000, ""), (500, long.as_str())] {
             let template = "#EXTINF:2.0,\n7.m4s\0\n".repeat(lines);
-            let response = respond(template.clone().into(), suffix.to_owned(), "max-age=1");
+            let response = respond(
+                template.clone().into(),
+                suffix.to_owned(),
+                "max-age=1",
+                &HeaderMap::new(),
+            );
             let expected = template.replace(QUERY, suffix);
             assert_eq!(
                 response.headers()[header::CONTENT_LENGTH],

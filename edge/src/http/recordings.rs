@@ -154,7 +154,7 @@ impl Recordings {
         };
         let grant = &guest.grant;
         let response = match what {
-            What::Playlist => self.playlist(grant, sender.query()).await,
+            What::Playlist => self.playlist(grant, sender).await,
             What::Segment(name) => self.segment(grant, &name, false).await,
             What::Init(name) => self.segment(grant, &name, true).await,
             What::File(format) => self.downloads.file(sender, &guest, format).await,
@@ -165,7 +165,7 @@ impl Recordings {
         share(response, grant, sender)
     }
 
-    async fn playlist(&self, grant: &Grant<Play>, query: &str) -> Response {
+    async fn playlist(&self, grant: &Grant<Play>, sender: &Sender) -> Response {
         let found = self.store.find(grant).await;
         if found.timeline.entries().is_empty() {
             return nothing(&found);
@@ -189,7 +189,8 @@ impl Recordings {
         } else {
             "max-age=60"
         };
-        playlist::respond(template, segment::suffix(query), cached)
+        let suffix = segment::suffix(sender.query());
+        playlist::respond(template, suffix, cached, &sender.headers)
     }
 
     /// Deletes a recording, as an operator does.
