@@ -196,6 +196,9 @@ pub const ABSENT_STREAMS_MAX: usize = 1024;
 /// Bytes of playlists of recordings that are kept for other players. One of 48 hours has 2 MB.
 pub const PLAYLISTS_BYTES: u64 = 16 << 20;
 
+/// Bytes of playlist text that is kept with its compressed form, for other players with the same query.
+pub const COMPRESSED_BYTES: u64 = 16 << 20;
+
 /// Bytes of recordings that are kept in memory for other viewers: 100 pieces of 2.5 Mbit/s.
 pub const PIECES_BYTES: u64 = 192 << 20;
 

@@ -29,7 +29,13 @@ pub(super) fn share(mut response: Response, grant: &Grant<Play>, sender: &Sender
         Sharing::Public | Sharing::Private => Some(HeaderValue::from_static("*")),
         Sharing::Ambient => {
             // A browser must not give a page what it has cached for a request without `Origin`.
-            headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+            let others = headers.get(header::VARY).map(HeaderValue::as_bytes);
+            let both = others.map(|others| [others, b", Origin"].concat());
+            let both = both.and_then(|both| HeaderValue::from_bytes(&both).ok());
+            headers.insert(
+                header::VARY,
+                both.unwrap_or(HeaderValue::from_static("Origin")),
+            );
             sender.headers.get(header::ORIGIN).cloned()
         }
     };

@@ -35,6 +35,9 @@ pub fn run(input: &[u8]) {
         let has_it = address.is_ok_and(|address| network.has(address));
         assert!(has_it, "a network has its own address");
     }
+    let _ = crate::coding::accepts_gzip([rule, path]);
+    let is_sent = crate::coding::accepts_gzip([rule, "gzip;q=0"]);
+    assert!(!is_sent, "a refused coding is not sent");
     for key in keys_in(&text) {
         assert!(!key.is_empty());
     }
