@@ -324,6 +324,10 @@ impl Packager {
                 published: frame.time,
             }),
         );
+        if self.segments.back().is_some_and(|last| last.cut.number >= cut.number) {
+            // Numbers have begun again.
+            self.segments.clear();
+        }
         let is_before = |it: &&Segment| (it.epoch, it.cut.number + 1) == (at.epoch, cut.number);
         let beginning = Beginning {
             epoch: at.epoch,
