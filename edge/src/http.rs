@@ -14,6 +14,7 @@ mod routes;
 mod rtmpt;
 mod sender;
 mod sharing;
+mod tracks;
 mod visits;
 
 use model::StreamKey;

@@ -7,6 +7,7 @@
 
 mod meter;
 mod tasks;
+mod uncarried;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use tracing::{debug, info};
 
 use self::meter::Meter;
 pub(crate) use self::tasks::{Ingests, Over, Source};
+use self::uncarried::TrackWatch;
+pub(crate) use self::uncarried::UncarriedTracks;
 use crate::access::{Grant, Publish};
 use crate::cluster::link::{PublishEvent, Uplink, reason_name};
 use crate::cluster::streams;
@@ -37,6 +40,7 @@ pub(crate) struct Setup {
     pub(crate) publisher: relay::publisher::Settings,
     /// Which frames are traced.
     pub(crate) trace: trace::Settings,
+    pub(crate) uncarried: UncarriedTracks,
 }
 
 /// What a source asks for besides the stream.
@@ -67,6 +71,7 @@ pub(crate) struct Ingest {
     meter: Option<Meter>,
     /// The log has a hint about the interval of key frames.
     is_hinted: bool,
+    tracks: TrackWatch,
 }
 
 /// What the source of an ingest must know.
@@ -115,6 +120,7 @@ impl Ingest {
             cutter: Cutter::default(),
             meter: grant.bitrate().map(Meter::new),
             is_hinted: false,
+            tracks: setup.uncarried.watch(id),
             grant,
         }
     }

@@ -25,6 +25,7 @@ const CODECS = {
   mp4a: "AAC", Opus: "Opus", fLaC: "FLAC", "ac-3": "AC-3", "ec-3": "E-AC-3", ".mp3": "MP3",
 };
 const VIDEO = new Set(["avc1", "hvc1", "hev1", "av01", "vp09", "vp08"]);
+const AUDIO = new Set(["mp4a", "Opus", "fLaC", "ac-3", "ec-3", ".mp3", "alaw", "ulaw", "spex", "nmos", "lpcm", "adpc"]);
 
 /** An element with text or other elements in it. Names are text, whatever is in them. */
 function element(tag, className, ...content) {
@@ -78,13 +79,14 @@ function showStreams(list) {
     }
   }
   list.sort((a, b) => a.name.localeCompare(b.name));
-  list.forEach(({ name, viewers, codecs, bitrate, edge }, index) => {
+  list.forEach(({ name, viewers, codecs, not_in_hls: uncarried = [], bitrate, edge }, index) => {
     const card = cards.get(name) ?? newCard(name);
     card.hasVideo = codecs.some((codec) => VIDEO.has(codec));
     if (!card.hasVideo) {
-      card.note.textContent = codecs.length ? "Sound only" : "";
+      card.note.textContent = codecs.length && codecs.every((codec) => AUDIO.has(codec)) ? "Sound only" : "";
     }
-    const facts = [count(viewers, "viewer"), codecs.map((codec) => CODECS[codec] ?? codec).join(" + ")];
+    const facts = [count(viewers, "viewer"), codecs.map((codec) => CODECS[codec]).filter(Boolean).join(" + ")];
+    facts.push(uncarried.length ? `not in HLS and MP4: ${uncarried.join(", ")}` : "");
     facts.push(bitrate === null ? "" : rate(bitrate), edge);
     card.facts.replaceChildren(...facts.filter(Boolean).flatMap((fact, index) => [index ? " · " : "", element("span", "", fact)]));
     // A card that is in its place keeps the focus.

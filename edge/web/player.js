@@ -3,6 +3,7 @@
 
 const video = document.querySelector("video");
 const status = document.querySelector("[role=status]");
+const note = document.querySelector("[role=note]");
 const form = document.querySelector("form");
 const choice = document.querySelector("select");
 
@@ -15,6 +16,10 @@ const hasNativeHls = Boolean(video.canPlayType("application/vnd.apple.mpegurl"))
 /** A way to play the stream: `stop`, and `delay` in seconds if it can tell. */
 let player = null;
 let retry = 0;
+/** The kinds of media, "audio" and "video", that the stream has in a codec that no browser gets. */
+let missing = [];
+/** The edge has been asked for the tracks since the player started. */
+let hasAsked = false;
 
 /** Names may have any characters, also a lone %. */
 function readable(text) {
@@ -55,8 +60,53 @@ function refused() {
   tell("refused");
 }
 
-const isAbsent = () => again(`Waiting for ${stream}: nobody publishes it now.`);
-const hasEnded = () => again(`${stream} has ended. Waiting for the next one.`);
+/** @param {{kind: string, codec: string}[]} tracks */
+function showMissing(tracks) {
+  missing = tracks.map(({ kind }) => kind);
+  const why = ({ kind, codec }) => `The ${kind} is missing: it is ${codec}, which HLS and browsers cannot play.`;
+  note.textContent = tracks.length ? `${tracks.map(why).join(" ")} RTMP players such as ffplay can.` : "";
+}
+
+/**
+ * Says which tracks are missing, and why. Beside an FLV player, the request counts as a second viewer. So those players ask only
+ * when they meet a codec that they do not know.
+ */
+async function explain() {
+  hasAsked = true;
+  const answer = await fetch(`${path}/tracks.json${location.search}`).catch(() => null);
+  const found = answer?.ok ? await answer.json().catch(() => null) : null;
+  showMissing(found?.tracks.filter((it) => it.track === 0 && !it.in_hls) ?? []);
+}
+
+function isAbsent() {
+  if (choice.value === "hls") {
+    // A stream has no playlist either if HLS can carry none of its tracks.
+    explain();
+  } else {
+    showMissing([]);
+  }
+  again(missing.length ? `Waiting for ${stream}.` : `Waiting for ${stream}: nobody publishes it now.`);
+}
+
+function hasEnded() {
+  showMissing([]);
+  again(`${stream} has ended. Waiting for the next one.`);
+}
+
+/** mpegts.js stops at a codec that it does not know. It plays the other track if it is told to ignore that one. */
+async function skipUnknownCodec() {
+  stop();
+  const [before, way] = [missing.length, choice.value];
+  await explain();
+  if (player || choice.value !== way) {
+    return;
+  }
+  if (missing.length === 1 && before === 0) {
+    start();
+  } else {
+    again(missing.length ? "" : `This player does not know a codec of ${stream}. Try another protocol.`);
+  }
+}
 
 /**
  * Browsers hide the status of a failed WebSocket or video source, so another request asks for it.
@@ -107,7 +157,14 @@ function playFlv(scheme) {
 function startOwnFlv(url, onError) {
   const playing = new AbortController();
   const { signal } = playing;
-  const onStatus = ({ level, description }) => level === "error" && say(`${stream}: ${description}.`);
+  const onStatus = ({ code, level, description }) => {
+    if (level === "error") {
+      say(`${stream}: ${description}.`);
+    }
+    if (code === "NetStream.Play.NoSupportedTrackFound" && !hasAsked) {
+      explain();
+    }
+  };
   import("/selvage/client/flv.js")
     .then((client) => client.playFlv(video, url, signal, onStatus))
     .then(() => signal.aborted || hasEnded(), (error) => signal.aborted || onError(error.status));
@@ -120,7 +177,11 @@ function startOwnFlv(url, onError) {
  * @returns {() => void} Stops the player.
  */
 function startMpegts(url, onError) {
-  const flv = mpegts.createPlayer({ type: "flv", isLive: true, url }, {
+  const source = { type: "flv", isLive: true, url };
+  if (missing.length === 1) {
+    source[missing[0] === "audio" ? "hasAudio" : "hasVideo"] = false;
+  }
+  const flv = mpegts.createPlayer(source, {
     lazyLoad: false,
     // Otherwise pictures of a few bytes wait for others.
     enableStashBuffer: false,
@@ -132,12 +193,23 @@ function startMpegts(url, onError) {
     liveBufferLatencyMaxLatency: 4,
     liveBufferLatencyMinRemain: 1,
   });
-  flv.on(mpegts.Events.ERROR, (_kind, _detail, info) => onError(info?.code));
+  let skip = 0;
+  flv.on(mpegts.Events.ERROR, (_kind, detail, info) => {
+    if (detail === mpegts.ErrorDetails.MEDIA_CODEC_UNSUPPORTED) {
+      // Each frame of that codec has queued an error, and mpegts.js throws if it is destroyed before it has reported them all.
+      skip ||= setTimeout(skipUnknownCodec);
+    } else {
+      onError(info?.code);
+    }
+  });
   flv.on(mpegts.Events.LOADING_COMPLETE, hasEnded);
   flv.attachMediaElement(video);
   flv.load();
   play();
-  return () => flv.destroy();
+  return () => {
+    clearTimeout(skip);
+    flv.destroy();
+  };
 }
 
 /** Measurements of how far the newest picture is ahead: those of some seconds. */
@@ -247,6 +319,7 @@ if (!hasLibraries && !hasNativeHls) {
 }
 
 function start() {
+  hasAsked = false;
   player = WAYS[choice.value]();
 }
 
@@ -275,6 +348,9 @@ function describe() {
 video.addEventListener("playing", () => {
   say("");
   tell("plays");
+  if (choice.value === "hls" && !hasAsked) {
+    explain();
+  }
 });
 
 if (!stream) {
@@ -306,13 +382,16 @@ if (!stream) {
   describe();
   document.querySelector("header label").hidden = true;
   document.querySelector("dl").hidden = true;
+  choice.value = "hls";
   const begin = () => {
+    hasAsked = false;
     video.src = `${path}/index.m3u8${location.search}`;
     play();
   };
   video.addEventListener("error", () => {
     say(`Waiting for ${stream}: it is not published, or you may not watch it.`);
     tell("waits");
+    explain();
     setTimeout(begin, RETRY_MS);
   });
   begin();

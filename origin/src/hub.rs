@@ -150,21 +150,34 @@ impl Hub {
         streams.into_iter().map(stats).collect()
     }
 
+    /// The tracks that HLS and MP4 cannot carry, of the published streams that this origin carries.
+    #[must_use]
+    pub fn uncarried_tracks(&self) -> Vec<(StreamKey, flv::Track)> {
+        // The map is not locked while the streams are.
+        let streams: Vec<_> = lock(&self.streams).by_key.values().cloned().collect();
+        let mut found = Vec::new();
+        for stream in streams {
+            let locked = stream.lock();
+            let tracks = locked.publisher().map_or(&[][..], |_| locked.tracks());
+            let uncarried = tracks.iter().filter(|it| !segment::is_carried(it.codec));
+            found.extend(uncarried.map(|track| (stream.key().clone(), *track)));
+        }
+        found.sort_by(|(one, _), (other, _)| one.cmp(other));
+        found
+    }
+
     /// Published streams that this origin carries, in the order of their names.
     #[must_use]
     pub fn live(&self, max: usize) -> Vec<v1::LiveStream> {
         let live = |stream: Arc<SharedStream>| {
             let locked = stream.lock();
             let edge = locked.publisher()?.to_string();
-            let codecs = locked.codecs();
+            let codecs = locked.tracks().iter().map(|track| track.codec);
             Some(v1::LiveStream {
                 key: Some(stream.key().into()),
                 edge,
                 bytes: locked.stats().bytes,
-                codecs: codecs
-                    .into_iter()
-                    .map(|it| u32::from_be_bytes(it.0))
-                    .collect(),
+                codecs: codecs.map(|it| u32::from_be_bytes(it.0)).collect(),
             })
         };
         // The map is not locked while the streams are.

@@ -71,12 +71,26 @@ pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure)
         "origins": members(&status),
         "edges": edges,
         "streams": streams,
+        "tracks_not_in_hls": uncarried_tracks(hub),
         "links_without_secret": exposure.admission.without_secret(),
     });
     if let Some(warning) = exposure.warning {
         status["warning"] = warning.into();
     }
     format!("{status}\n")
+}
+
+fn uncarried_tracks(hub: &Hub) -> Vec<Value> {
+    let tracks = hub.uncarried_tracks().into_iter().take(STREAMS_MAX);
+    let rows = tracks.map(|(key, track)| {
+        json!({
+            "stream": key.to_string(),
+            "kind": track.kind_name(),
+            "track": track.id,
+            "codec": flv::codec_name(track.codec),
+        })
+    });
+    rows.collect()
 }
 
 fn members(status: &ClusterStatus) -> Vec<Value> {

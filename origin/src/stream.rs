@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric::v1::refused::Reason;
 use fabric::{Arrival, Credit};
-use model::{EdgeId, EdgeLife, Epoch, FourCc, Kind, MediaTime, Position};
+use model::{EdgeId, EdgeLife, Epoch, MediaTime, Position};
 use node::telemetry::frames::Passing;
 use segment::Cut;
 
@@ -414,13 +414,11 @@ impl Stream {
         holder.map(|holder| &holder.life.edge)
     }
 
-    /// The codecs of video and audio, as far as they have configurations.
+    /// The video and audio tracks of the newest publish.
     #[must_use]
-    pub fn codecs(&self) -> Vec<FourCc> {
+    pub fn tracks(&self) -> &[flv::Track] {
         let newest = self.incarnations.back();
-        let configs = newest.map_or(&[][..], |newest| newest.backlog.in_force());
-        let media = configs.iter().filter(|config| config.kind != Kind::Data);
-        media.map(|config| config.codec).collect()
+        newest.map_or(&[], |newest| newest.tracks.tracks())
     }
 
     /// Memory of the backlogs, counted as by [`media::Limits::bytes`].

@@ -6,4 +6,5 @@ mod freeze;
 mod library;
 mod pages;
 mod player;
+mod uncarried;
 mod watch;

@@ -282,6 +282,7 @@ impl Operators {
             "members": status.groups.members.load(Ordering::Relaxed),
             "origins": origins,
             "exchanges": status.exchanges.describe(),
+            "tracks_not_in_hls": status.ingests.describe_uncarried(),
         });
         format!("{text}\n")
     }

@@ -396,6 +396,7 @@ fn ingest_setup(id: &EdgeId, config: &Config, streams: &streams::Handle) -> inge
             edge: id.clone(),
             every: config.trace.frames,
         },
+        uncarried: ingest::UncarriedTracks::default(),
     }
 }
 

@@ -190,12 +190,15 @@ impl Console {
 
 fn describe(key: &StreamKey, live: &Live) -> Value {
     let codecs: Vec<String> = live.codecs.iter().map(ToString::to_string).collect();
+    let uncarried = live.codecs.iter().filter(|it| !segment::is_carried(**it));
+    let uncarried: Vec<String> = uncarried.copied().map(flv::codec_name).collect();
     json!({
         "name": key.path(),
         "edge": live.edge,
         "origin": live.origin,
         "viewers": live.viewers,
         "codecs": codecs,
+        "not_in_hls": uncarried,
         "bitrate": live.bitrate,
     })
 }

@@ -26,7 +26,7 @@ use super::refusal::{absent, refuse};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
-use super::{FORMATS, Web, hls, page, recordings, rtmpt};
+use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks};
 use crate::egress::Reader;
 
 /// A format of live streams.
@@ -90,6 +90,10 @@ impl Streams {
         let web = &self.web;
         if let Some((key, file)) = hls::parse(path) {
             return hls::serve((&web.visits, &web.segments), &sender, key, &file).await;
+        }
+        if let Some(key) = tracks::parse(path) {
+            let parts = (&web.visits, &web.readers, &*self.responses);
+            return Box::pin(tracks::serve(parts, &sender, key)).await;
         }
         match (parse(path, self.formats), upgrade) {
             (Some(wanted), upgrade) => {

@@ -112,6 +112,11 @@ impl Ingests {
         self.0.open().tasks.len()
     }
 
+    /// See [`UncarriedTracks`](super::UncarriedTracks). It covers the ingests of RTMP sessions, too.
+    pub(crate) fn describe_uncarried(&self) -> Vec<serde_json::Value> {
+        self.0.setup.uncarried.describe()
+    }
+
     /// Ends the ingests of a stream that an operator names. Returns how many there were.
     pub(crate) fn kick(&self, stream: &str) -> usize {
         let open = self.0.open();

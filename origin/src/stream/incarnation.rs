@@ -31,6 +31,8 @@ pub(super) struct Incarnation {
     pub(super) traced: Marks<Passing>,
     /// The payload of the newest cut.
     pub(super) last_cut: Option<Bytes>,
+    /// The tracks that its frames have had.
+    pub(super) tracks: flv::TrackList,
     /// `None` while it continues.
     pub(super) end: Option<PublishEnd>,
     /// A cursor at the first frame, for those that subscribed before it.
@@ -59,6 +61,7 @@ impl Incarnation {
             gap_end: 0,
             traced: Marks::new(),
             last_cut: None,
+            tracks: flv::TrackList::default(),
             end: None,
             start,
             ingest: VecDeque::new(),
@@ -86,6 +89,7 @@ impl Incarnation {
                         epoch: self.epoch,
                         seq,
                     };
+                    self.tracks.note(&frame);
                     self.backlog.prime_at(at, frame);
                 }
                 Arrival::Numbered { seq, frame } => {
@@ -101,6 +105,7 @@ impl Incarnation {
                     if !self.backlog.is_empty() && seq > self.next() {
                         self.gap_end = seq;
                     }
+                    self.tracks.note(&frame);
                     match self.backlog.push(at, frame) {
                         Ok(Pushed::Appended | Pushed::Restarted) => {
                             taken.frames += 1;

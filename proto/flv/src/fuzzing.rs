@@ -33,6 +33,8 @@ pub fn run(input: &[u8]) {
             "{frame:?} was cut"
         );
         check_first_track(&frame);
+        let mut list = crate::TrackList::default();
+        assert_eq!(list.note(&frame), !list.tracks().is_empty(), "{frame:?}");
     }
 
     let (mut reader, mut file) = (Reader::new(), BytesMut::from(input));

@@ -48,6 +48,7 @@ mod error;
 mod metadata;
 mod multitrack;
 mod tag;
+mod track_list;
 mod verdict;
 mod video;
 
@@ -60,6 +61,7 @@ pub use content::{Content, content, first_content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
 pub use multitrack::{Tracks, is_multitrack};
+pub use track_list::{Track, TrackList};
 pub use verdict::{Verdict, slot};
 pub use video::classify_video;
 

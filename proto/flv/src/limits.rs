@@ -19,3 +19,6 @@ pub const IN_FRONT_MAX: usize = 64 * 1024;
 pub const TRACKS_MAX: usize = 256;
 
 const _: () = assert!(TAG_MAX <= TAG_FORMAT_MAX);
+
+/// Tracks of one publish that logs and status reports name. OBS sends up to five of video and six of audio.
+pub const LISTED_TRACKS_MAX: usize = 32;
