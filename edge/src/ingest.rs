@@ -139,6 +139,7 @@ impl Ingest {
     ) -> Result<(), String> {
         let (class, bytes) = (frame.class, frame.payload.len());
         self.time = frame.time;
+        self.tracks.note(self.grant.stream(), &frame);
         let now_micros = wall_micros();
         if let Some(meter) = &mut self.meter {
             meter.count(bytes, now_micros)?;
