@@ -205,10 +205,10 @@ pub const PIECES_BYTES: u64 = 192 << 20;
 /// Files that are indexed at a time: their recordings are read from the beginning to the end.
 pub const FILES_INDEXED: usize = 2;
 
-/// Clients whose file of a recording is remembered while they load other parts of it. Each takes some 200 bytes.
-pub const FILES_BEGUN: usize = 4_096;
+/// Downloads whose version is remembered for clients that send no validator: two entries of some 300 bytes for each.
+pub const FILES_BEGUN: usize = 8_192;
 
-/// Bytes of the indexes of files that are kept for further requests, and as many of those that grow.
+/// Bytes of the indexes of files that are kept for further requests, and as many each for growing ones and for plans.
 pub const FILES_BYTES: u64 = 64 << 20;
 
 /// Milliseconds of a recording whose files have an index of every frame. That takes 4 MB for each hour, and 14 MB while it is

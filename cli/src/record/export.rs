@@ -1,9 +1,9 @@
-//! `selvage record export`: makes a file of a recording.
+//! `selvage record export`: makes a file of a recording, or several if MP4 needs them.
 
 use std::fs::Permissions;
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -11,8 +11,9 @@ use http::Method;
 use indicatif::ProgressBar;
 use model::url::encode_path;
 use recording::limits::FILE_BYTES_MAX;
-use recording::{Content, Entry, Exporter, Format, Piece, Timeline};
+use recording::{Content, Entry, Exporter, File, Format, Piece, Timeline};
 use serde_json::Value;
+use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure};
 use crate::operate::Admin;
@@ -21,7 +22,7 @@ use crate::progress::clock;
 /// How long a part may take to arrive.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Exports a recording. The file has its name only when it is whole.
+/// Exports a recording. The files have their names only when all are whole.
 pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(), Failure> {
     let format = match path.extension().and_then(|it| it.to_str()) {
         Some("mp4") => Format::Mp4,
@@ -31,11 +32,33 @@ pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(
             return Err(Failure::Usage(format!("{}: {why}", path.display())));
         }
     };
-    let failed = |source| Failure::File {
+    // Reading a long recording takes a while, so a name that cannot be used is refused before.
+    drop(create(path)?);
+    let source = Source {
+        stream,
+        admin,
+        format,
+    };
+    let said = tokio::select! {
+        said = source.write_all(path) => said?,
+        interrupted = exit::interrupted() => {
+            interrupted?;
+            return Err(Failure::Ended("the file is not written".to_owned()));
+        }
+    };
+    exit::print(&format!("exported {stream}: {said}\n"))
+}
+
+fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure + Copy {
+    move |source| Failure::File {
         path: path.display().to_string(),
         source,
-    };
-    if path.try_exists().map_err(failed)? {
+    }
+}
+
+/// A temporary file that can get the name `path`.
+fn create(path: &Path) -> Result<NamedTempFile, Failure> {
+    if path.try_exists().map_err(failed(path))? {
         return Err(Failure::Unusable {
             path: path.display().to_string(),
             why: "there is a file with this name".to_owned(),
@@ -43,30 +66,30 @@ pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(
     }
     let folder = path.parent().filter(|folder| *folder != Path::new(""));
     let folder = folder.unwrap_or(Path::new("."));
-    std::fs::metadata(folder).map_err(failed)?;
-    let mut file = tempfile::Builder::new()
+    std::fs::metadata(folder).map_err(failed(path))?;
+    tempfile::Builder::new()
         .prefix(".selvage-")
         .suffix(".part")
         // As for any file that is created.
         .permissions(Permissions::from_mode(0o666))
         .tempfile_in(folder)
-        .map_err(failed)?;
-    let source = Source {
-        stream,
-        admin,
-        format,
-    };
-    let written = tokio::select! {
-        written = source.write(BufWriter::new(&mut file), path) => written?,
-        interrupted = exit::interrupted() => {
-            interrupted?;
-            return Err(Failure::Ended("the file is not written".to_owned()));
-        }
-    };
-    file.as_file().sync_all().map_err(failed)?;
-    let persisted = file.persist_noclobber(path);
-    persisted.map_err(|error| failed(error.error))?;
-    exit::print(&format!("exported {stream}: {written}\n"))
+        .map_err(failed(path))
+}
+
+/// The name of the file with this number: `a.mp4`, `a-2.mp4` and so on.
+fn numbered(path: &Path, number: usize) -> PathBuf {
+    if number == 1 {
+        return path.to_owned();
+    }
+    let mut name = path.file_stem().unwrap_or_default().to_owned();
+    name.push(format!("-{number}."));
+    name.push(path.extension().unwrap_or_default());
+    path.with_file_name(name)
+}
+
+#[allow(clippy::print_stderr, reason = "standard output is for programs")]
+fn warn(line: &str) {
+    eprintln!("selvage: warning: {line}");
 }
 
 /// Where the parts of a recording come from.
@@ -77,8 +100,8 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Reads the recording twice, because the index comes first. Returns what is in the file, in words.
-    async fn write(&self, mut out: impl Write, path: &Path) -> Result<String, Failure> {
+    /// Reads the recording twice, because the index comes first. Returns what is in the files, in words.
+    async fn write_all(&self, path: &Path) -> Result<String, Failure> {
         let (timeline, is_growing) = self.timeline().await?;
         let progress = ProgressBar::new(2 * timeline.bytes());
         let mut exporter = Exporter::new(self.format);
@@ -90,27 +113,34 @@ impl Source<'_> {
             }
             progress.inc(entry.piece.bytes);
         }
-        let Some(file) = exporter.finish() else {
-            let why = "MP4 has no place for the codecs of this recording: export it as .flv";
-            return Err(Failure::Refused(format!("{}: {why}", self.stream)));
-        };
-        let failed = |source| Failure::File {
-            path: path.display().to_string(),
-            source,
-        };
-        out.write_all(&file.head).map_err(failed)?;
-        for reel in &file.reels {
-            let Some(content) = self.content(&reel.entry).await? else {
-                let why = "a part was removed meanwhile: try again";
-                return Err(Failure::Refused(format!("{}: {why}", self.stream)));
+        let export = exporter.finish();
+        if export.files.is_empty() {
+            let why = match export.omitted.is_empty() {
+                true if missing > 0 => "all segments are lost".to_owned(),
+                true => export.refusal(),
+                false => format!("{}: export it as .flv", export.refusal()),
             };
-            for part in file.body(reel, &content) {
-                out.write_all(&part).map_err(failed)?;
-            }
-            progress.inc(reel.entry.piece.bytes);
+            return Err(Failure::Refused(format!("{}: {why}", self.stream)));
         }
-        out.flush().map_err(failed)?;
+        let paths = (1..=export.files.len()).map(|number| numbered(path, number));
+        let paths: Vec<PathBuf> = paths.collect();
+        paths.iter().try_for_each(|path| create(path).map(drop))?;
+        let mut written = Vec::new();
+        for (file, path) in export.files.iter().zip(&paths) {
+            let out = create(path)?;
+            self.write(file, (out.as_file(), path), &progress).await?;
+            written.push(out.into_temp_path());
+        }
+        for (out, path) in written.into_iter().zip(&paths) {
+            let persisted = out.persist_noclobber(path);
+            persisted.map_err(|error| failed(path)(error.error))?;
+        }
         progress.finish_and_clear();
+        if let Some(omitted) = export.omissions() {
+            warn(&format!(
+                "the MP4 export lacks {omitted}: export as .flv to keep everything"
+            ));
+        }
         let mut said = clock(model::MediaTime(timeline.duration_ms()));
         if is_growing {
             said += ", and it is still being recorded";
@@ -118,7 +148,39 @@ impl Source<'_> {
         if missing > 0 {
             said += &format!("; {missing} parts are lost");
         }
+        if paths.len() > 1 {
+            said += &format!(
+                "; {} files, because the format of a track changes:",
+                paths.len()
+            );
+            for path in paths {
+                said += &format!("\n{}", path.display());
+            }
+        }
         Ok(said)
+    }
+
+    async fn write(
+        &self,
+        file: &File,
+        (out, path): (&std::fs::File, &Path),
+        progress: &ProgressBar,
+    ) -> Result<(), Failure> {
+        let (mut buffer, failed) = (BufWriter::new(out), failed(path));
+        buffer.write_all(&file.head).map_err(failed)?;
+        for reel in &file.reels {
+            let content = self.content(&reel.entry).await?;
+            let Some(body) = content.and_then(|content| file.body(reel, &content)) else {
+                let why = "a part was removed meanwhile: try again";
+                return Err(Failure::Refused(format!("{}: {why}", self.stream)));
+            };
+            for part in body.parts {
+                buffer.write_all(&part).map_err(failed)?;
+            }
+            progress.inc(reel.entry.piece.bytes);
+        }
+        buffer.flush().map_err(failed)?;
+        out.sync_all().map_err(failed)
     }
 
     async fn timeline(&self) -> Result<(Timeline, bool), Failure> {

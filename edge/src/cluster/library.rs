@@ -22,17 +22,19 @@ use node::resolve::Addresses;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::limits::FILE_BYTES_MAX;
-use recording::{Content, Damage, Exporter, File, Format, Piece, Reel, Timeline};
+use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tracing::{debug, warn};
 
+pub(crate) use self::files::Exported;
+use self::files::Files;
 use self::listing::Listing;
-use crate::limits::{FILES_BYTES, FILES_INDEXED, PIECES_BYTES, RECORDINGS_KNOWN};
+use crate::limits::{PIECES_BYTES, RECORDINGS_KNOWN};
 
 /// How long an origin may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -113,14 +115,7 @@ struct Shelves {
     known: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Option<Known>>>>>,
     pieces: Cache<(StreamKey, Piece), Arc<Content>, Bytes>,
     files: Files,
-    /// The indexes of recordings that grow, for the next request.
-    growing: Cache<(StreamKey, Format), Arc<Exporter>, Bytes>,
-    /// Files whose index is being made: their recordings are read from the beginning to the end.
-    indexing: Semaphore,
 }
-
-/// Recordings as single files, by the versions of their timelines.
-pub(crate) type Files = Cache<(StreamKey, Format, u64), Arc<File>, Bytes>;
 
 impl fmt::Debug for Library {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -145,18 +140,6 @@ impl Drop for Thread {
 #[derive(Clone)]
 pub(crate) struct Bytes;
 
-impl Weighter<(StreamKey, Format, u64), Arc<File>> for Bytes {
-    fn weight(&self, _: &(StreamKey, Format, u64), file: &Arc<File>) -> u64 {
-        (file.head.len() + file.reels.len() * size_of::<Reel>()) as u64
-    }
-}
-
-impl Weighter<(StreamKey, Format), Arc<Exporter>> for Bytes {
-    fn weight(&self, _: &(StreamKey, Format), exporter: &Arc<Exporter>) -> u64 {
-        exporter.memory().max(1) as u64
-    }
-}
-
 impl Weighter<(StreamKey, Piece), Arc<Content>> for Bytes {
     fn weight(&self, _: &(StreamKey, Piece), content: &Arc<Content>) -> u64 {
         content.bytes.max(1)
@@ -173,9 +156,7 @@ impl Library {
             channels: Mutex::default(),
             known: Mutex::default(),
             pieces: Cache::with_weighter(1_000, PIECES_BYTES, Bytes),
-            files: Cache::with_weighter(100, FILES_BYTES, Bytes),
-            growing: Cache::with_weighter(100, FILES_BYTES, Bytes),
-            indexing: Semaphore::new(FILES_INDEXED),
+            files: Files::new(),
         }))
     }
 
@@ -188,11 +169,6 @@ impl Library {
             calls: Calls::made(&node::metrics::Metrics::new("edge", "edge-0")),
         };
         Self::new(dialling, watch::channel(Addresses::default()).1)
-    }
-
-    /// The indexes of files.
-    pub(crate) fn files(&self) -> &Files {
-        &self.0.files
     }
 
     /// The recording of a stream; an empty one if there is none.
@@ -277,14 +253,14 @@ impl Library {
             Ok(content) => return Ok(content),
             Err(missing) => missing,
         };
-        let found = self.find(key).await;
+        let found = self.find_newest(key).await;
         let has_all = |longer: &Piece| {
             let frames = longer.first..=longer.next;
             longer.epoch == piece.epoch
                 && frames.contains(&piece.first)
                 && frames.contains(&piece.next)
         };
-        let mut pieces = found.timeline.entries().iter().map(|entry| entry.piece);
+        let mut pieces = found.newest.entries().iter().map(|entry| entry.piece);
         let longer = pieces.find(|other| other != piece && has_all(other));
         let content = self.load(key, &longer.ok_or(missing)?).await?;
         Ok(Arc::new(content.until(piece.next)))

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use node::admin::{NotFollowed, RecordingCommand};
-use recording::{Content, File, Format, Piece};
+use recording::{Content, Format, Piece, Version};
 
 use crate::access::{Delete, Grant, Play};
-use crate::cluster::library::{Found, Library, Missing};
+use crate::cluster::library::{Exported, Found, Library, Missing};
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
 #[derive(Clone, Debug)]
@@ -45,26 +45,25 @@ impl Recordings {
         self.0.load_part(grant.stream(), piece).await
     }
 
-    /// See [`Library::file`].
-    pub(crate) async fn file(
+    /// See [`Library::export`].
+    pub(crate) async fn export(
         &self,
         grant: &Grant<Play>,
         format: Format,
         found: &Found,
-    ) -> Result<Arc<File>, Missing> {
-        self.0.file(grant.stream(), format, found).await
+    ) -> Result<Arc<Exported>, Missing> {
+        self.0.export(grant.stream(), format, found).await
     }
 
-    /// The file that was made of this version of the timeline, if it is still in memory.
-    pub(crate) fn earlier_file(
+    /// See [`Library::export_earlier`].
+    pub(crate) async fn export_earlier(
         &self,
         grant: &Grant<Play>,
-        format: Format,
-        version: u64,
-    ) -> Option<Arc<File>> {
-        self.0
-            .files()
-            .get(&(grant.stream().clone(), format, version))
+        (format, version): (Format, Version),
+        found: &Found,
+    ) -> Result<Arc<Exported>, Missing> {
+        let key = grant.stream();
+        self.0.export_earlier(key, (format, version), found).await
     }
 
     /// Deletes a recording at all origins.

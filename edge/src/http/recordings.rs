@@ -1,6 +1,7 @@
 //! Recordings over HTTP: `GET /recordings/live/a/index.m3u8` for HLS players, and `/recordings/live/a.mp4` and `.flv` as
 //! files, of which players and downloads may take any part. `DELETE /recordings/live/a` deletes one.
 
+mod conditions;
 mod download;
 mod responses;
 

@@ -42,6 +42,8 @@ struct Inner {
 pub(super) struct Sender {
     pub(super) peer: Peer,
     pub(super) headers: HeaderMap,
+    /// Whether the method is `HEAD`.
+    pub(super) is_head: bool,
     uri: Uri,
     /// Whether a trusted proxy has named the address.
     is_forwarded: bool,
@@ -169,6 +171,7 @@ impl FromRequestParts<Senders> for Sender {
             is_cross_origin: senders.is_cross_origin(peer, &uri, &headers),
             peer,
             headers,
+            is_head: parts.method == axum::http::Method::HEAD,
             uri,
             is_forwarded,
             senders: senders.clone(),

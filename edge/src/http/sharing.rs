@@ -46,13 +46,16 @@ pub(super) fn share(mut response: Response, grant: &Grant<Play>, sender: &Sender
     response
 }
 
-/// Answers `OPTIONS`: pages of other hosts may read with `Authorization` and `Range`, but never delete. The request
-/// that follows passes the gate.
+/// Answers `OPTIONS`: pages of other hosts may read with `Authorization`, `Range` and validators, but never delete. The
+/// request that follows passes the gate.
 pub(super) async fn preflight() -> Response {
     let headers = [
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD"),
-        (header::ACCESS_CONTROL_ALLOW_HEADERS, "Authorization, Range"),
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            "Authorization, Range, If-Range, If-Match, If-None-Match",
+        ),
         (header::ACCESS_CONTROL_MAX_AGE, "86400"),
     ];
     (StatusCode::NO_CONTENT, headers).into_response()

@@ -177,14 +177,8 @@ impl Writer {
         if let Err(error) = noted {
             warn!(stream = %key, %error, "cannot note that a file is written");
         }
-        match self.write(key, epoch, pieces).await {
-            // Another origin has written it, or does.
-            Ok(None) => {}
-            Ok(Some(path)) => {
-                info!(stream = %key, file = %path.display(), "file written");
-                self.notices.push(key, epoch, Event::File(Arc::from(path)));
-            }
-            Err(error) => warn!(stream = %key, %error, "cannot write a file of a recording"),
+        if let Err(error) = self.write_all(key, epoch, pieces).await {
+            warn!(stream = %key, %error, "cannot write a file of a recording");
         }
         let _ = fs::remove_file(note);
     }
@@ -209,21 +203,15 @@ impl Writer {
         }
     }
 
-    /// Writes a file, unless it is there. It has its name only when it is whole.
-    async fn write(
-        &self,
-        key: &StreamKey,
-        epoch: Epoch,
-        pieces: &[Piece],
-    ) -> io::Result<Option<PathBuf>> {
+    /// Writes the file of these pieces, or several if a codec changes in a way that MP4 cannot follow.
+    async fn write_all(&self, key: &StreamKey, epoch: Epoch, pieces: &[Piece]) -> io::Result<()> {
         let settings = &self.rules.of(key).files;
         // The configuration may have changed since the file was noted.
         let Some(folder) = &settings.folder else {
-            return Ok(None);
+            return Ok(());
         };
-        let began = pieces.first().map_or(0, |first| first.wall_ms);
-        let path = folder.join(settings.name_of(&key.path(), epoch, began));
-        let format = match path.extension() {
+        let path = |began| folder.join(settings.name_of(&key.path(), epoch, began));
+        let format = match path(0).extension() {
             Some(ending) if ending == "flv" => Format::Flv,
             Some(_) | None => Format::Mp4,
         };
@@ -232,8 +220,34 @@ impl Writer {
         for entry in timeline.entries() {
             exporter.push(entry, &self.content(key, entry).await?);
         }
-        let unknown = || io::Error::other("MP4 has no place for the codecs: use a name with .flv");
-        let file = exporter.finish().ok_or_else(unknown)?;
+        let export = exporter.finish();
+        if export.files.is_empty() {
+            let why = format!("{}: use a name with .flv", export.refusal());
+            return Err(io::Error::other(why));
+        }
+        for file in &export.files {
+            let began = file.reels.first().map_or(0, |it| it.entry.piece.wall_ms);
+            // Without a path, another origin has written it, or does.
+            let Some(path) = self.write(key, file, &path(began), began).await? else {
+                continue;
+            };
+            info!(stream = %key, file = %path.display(), "file written");
+            if let Some(omitted) = export.omissions() {
+                warn!(stream = %key, file = %path.display(), omitted, "the MP4 file lacks tracks: a name with .flv keeps them");
+            }
+            self.notices.push(key, epoch, Event::File(Arc::from(path)));
+        }
+        Ok(())
+    }
+
+    /// Writes a file, unless it is there. It has its name only when it is whole.
+    async fn write(
+        &self,
+        key: &StreamKey,
+        file: &recording::File,
+        path: &Path,
+        began: u64,
+    ) -> io::Result<Option<PathBuf>> {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
         }
@@ -246,14 +260,14 @@ impl Writer {
         if matches!(out.try_lock(), Err(TryLockError::WouldBlock)) {
             return Ok(None);
         }
-        let free = match free(&path, file.len(), began) {
+        let free = match free(path, file.len(), began) {
             Ok(Some(free)) => free,
             none => {
                 let _ = fs::remove_file(&unfinished);
                 return none;
             }
         };
-        let written = self.fill(&out, key, &file).await;
+        let written = self.fill(&out, key, file).await;
         let named = written.and_then(|()| fs::rename(&unfinished, &free));
         if named.is_err() {
             let _ = fs::remove_file(&unfinished);
@@ -266,7 +280,9 @@ impl Writer {
         let mut buffer = BufWriter::new(out);
         buffer.write_all(&file.head)?;
         for reel in &file.reels {
-            for part in file.body(reel, &self.content(key, &reel.entry).await?) {
+            let body = file.body(reel, &self.content(key, &reel.entry).await?);
+            let body = body.ok_or_else(|| io::Error::other("a segment has changed"))?;
+            for part in body.parts {
                 buffer.write_all(&part)?;
             }
         }

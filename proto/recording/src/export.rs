@@ -1,24 +1,27 @@
-//! Recordings as single files, for download.
+//! Recordings as files, for download.
 //!
 //! Such a file begins with its index, which is only known when everything was read once, or when it was [`Plan`]ned. Then
 //! every part of the file can be made on its own: a player that seeks, or a download that goes on, costs no more than what it
 //! gets.
+//!
+//! The bytes of a file depend only on the recording. A change of these bytes needs a new `version::REVISION`.
 
 mod planned;
+mod tags;
+mod version;
 
-use std::collections::BTreeMap;
-
-use amf::Value;
-use bytes::{BufMut as _, Bytes, BytesMut};
-use flv::file::{Tag, Writer};
-use model::{Class, Frame, Kind, MediaTime, Slot};
-use segment::film::{Chosen, Film};
+use bytes::Bytes;
+use segment::film::{Excerpt, Film, Fragmented, Omitted, Samples};
 
 pub use self::planned::Plan;
+use self::tags::{Context, Index};
+pub use self::version::{EntityTag, Version};
 use crate::content::Content;
-use crate::limits::KEYS_MAX;
-use crate::metadata;
 use crate::timeline::Entry;
+
+/// No track is further than this behind the beginning of its segment. Earlier releases have recorded frames from after a
+/// restart of the encoder's clock in the segment before it.
+const LAG_MS_MAX: i64 = 60_000;
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,36 +32,39 @@ pub enum Format {
     Mp4,
 }
 
-/// Reads a recording once, piece by piece, and makes the index of a file. If it has grown, a copy can go on.
+/// Reads a recording once, segment by segment, and makes the indexes of its files. If it has grown, a copy can go on.
 #[derive(Clone, Debug)]
 pub struct Exporter {
     format: Format,
     film: Film,
+    flv: Index,
+    /// All segments. Their places are those in the FLV file.
     reels: Vec<Reel>,
-    /// The configurations that the file has had.
-    given: BTreeMap<(Kind, Slot), Bytes>,
-    metadata: Option<Bytes>,
-    /// Bytes of media.
-    len: u64,
-    /// Key frames: their time, and where they are in the media.
-    keys: Vec<(u64, u64)>,
-    kinds: [bool; 2],
-    duration_ms: u64,
 }
 
-/// A piece of a recording in a file.
+/// A recording as files.
+#[derive(Clone, Debug)]
+pub struct Export {
+    /// The files, in the order of their times. FLV needs one. MP4 needs another after each change of a codec or a sample rate,
+    /// and there is none if it can carry no track.
+    pub files: Vec<File>,
+    /// What the files lack.
+    pub omitted: Vec<Omitted>,
+}
+
+/// A segment of a recording in a file.
 #[derive(Clone, Debug)]
 pub struct Reel {
-    /// The piece.
+    /// The segment.
     pub entry: Entry,
-    /// Where it begins, behind the head of the file.
+    /// Where it begins, counted from the end of the file's head.
     pub at: u64,
     /// Its length there.
     pub len: u64,
-    /// Configurations that come before its frames.
-    configs: Vec<Frame>,
-    /// The piece before may have had others.
-    is_new: bool,
+    /// For MP4: the number of its first frame, if it was read for the index.
+    first: Option<u64>,
+    /// For FLV.
+    context: Context,
 }
 
 /// A file.
@@ -68,30 +74,50 @@ pub struct File {
     pub head: Bytes,
     /// What follows.
     pub reels: Vec<Reel>,
-    /// The tracks of an MP4 file.
-    chosen: Option<Chosen>,
-    /// The index was made of names.
-    plan: Option<Plan>,
+    layout: Layout,
+}
+
+#[derive(Clone, Debug)]
+enum Layout {
+    /// FLV, which begins at this time of the recording.
+    Tags(i64),
+    /// The same, planned.
+    PaddedTags(i64),
+    /// MP4.
+    Samples(Samples),
+    /// MP4, planned.
+    Fragments(Box<Fragmented>),
+}
+
+/// The bytes of a segment in a file.
+#[derive(Clone, Debug)]
+pub struct Body {
+    /// They have the length of the [`Reel`] together.
+    pub parts: Vec<Bytes>,
+    /// Frames that a planned MP4 file lacks, because the names of the segments have not revealed their track.
+    pub unforeseen: usize,
+}
+
+impl From<Vec<Bytes>> for Body {
+    fn from(parts: Vec<Bytes>) -> Self {
+        let unforeseen = 0;
+        Self { parts, unforeseen }
+    }
 }
 
 impl Exporter {
-    /// Begins a file.
+    /// Begins an export.
     #[must_use]
     pub fn new(format: Format) -> Self {
         Self {
             format,
             film: Film::default(),
+            flv: Index::default(),
             reels: Vec::new(),
-            given: BTreeMap::new(),
-            metadata: None,
-            len: 0,
-            keys: Vec::new(),
-            kinds: [false; 2],
-            duration_ms: 0,
         }
     }
 
-    /// The pieces that it has had.
+    /// The segments that it has had.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> + DoubleEndedIterator {
         self.reels.iter().map(|reel| &reel.entry)
     }
@@ -99,115 +125,77 @@ impl Exporter {
     /// Bytes that it takes in memory.
     #[must_use]
     pub fn memory(&self) -> usize {
-        self.film.memory() + size_of_val(&self.reels[..]) + size_of_val(&self.keys[..])
+        self.film.memory() + size_of_val(&self.reels[..]) + size_of_val(&self.flv.keys[..])
     }
 
-    /// Adds the next piece.
+    /// Adds the next segment.
     pub fn push(&mut self, entry: &Entry, content: &Content) {
-        let at = self.len;
-        let first = content.frames.partition_point(|it| it.at.seq < entry.from);
-        let mut configs = Vec::new();
-        for frame in content.in_force_at(first) {
-            if is_metadata(&frame) {
-                self.metadata.get_or_insert_with(|| frame.payload.clone());
-                continue;
-            }
-            self.film.configure(&frame);
-            let key = (frame.kind, frame.slot);
-            if self.given.get(&key) != Some(&frame.payload) {
-                self.given.insert(key, frame.payload.clone());
-                self.len += self.length(&frame);
-                configs.push(frame);
-            }
+        let (excerpt, at) = (excerpt(entry, content), self.flv.len);
+        let mut context = Context::default();
+        match self.format {
+            Format::Flv => context = self.flv.push(&excerpt),
+            Format::Mp4 => self.film.push(&excerpt),
         }
-        for item in &content.frames[first..] {
-            let frame = &item.frame;
-            let place = entry.position_of(frame.time);
-            if frame.class == Class::Config {
-                let key = (frame.kind, frame.slot);
-                self.given.insert(key, frame.payload.clone());
-            }
-            if frame.class == Class::Key {
-                self.keys.push((place, self.len));
-            }
-            let in_film = self.film.push(frame, place);
-            self.len += in_film * u64::from(self.format == Format::Mp4) + self.length(frame);
-        }
-        self.duration_ms = entry.position_ms + entry.piece.duration_ms;
         self.reels.push(Reel {
             entry: *entry,
             at,
-            len: self.len - at,
-            configs,
-            is_new: false,
+            len: self.flv.len - at,
+            first: None,
+            context,
         });
     }
 
-    /// The bytes of a frame in an FLV file.
-    fn length(&mut self, frame: &Frame) -> u64 {
-        if self.format == Format::Mp4 || !is_in_flv(frame) {
-            return 0;
-        }
-        match frame.kind {
-            Kind::Audio => self.kinds[0] = true,
-            Kind::Video => self.kinds[1] = true,
-            Kind::Data => {}
-        }
-        (Tag::HEADER_LEN + frame.payload.len() + BACK_POINTER) as u64
-    }
-
-    /// The file. `None` if the format has no place for the codecs.
+    /// The files.
     #[must_use]
-    pub fn finish(mut self) -> Option<File> {
-        if self.format == Format::Flv {
-            let head = self.flv_head()?;
-            return Some(File {
-                head,
-                reels: self.reels,
-                chosen: None,
-                plan: None,
-            });
-        }
-        let (head, chosen) = self.film.finish()?;
-        Some(File {
-            head,
-            reels: self.reels,
-            chosen: Some(chosen),
-            plan: None,
-        })
+    pub fn finish(self) -> Export {
+        let (files, omitted) = self.film.finish();
+        let files = match self.format {
+            Format::Flv => {
+                let layout = Layout::Tags(self.flv.begin_ms);
+                let head = self.flv.head().filter(|_| !self.reels.is_empty());
+                Vec::from_iter(head.map(|head| File::new(head, self.reels, layout)))
+            }
+            Format::Mp4 => Vec::from_iter(files.into_iter().map(|file| {
+                let reels = file.spans.iter().map(|span| Reel {
+                    at: span.at,
+                    len: span.len,
+                    first: Some(span.first),
+                    ..self.reels[span.excerpt].clone()
+                });
+                File::new(file.head, reels.collect(), Layout::Samples(file.samples))
+            })),
+        };
+        Export { files, omitted }
+    }
+}
+
+impl Export {
+    /// What the files lack, such as `audio (G.711 A-law), video track 1 (H.264)`.
+    #[must_use]
+    pub fn omissions(&self) -> Option<String> {
+        let names: Vec<String> = self.omitted.iter().map(Omitted::to_string).collect();
+        (!names.is_empty()).then(|| names.join(", "))
     }
 
-    /// Header and `onMetaData`, with the duration and the key frames.
-    fn flv_head(&mut self) -> Option<Bytes> {
-        // A longer recording lists every second one, then every fourth.
-        while self.keys.len() > KEYS_MAX {
-            let mut number = 0;
-            self.keys.retain(|_| {
-                number += 1;
-                number % 2 == 1
-            });
+    /// Why there is no file.
+    #[must_use]
+    pub fn refusal(&self) -> String {
+        match self.omissions() {
+            Some(names) => format!("MP4 can carry no track of this recording, which has {names}"),
+            None => "this recording has neither audio nor video".to_owned(),
         }
-        let header = Writer::header(self.kinds[0], self.kinds[1]);
-        let head = |before: u64| {
-            let metadata = self.metadata.as_deref().unwrap_or_default();
-            let payload = metadata::of_file(metadata, self.duration_ms, before + self.len, || {
-                let times = self.keys.iter().map(|(time, _)| seconds(*time));
-                let places = self.keys.iter().map(|(_, at)| whole(before + at));
-                Value::object([
-                    ("times", Value::array(times)),
-                    ("filepositions", Value::array(places)),
-                ])
-            })?;
-            let tag = Writer::tag(18, 0, &payload).ok()?;
-            Some([&header[..], &tag[..]].concat())
-        };
-        // Numbers have one length, whatever they are.
-        let len = head(0)?.len() as u64;
-        head(len).map(Bytes::from)
     }
 }
 
 impl File {
+    const fn new(head: Bytes, reels: Vec<Reel>, layout: Layout) -> Self {
+        Self {
+            head,
+            reels,
+            layout,
+        }
+    }
+
     /// The length of the file.
     #[must_use]
     pub fn len(&self) -> u64 {
@@ -217,70 +205,73 @@ impl File {
 
     /// Whether there is nothing in it.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.reels.is_empty()
     }
 
-    /// The bytes of a piece.
+    /// Bytes that it takes in memory.
     #[must_use]
-    pub fn body(&self, reel: &Reel, content: &Content) -> Vec<Bytes> {
-        if let Some(plan) = &self.plan {
-            return plan.body(reel, content);
-        }
-        let Some(chosen) = self.chosen else {
-            return tags(reel, content);
+    pub fn memory(&self) -> usize {
+        let layout = match &self.layout {
+            Layout::Samples(samples) => samples.memory(),
+            Layout::Tags(_) | Layout::PaddedTags(_) | Layout::Fragments(_) => 0,
         };
-        let frames = content.frames.iter();
-        let frames = frames.filter(|it| it.at.seq >= reel.entry.from);
-        frames.filter_map(|it| chosen.data(&it.frame)).collect()
+        self.head.len() + size_of_val(&self.reels[..]) + layout
+    }
+
+    /// The bytes of one of its segments. `None` if `content` does not fit the place that the index has for it.
+    #[must_use]
+    pub fn body(&self, reel: &Reel, content: &Content) -> Option<Body> {
+        let excerpt = excerpt(&reel.entry, content);
+        let index = self.reels.partition_point(|other| other.at < reel.at);
+        let body = match &self.layout {
+            Layout::Tags(begin_ms) => reel.context.tags(&excerpt, *begin_ms).into(),
+            Layout::PaddedTags(begin_ms) => {
+                let before = self.reels[..index].last();
+                planned::padded_tags((before, reel), &excerpt, *begin_ms)?
+            }
+            Layout::Samples(samples) => {
+                let frames = excerpt.frames.iter().map(|(frame, _)| *frame);
+                samples.bytes(reel.first?, frames).into()
+            }
+            Layout::Fragments(file) => planned::padded_fragment(file, (index, reel), &excerpt)?,
+        };
+        let len: u64 = body.parts.iter().map(|part| part.len() as u64).sum();
+        (len == reel.len).then_some(body)
     }
 }
 
-/// The frames of a piece in an FLV file.
-fn tags(reel: &Reel, content: &Content) -> Vec<Bytes> {
-    let frames = content.frames.iter();
-    let frames = frames.filter(|it| it.at.seq >= reel.entry.from);
-    let mut around = BytesMut::new();
-    let mut body = Vec::new();
-    let first = reel.entry.time;
-    let configs = reel.configs.iter().map(|config| (config, first));
-    let frames = frames.map(|item| (&item.frame, item.frame.time));
-    for (frame, time) in configs.chain(frames).filter(|(frame, _)| is_in_flv(frame)) {
-        let type_id = match frame.kind {
-            Kind::Audio => 8,
-            Kind::Video => 9,
-            Kind::Data => 18,
-        };
-        let time = MediaTime(reel.entry.position_of(time)).wire();
-        let Ok((front, back)) = Writer::around(type_id, time, frame.payload.len()) else {
-            continue;
-        };
-        around.put_slice(&front);
-        body.push(around.split().freeze());
-        body.push(frame.payload.clone());
-        around.put_slice(&back);
+/// The frames of a segment that count, at their times in the recording.
+fn excerpt<'a>(entry: &Entry, content: &'a Content) -> Excerpt<'a> {
+    let first = content.frames.partition_point(|it| it.at.seq < entry.from);
+    let begin = signed(entry.position_ms);
+    let frames = content.frames[first..].iter().map(|item| {
+        let ms = begin + (signed(item.frame.time.0) - signed(entry.time.0));
+        (
+            &item.frame,
+            if ms < begin - LAG_MS_MAX { begin } else { ms },
+        )
+    });
+    Excerpt {
+        in_force: content.in_force_at(first),
+        frames: frames.collect(),
+        end_ms: end_ms(entry),
     }
-    body.push(around.freeze());
-    body
 }
 
-const BACK_POINTER: usize = 4;
-
-/// What a file has of a stream, besides its metadata.
-fn is_in_flv(frame: &Frame) -> bool {
-    !matches!(frame.class, Class::Cut | Class::Clear) && !is_metadata(frame)
+/// Where a segment ends in the recording.
+fn end_ms(
+    Entry {
+        piece,
+        position_ms,
+        time,
+        ..
+    }: &Entry,
+) -> i64 {
+    signed(*position_ms) + signed(piece.time.0) + signed(piece.duration_ms) - signed(time.0)
 }
 
-fn is_metadata(frame: &Frame) -> bool {
-    frame.kind == Kind::Data && frame.payload.starts_with(metadata::NAME)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "doubles are all that AMF has")]
-fn seconds(ms: u64) -> Value {
-    Value::Number(ms as f64 / 1_000.0)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "doubles are all that AMF has")]
-fn whole(number: u64) -> Value {
-    Value::Number(number as f64)
+/// Leaves room for sums, whatever the name of a stored segment claims.
+fn signed(ms: u64) -> i64 {
+    ms.min(1 << 48).cast_signed()
 }

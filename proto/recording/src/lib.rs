@@ -42,7 +42,7 @@ mod writer;
 pub use catalog::{Catalog, LogStart, Recording, Summary};
 pub use content::{Content, Damage};
 pub use continuation::Session;
-pub use export::{Exporter, File, Format, Plan, Reel};
+pub use export::{Body, EntityTag, Export, Exporter, File, Format, Plan, Reel, Version};
 pub use import::Importer;
 pub use names::{Named, name, read_name};
 pub use piece::{NotAPiece, Piece};

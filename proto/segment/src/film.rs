@@ -1,221 +1,297 @@
-//! MP4 files that begin with their index.
+//! MP4 files of recordings: with an index of every frame ([`Film`]), or with fragments ([`Survey`]).
+//!
+//! A file has at most one video track and one audio track. A recording becomes several files if a track changes in a way
+//! that players do not follow: see `codecs::fit`.
 
+mod boxes;
+mod clock;
+mod codecs;
+mod fragments;
+mod limits;
+mod router;
+mod sources;
 mod table;
 
-use std::collections::BTreeMap;
-use std::num::NonZeroU32;
-
 use bytes::Bytes;
-use model::{Class, Frame, Kind, Slot};
-use shiguredo_mp4::boxes::{Brand, FtypBox, MoovBox, MvhdBox};
-use shiguredo_mp4::{Encode as _, Mp4FileTime};
+use model::Frame;
 
-use self::table::{Added, Table, shift};
+pub use self::fragments::{Fragment, Fragmented, Survey};
+use self::limits::SILENCE_BYTES_MAX;
+use self::router::{Outline, Routed, Router, Taken};
+use self::sources::{AUDIO, VIDEO};
+pub use self::sources::{Omission, Omitted};
+use self::table::{Added, Table};
 pub use crate::recorded::{fragment, whole};
-use crate::track::Track;
+use crate::track;
 
-/// Makes the index of an MP4 file. Its media follows behind, frame by frame.
+/// Frames of a recording in a row.
+#[derive(Clone, Debug)]
+pub struct Excerpt<'a> {
+    /// The configurations in force before the first frame, with `onMetaData`.
+    pub in_force: Vec<Frame>,
+    /// The frames, each with its decoding time: milliseconds since the beginning of the recording.
+    pub frames: Vec<(&'a Frame, i64)>,
+    /// The time at which the next excerpt begins.
+    pub end_ms: i64,
+}
+
+/// Makes the indexes of the MP4 files of a recording. The media of a file follows its index, frame by frame.
 #[derive(Clone, Debug, Default)]
 pub struct Film {
-    /// The configurations in force.
-    configs: BTreeMap<(Kind, Slot), Frame>,
-    chosen: Chosen,
-    refused: Vec<Kind>,
-    is_broken: bool,
-    /// The tracks as they are now.
-    tracks: BTreeMap<Kind, Current>,
+    router: Router,
+    drafts: Vec<Draft>,
+    excerpts: usize,
+    /// Bytes of silence in all files.
+    silence: u64,
+}
+
+/// A file while it is made.
+#[derive(Clone, Debug, Default)]
+struct Draft {
+    tables: [Option<Table>; 2],
     /// The track of the newest frame.
-    newest: Option<Kind>,
-    /// Bytes of all frames.
+    newest: Option<usize>,
+    /// Bytes of media, without repeated parameter sets.
     len: u64,
+    spans: Vec<Span>,
+    insertions: Vec<Insertion>,
+    /// Video frames at which a decoder may begin, or has to change.
+    starts: Vec<Start>,
+    end_ms: i64,
 }
 
-/// The tracks of a file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Chosen {
-    video: Option<Slot>,
-    audio: Option<Slot>,
+#[derive(Clone, Copy, Debug)]
+struct Start {
+    number: u64,
+    at: u64,
+    sample: usize,
+    entry: usize,
 }
 
-/// One track while the file is made.
+/// Bytes that a file has before a frame of the recording: silence, or parameter sets.
 #[derive(Clone, Debug)]
-struct Current {
-    config: Bytes,
-    track: Track,
-    table: Table,
+struct Insertion {
+    number: u64,
+    bytes: Bytes,
+    count: usize,
 }
 
-impl Chosen {
-    /// What the file has of a frame.
-    #[must_use]
-    pub fn data(self, frame: &Frame) -> Option<Bytes> {
-        self.content(frame).map(|content| content.data)
-    }
-
-    fn content(self, frame: &Frame) -> Option<flv::Content> {
-        let slot = match frame.kind {
-            Kind::Video => self.video,
-            Kind::Audio => self.audio,
-            Kind::Data => None,
-        };
-        let is_in = slot == Some(frame.slot) && is_media(frame);
-        is_in.then(|| flv::content(frame.kind, &frame.payload))?
-    }
+/// The media of one [`Excerpt`] in a file.
+#[derive(Clone, Copy, Debug)]
+pub struct Span {
+    /// The index of the excerpt.
+    pub excerpt: usize,
+    /// The number of the excerpt's first frame. Frames of all excerpts are counted.
+    pub first: u64,
+    /// Where the media begins, counted from the end of the head.
+    pub at: u64,
+    /// Its length.
+    pub len: u64,
 }
 
-const fn is_media(frame: &Frame) -> bool {
-    matches!(frame.class, Class::Key | Class::Delta | Class::Audio)
+/// A finished file.
+#[derive(Clone, Debug)]
+pub struct Indexed {
+    /// Everything before the media.
+    pub head: Bytes,
+    /// The media, in order.
+    pub spans: Vec<Span>,
+    /// Makes the bytes of a span.
+    pub samples: Samples,
+}
+
+/// Which frames a file has, and what it adds to them.
+#[derive(Clone, Debug)]
+pub struct Samples {
+    taken: Taken,
+    /// In the order of their numbers.
+    insertions: Vec<Insertion>,
 }
 
 impl Film {
-    /// A configuration is in force from now on.
-    pub fn configure(&mut self, frame: &Frame) {
-        if frame.class == Class::Config && frame.kind != Kind::Data {
-            self.configs.insert((frame.kind, frame.slot), frame.clone());
-        }
-    }
-
-    /// Bytes that the index takes in memory.
+    /// Bytes that the indexes take in memory.
     #[must_use]
     pub fn memory(&self) -> usize {
-        self.tracks.values().map(|it| it.table.memory()).sum()
-    }
-
-    /// Adds the next frame, which is shown at this millisecond of the file. Returns how many bytes it has there.
-    pub fn push(&mut self, frame: &Frame, at_ms: u64) -> u64 {
-        self.configure(frame);
-        let chosen = match frame.kind {
-            Kind::Video => &mut self.chosen.video,
-            Kind::Audio => &mut self.chosen.audio,
-            Kind::Data => return 0,
-        };
-        if !is_media(frame) || self.refused.contains(&frame.kind) {
-            return 0;
-        }
-        // The first track of each kind.
-        chosen.get_or_insert(frame.slot);
-        let Some(content) = self.chosen.content(frame) else {
-            return 0;
-        };
-        let (at, newest) = (self.len, self.newest);
-        let Some(Current { track, table, .. }) = self.track(frame, &content.data) else {
-            self.refuse(frame.kind);
-            return 0;
-        };
-        let Ok(len) = u32::try_from(content.data.len()) else {
-            return 0;
-        };
-        let length = (frame.kind == Kind::Audio).then(|| track.length(&content.data).into());
-        table.push(Added {
-            at,
-            len,
-            begins: (at_ms * u64::from(track.timescale.get()) + 500) / 1_000,
-            length,
-            composition: content.composition_ms,
-            is_key: frame.class != Class::Delta,
-            is_next: newest == Some(frame.kind),
+        let drafts = self.drafts.iter().map(|draft| {
+            let tables = draft.tables.iter().flatten().map(Table::memory);
+            tables.sum::<usize>()
+                + size_of_val(&draft.spans[..])
+                + size_of_val(&draft.insertions[..])
+                + size_of_val(&draft.starts[..])
         });
-        self.newest = Some(frame.kind);
-        self.len += u64::from(len);
-        len.into()
+        drafts.sum::<usize>() + self.router.memory()
     }
 
-    /// MP4 has no place for a codec. If the file has had another one in this track, it cannot be made.
-    fn refuse(&mut self, kind: Kind) {
-        self.is_broken |= self.tracks.contains_key(&kind);
-        self.refused.push(kind);
-        match kind {
-            Kind::Video => self.chosen.video = None,
-            Kind::Audio | Kind::Data => self.chosen.audio = None,
+    /// Adds the next frames.
+    pub fn push(&mut self, excerpt: &Excerpt<'_>) {
+        let (first, routed) = self.router.route(excerpt);
+        self.drafts
+            .resize_with(self.router.files().len(), Draft::default);
+        for frame in &routed {
+            let draft = &mut self.drafts[frame.file];
+            if draft.spans.last().is_none_or(|it| it.first != first) {
+                draft.spans.push(Span {
+                    excerpt: self.excerpts,
+                    first,
+                    at: draft.len,
+                    len: 0,
+                });
+            }
+            draft.end_ms = excerpt.end_ms;
+            draft.push(first + frame.sample.index as u64, frame, &mut self.silence);
         }
+        self.excerpts += 1;
     }
 
-    /// The track of a frame. `None` if MP4 has no place for the codec.
-    fn track(&mut self, frame: &Frame, data: &Bytes) -> Option<&mut Current> {
-        let config = self.configs.get(&(frame.kind, frame.slot))?;
-        let current = self.tracks.get(&frame.kind);
-        if current.is_none_or(|current| current.config != config.payload) {
-            let content = flv::content(frame.kind, &config.payload)?.data;
-            let track = match frame.kind {
-                Kind::Video => Track::video(config.codec, &content, data),
-                Kind::Audio => Track::audio(config.codec, &content, data),
-                Kind::Data => None,
-            }?;
-            let before = self.tracks.remove(&frame.kind);
-            let mut table =
-                before.map_or_else(|| Table::new(track.timescale), |before| before.table);
-            // All frames of a track have the same units.
-            self.is_broken |= table.timescale != track.timescale;
-            table.describe(track.entry.clone(), track.size);
-            let config = config.payload.clone();
-            let current = Current {
-                config,
-                track,
-                table,
-            };
-            self.tracks.insert(frame.kind, current);
-        }
-        self.tracks.get_mut(&frame.kind)
-    }
-
-    /// The beginning of the file, behind which the media of all frames follows, and the tracks that it has. `None` if
-    /// there is no media that MP4 can have, or a track changes in a way that it cannot have.
+    /// The files, and the tracks that they lack. There is no file if MP4 can carry none of the frames.
     #[must_use]
-    pub fn finish(mut self) -> Option<(Bytes, Chosen)> {
-        if self.is_broken || self.len == 0 {
-            return None;
-        }
-        // Pictures come first.
-        let tracks = [Kind::Video, Kind::Audio].map(|kind| self.tracks.remove(&kind));
-        let mut tracks = tracks.into_iter().flatten().zip(1..);
-        let is_large = self.len > LARGE;
-        let tracks =
-            tracks.try_fold(Vec::new(), |mut boxes, (Current { table, .. }, number)| {
-                boxes.push(table.finish(number, is_large)?);
-                Some(boxes)
-            })?;
-        let time = Mp4FileTime::default();
-        let durations = tracks.iter().map(|track| track.tkhd_box.duration);
-        let mut moov = MoovBox {
-            mvhd_box: MvhdBox {
-                creation_time: time,
-                modification_time: time,
-                timescale: MILLISECONDS,
-                duration: durations.max().unwrap_or_default(),
-                rate: MvhdBox::DEFAULT_RATE,
-                volume: MvhdBox::DEFAULT_VOLUME,
-                matrix: MvhdBox::DEFAULT_MATRIX,
-                next_track_id: 3,
-            },
-            trak_boxes: tracks,
-            mvex_box: None,
-            unknown_boxes: Vec::new(),
-        };
-        let ftyp = FtypBox {
-            major_brand: Brand::ISOM,
-            minor_version: 0,
-            compatible_brands: vec![Brand::ISOM, Brand::ISO2, Brand::MP41],
-        };
-        let mut head = ftyp.encode_to_vec().ok()?;
-        // Its length does not depend on where the frames are.
-        let len = moov.encode_to_vec().ok()?.len();
-        let behind = (head.len() + len + MDAT_HEADER) as u64;
-        for track in &mut moov.trak_boxes {
-            shift(track, behind)?;
-        }
-        head.reserve_exact(len + MDAT_HEADER);
-        head.extend(moov.encode_to_vec().ok()?);
-        // A size of 1 says that 64 bits follow.
-        head.extend(1_u32.to_be_bytes());
-        head.extend(b"mdat");
-        head.extend((self.len + MDAT_HEADER as u64).to_be_bytes());
-        Some((head.into(), self.chosen))
+    pub fn finish(self) -> (Vec<Indexed>, Vec<Omitted>) {
+        let (outlines, omitted) = self.router.finish();
+        let files = self.drafts.into_iter().zip(outlines);
+        let files = files.map(|(draft, outline)| draft.finish(outline));
+        // Never some of the files without the others.
+        (files.collect::<Option<_>>().unwrap_or_default(), omitted)
     }
 }
 
-const MILLISECONDS: NonZeroU32 = NonZeroU32::new(1_000).unwrap();
+impl Draft {
+    fn push(&mut self, number: u64, Routed { sample, entry, .. }: &Routed, silence: &mut u64) {
+        let (lane, track) = (sample.lane, &sample.source.track);
+        let table = self.tables[lane].get_or_insert_with(|| Table::new(track.timescale));
+        let begins = clock::units(sample.ms, track.timescale);
+        let mut added = Added {
+            at: self.len,
+            len: 0,
+            begins,
+            length: None,
+            composition: 0,
+            entry: *entry,
+            is_key: sample.is_key,
+            is_next: self.newest.replace(lane) == Some(lane),
+        };
+        let data = &sample.content.data;
+        if lane == AUDIO
+            && table.clock().has_gap_before(begins)
+            && let Some(bytes) = codecs::silence(track, data)
+        {
+            let length = track.length(&bytes);
+            // The index needs memory even for the shortest frames.
+            let cost = bytes.len().max(8) as u64;
+            let count = table.clock().missing_before(begins, length);
+            if *silence + count * cost <= SILENCE_BYTES_MAX && count > 0 {
+                *silence += count * cost;
+                for _ in 0..count {
+                    table.push(Added {
+                        len: bytes.len(),
+                        begins: table.clock().end(),
+                        length: Some(length),
+                        ..added
+                    });
+                    added.at += bytes.len() as u64;
+                    added.is_next = true;
+                }
+                self.insertions.push(Insertion {
+                    number,
+                    bytes,
+                    count: usize::try_from(count).unwrap_or_default(),
+                });
+            }
+        }
+        if lane == AUDIO {
+            added.length = Some(track.length(data));
+        } else {
+            added.composition = sample.content.composition_ms;
+            if sample.is_key || self.starts.last().is_none_or(|it| it.entry != *entry) {
+                self.starts.push(Start {
+                    number,
+                    at: added.at,
+                    sample: table.len(),
+                    entry: *entry,
+                });
+            }
+        }
+        added.len = data.len();
+        table.push(added);
+        self.len = added.at + data.len() as u64;
+    }
 
-/// Files with more media need places of 64 bits, since the index comes before it.
+    fn finish(mut self, outline: Outline) -> Option<Indexed> {
+        // Offsets at which parameter sets are inserted, each with the sum of their bytes so far.
+        let mut growth: Vec<(u64, u64)> = Vec::new();
+        if let Some(table) = &mut self.tables[VIDEO] {
+            let sets = outline.repeated_sets();
+            for start in &self.starts {
+                let Some(Some(bytes)) = sets.get(start.entry) else {
+                    continue;
+                };
+                table.lengthen(start.sample, bytes.len());
+                let before = growth.last().map_or(0, |(_, sum)| *sum);
+                growth.push((start.at, before + bytes.len() as u64));
+                self.insertions.push(Insertion {
+                    number: start.number,
+                    bytes: bytes.clone(),
+                    count: 1,
+                });
+            }
+        }
+        self.insertions.sort_by_key(|it| it.number);
+        let moved = |at: u64| {
+            let before = growth.partition_point(|(start, _)| *start < at);
+            at + before.checked_sub(1).map_or(0, |last| growth[last].1)
+        };
+        let len = moved(self.len);
+        let mut end = len;
+        for span in self.spans.iter_mut().rev() {
+            span.at = moved(span.at);
+            span.len = end - span.at;
+            end = span.at;
+        }
+        let begin_ms = self.tables.iter().flatten().map(Table::begin_ms).min()?;
+        let mut tracks = Vec::new();
+        for (table, sources) in self.tables.into_iter().zip(&outline.tracks) {
+            let Some(table) = table else { continue };
+            let times = (begin_ms, self.end_ms);
+            let (samples, timing) = table.finish(sources, times, moved, len > LARGE)?;
+            tracks.push(boxes::track(tracks.len() + 1, sources, samples, timing)?);
+        }
+        Some(Indexed {
+            head: boxes::head(tracks, len)?,
+            spans: self.spans,
+            samples: Samples {
+                taken: outline.taken,
+                insertions: self.insertions,
+            },
+        })
+    }
+}
+
+impl Samples {
+    /// The bytes of a [`Span`], from its `first` and the frames of its excerpt.
+    #[must_use]
+    pub fn bytes<'a>(&self, first: u64, frames: impl Iterator<Item = &'a Frame>) -> Vec<Bytes> {
+        let earlier = self.insertions.partition_point(|it| it.number < first);
+        let mut insertions = self.insertions[earlier..].iter().peekable();
+        let mut parts = Vec::new();
+        for (frame, number) in frames.zip(first..) {
+            let sample = self.taken.has(number).then(|| track::sample(frame));
+            let Some(flv::Content { mut data, .. }) = sample.flatten() else {
+                continue;
+            };
+            if let Some(insertion) = insertions.next_if(|it| it.number == number) {
+                parts.push(data.split_to(codecs::delimiter_len(frame.codec, &data)));
+                parts.push(insertion.bytes.repeat(insertion.count).into());
+            }
+            parts.push(data);
+        }
+        parts
+    }
+
+    /// Bytes that it takes in memory.
+    #[must_use]
+    pub fn memory(&self) -> usize {
+        self.taken.memory() + size_of_val(&self.insertions[..])
+    }
+}
+
+/// Files with more media need offsets of 64 bits, since the index comes before it.
 const LARGE: u64 = 3 << 30;
-
-const MDAT_HEADER: usize = 16;

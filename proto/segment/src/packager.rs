@@ -324,7 +324,11 @@ impl Packager {
                 published: frame.time,
             }),
         );
-        if self.segments.back().is_some_and(|last| last.cut.number >= cut.number) {
+        if self
+            .segments
+            .back()
+            .is_some_and(|last| last.cut.number >= cut.number)
+        {
             // Numbers have begun again.
             self.segments.clear();
         }

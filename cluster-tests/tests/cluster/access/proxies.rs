@@ -157,7 +157,7 @@ fn only_open_streams_are_for_shared_caches_and_all_web_origins() {
         let preflight = Request::new("OPTIONS", &path).send(edge.node.addr).unwrap();
         assert_eq!(
             preflight.header("access-control-allow-headers"),
-            Some("Authorization, Range")
+            Some("Authorization, Range, If-Range, If-Match, If-None-Match")
         );
     }
     assert_eq!(shared("/recordings/vod/film/index.m3u8", &[]), (false, all));

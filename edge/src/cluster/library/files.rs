@@ -1,94 +1,250 @@
-//! Recordings as single files.
+//! Recordings as files.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::StreamKey;
-use recording::{Entry, Exporter, File, Format, Plan, Timeline};
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use recording::{Content, EntityTag, Entry, Export, Exporter, Format, Plan, Version};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-use super::{Found, Library, Missing};
-use crate::limits::INDEXED_MS_MAX;
+use super::{Bytes, Found, Library, Missing};
+use crate::limits::{FILES_BYTES, FILES_INDEXED, INDEXED_MS_MAX};
+
+/// For how long files are served that lack a segment because its origin did not answer.
+const INCOMPLETE_FOR: Duration = Duration::from_secs(30);
+
+/// The files of one version of a recording.
+#[derive(Debug)]
+pub(crate) struct Exported {
+    pub(crate) export: Export,
+    /// The tag of each file.
+    pub(crate) tags: Vec<EntityTag>,
+    /// Segments that could not be read, and the worst reason.
+    pub(crate) lost: Option<(usize, Missing)>,
+    made: Instant,
+}
+
+/// The indexes that are kept for further requests.
+pub(super) struct Files {
+    exported: Cache<(StreamKey, Format, Version), Arc<Exported>, Bytes>,
+    /// Of recordings that grow, without their unfinished segment.
+    growing: Cache<(StreamKey, Format), Arc<Exporter>, Bytes>,
+    plans: Cache<(StreamKey, Format), Arc<Planned>, Bytes>,
+    /// Files whose index is being made: their recordings are read from the beginning to the end.
+    indexing: Semaphore,
+    /// Clients name earlier versions at will, so those are made one at a time and leave room for the current ones.
+    rebuilding: Semaphore,
+}
+
+/// The beginning of a plan.
+struct Planned {
+    plan: Plan,
+    /// The segments that it has had.
+    count: usize,
+    /// Of those and the next one, which decides whether the last of them is read.
+    version: Version,
+}
+
+impl Weighter<(StreamKey, Format, Version), Arc<Exported>> for Bytes {
+    fn weight(&self, _: &(StreamKey, Format, Version), exported: &Arc<Exported>) -> u64 {
+        let files = exported.export.files.iter().map(recording::File::memory);
+        (files.sum::<usize>() + 1_024) as u64
+    }
+}
+
+impl Weighter<(StreamKey, Format), Arc<Exporter>> for Bytes {
+    fn weight(&self, _: &(StreamKey, Format), exporter: &Arc<Exporter>) -> u64 {
+        exporter.memory().max(1) as u64
+    }
+}
+
+impl Weighter<(StreamKey, Format), Arc<Planned>> for Bytes {
+    fn weight(&self, _: &(StreamKey, Format), planned: &Arc<Planned>) -> u64 {
+        planned.plan.memory().max(1) as u64
+    }
+}
+
+impl Files {
+    pub(super) fn new() -> Self {
+        Self {
+            exported: Cache::with_weighter(100, FILES_BYTES, Bytes),
+            growing: Cache::with_weighter(100, FILES_BYTES, Bytes),
+            plans: Cache::with_weighter(100, FILES_BYTES, Bytes),
+            indexing: Semaphore::new(FILES_INDEXED),
+            rebuilding: Semaphore::new(1),
+        }
+    }
+}
 
 impl Library {
-    /// What there is of a recording, as a file. [`Missing::Gone`] also if the format has no place for its codecs.
-    pub(crate) async fn file(
+    /// What there is of a recording, as files.
+    pub(crate) async fn export(
         &self,
         key: &StreamKey,
         format: Format,
         found: &Found,
-    ) -> Result<Arc<File>, Missing> {
-        let place = (key.clone(), format, found.newest.version());
+    ) -> Result<Arc<Exported>, Missing> {
+        let entries = found.newest.entries();
+        let is_long = found.newest.duration_ms() > INDEXED_MS_MAX;
+        let version = Version::of(entries, is_long || self.is_rolling(key, format, found));
+        let (place, all) = ((key.clone(), format, version), &self.0.files.exported);
+        all.remove_if(&place, |it| {
+            matches!(it.lost, Some((_, Missing::Origin))) && it.made.elapsed() > INCOMPLETE_FOR
+        });
+        let make = self.make(key, (format, version), entries, found);
+        all.get_or_insert_async(&place, make).await
+    }
+
+    /// The files of an earlier version. [`Missing::Gone`] unless they are in memory, or the recording has only grown since.
+    pub(crate) async fn export_earlier(
+        &self,
+        key: &StreamKey,
+        (format, version): (Format, Version),
+        found: &Found,
+    ) -> Result<Arc<Exported>, Missing> {
         let make = async {
-            let file = match found.newest.duration_ms() > INDEXED_MS_MAX {
-                true => self.plan(key, format, &found.newest).await,
-                false => self.index(key, format, found).await,
-            };
-            file.map(Arc::new)
+            let entries = version.entries(found.newest.entries());
+            let entries = entries.ok_or(Missing::Gone)?;
+            let last_ms = entries.last().map_or(0, |last| last.position_ms);
+            if !version.is_planned && last_ms > INDEXED_MS_MAX {
+                return Err(Missing::Gone);
+            }
+            let _turn = self.0.files.rebuilding.acquire().await;
+            self.make(key, (format, version), &entries, found).await
         };
-        let files = &self.0.files;
-        files.get_or_insert_async(&place, make).await
+        let (place, all) = ((key.clone(), format, version), &self.0.files.exported);
+        all.get_or_insert_async(&place, make).await
     }
 
-    /// A file whose index is made of the names of the pieces.
+    /// Whether the oldest segments are removed while the recording grows. It would have to be read again for each version.
+    fn is_rolling(&self, key: &StreamKey, format: Format, found: &Found) -> bool {
+        let before = self.0.files.growing.get(&(key.clone(), format));
+        before.filter(|_| found.is_growing).is_some_and(|before| {
+            let now = found.timeline.entries();
+            let has = |entry: &Entry| now.iter().any(|it| it.piece == entry.piece);
+            before.entries().next() != now.first() && before.entries().next_back().is_some_and(has)
+        })
+    }
+
+    async fn make(
+        &self,
+        key: &StreamKey,
+        (format, version): (Format, Version),
+        entries: &[Entry],
+        found: &Found,
+    ) -> Result<Arc<Exported>, Missing> {
+        let _turn = self.0.files.indexing.acquire().await;
+        let mut reader = Reader {
+            library: self,
+            key,
+            lost: None,
+        };
+        // Only the newest version of a growing recording is worth continuing.
+        let finished = found.timeline.entries();
+        let kept = (found.is_growing && entries.starts_with(finished)).then_some(finished.len());
+        let export = match version.is_planned {
+            true => reader.plan(format, entries, kept).await?,
+            false => reader.index(format, entries, kept).await?,
+        };
+        if let Some((_, why)) = reader.lost.filter(|_| export.files.is_empty()) {
+            return Err(why);
+        }
+        let tags = export.files.iter().map(|file| version.tag(format, file));
+        Ok(Arc::new(Exported {
+            tags: tags.collect(),
+            export,
+            lost: reader.lost,
+            made: Instant::now(),
+        }))
+    }
+}
+
+/// Reads the segments of a recording for its files.
+struct Reader<'a> {
+    library: &'a Library,
+    key: &'a StreamKey,
+    lost: Option<(usize, Missing)>,
+}
+
+impl Reader<'_> {
+    /// Files whose index is made of the names of the segments. The next version can continue before the `kept` one.
     async fn plan(
-        &self,
-        key: &StreamKey,
+        &mut self,
         format: Format,
-        timeline: &Timeline,
-    ) -> Result<File, Missing> {
-        let first = timeline.entries().first().ok_or(Missing::Gone)?;
-        let content = self.load_part(key, &first.piece).await?;
-        let plan = Plan::of(format, first, &content);
-        plan.and_then(|plan| plan.file(timeline, &content))
-            .ok_or(Missing::Gone)
-    }
-
-    /// A file with an index of every frame. Everything is read once, and while the recording grows, only what is new.
-    async fn index(&self, key: &StreamKey, format: Format, found: &Found) -> Result<File, Missing> {
-        let _turn = self.0.indexing.acquire().await;
-        let place = (key.clone(), format);
-        let growing = &self.0.growing;
-        let complete = found.timeline.entries();
-        let mut exporter = Exporter::new(format);
-        if let Some(before) = growing.get(&place) {
-            let known = before.entries().len();
-            let last = before.entries().next_back();
-            if complete.iter().take(known).eq(before.entries()) {
-                exporter = (*before).clone();
-            } else if complete
-                .iter()
-                .any(|it| Some(&it.piece) == last.map(|it| &it.piece))
+        entries: &[Entry],
+        kept: Option<usize>,
+    ) -> Result<Export, Missing> {
+        let (place, plans) = ((self.key.clone(), format), &self.library.0.files.plans);
+        let version = |count| Some(Version::of(entries.get(..=count)?, true));
+        let before = plans.get(&place);
+        let before = before.filter(|it| version(it.count) == Some(it.version));
+        let (mut plan, known) =
+            before.map_or_else(|| (Plan::new(format), 0), |it| (it.plan.clone(), it.count));
+        let mut is_due = false;
+        for (count, entry) in entries.iter().enumerate().skip(known) {
+            if kept == Some(count + 1)
+                && self.lost.is_none()
+                && let Some(version) = version(count)
             {
-                // Its oldest pieces are removed while it grows: it begins with another one each time.
-                return self.plan(key, format, &found.newest).await;
+                let planned = Planned {
+                    plan: plan.clone(),
+                    count,
+                    version,
+                };
+                plans.insert(place.clone(), Arc::new(planned));
+            }
+            if !is_due && !plan.needs(entries, count) {
+                plan.skip(entry);
+                continue;
+            }
+            let content = self.read(entry).await?;
+            // The next segment stands in for one that is lost.
+            is_due = content.is_none();
+            if let Some(content) = content {
+                plan.push(entry, &content);
             }
         }
-        let all = found.newest.entries();
-        let (complete, newest) = all.split_at(complete.len().min(all.len()));
-        let known = exporter.entries().len();
-        self.add(key, complete.iter().skip(known), &mut exporter)
-            .await?;
-        // A piece that is lost leaves a gap, and may be found the next time.
-        if found.is_growing && exporter.entries().len() == complete.len() {
-            growing.insert(place, Arc::new(exporter.clone()));
-        }
-        self.add(key, newest, &mut exporter).await?;
-        exporter.finish().ok_or(Missing::Gone)
+        Ok(plan.finish())
     }
 
-    async fn add(
-        &self,
-        key: &StreamKey,
-        entries: impl IntoIterator<Item = &Entry>,
-        exporter: &mut Exporter,
-    ) -> Result<(), Missing> {
-        for entry in entries {
-            match self.load_part(key, &entry.piece).await {
-                Ok(content) => exporter.push(entry, &content),
-                Err(Missing::Gone | Missing::Origin) => {}
-                // The store has it: the file must not have a gap instead.
-                Err(Missing::Store) => return Err(Missing::Store),
+    /// Files with an index of every frame. The next version can continue after `kept` segments.
+    async fn index(
+        &mut self,
+        format: Format,
+        entries: &[Entry],
+        kept: Option<usize>,
+    ) -> Result<Export, Missing> {
+        let (place, growing) = ((self.key.clone(), format), &self.library.0.files.growing);
+        let before = growing.get(&place);
+        let before = before.filter(|it| entries.iter().take(it.entries().len()).eq(it.entries()));
+        let mut exporter = before.map_or_else(|| Exporter::new(format), |it| (*it).clone());
+        let known = exporter.entries().len();
+        for (entry, count) in entries.iter().zip(1..).skip(known) {
+            if let Some(content) = self.read(entry).await? {
+                exporter.push(entry, &content);
+            }
+            // A segment that is lost leaves a gap, and may be found the next time.
+            if kept == Some(count) && self.lost.is_none() {
+                growing.insert(place.clone(), Arc::new(exporter.clone()));
             }
         }
-        Ok(())
+        Ok(exporter.finish())
+    }
+
+    /// The content of a segment. `None` if it is lost.
+    async fn read(&mut self, entry: &Entry) -> Result<Option<Arc<Content>>, Missing> {
+        match self.library.load_part(self.key, &entry.piece).await {
+            Ok(content) => Ok(Some(content)),
+            Err(why @ (Missing::Gone | Missing::Origin)) => {
+                let (count, worst) = self.lost.unwrap_or((0, why));
+                self.lost = Some((count + 1, worst.max(why)));
+                Ok(None)
+            }
+            // The store has it: the file must not have a gap instead.
+            Err(Missing::Store) => Err(Missing::Store),
+        }
     }
 }

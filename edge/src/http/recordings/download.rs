@@ -1,32 +1,71 @@
 //! A whole recording as an MP4 or FLV file, of which clients may request any range.
+//!
+//! A recording that grows has another file every few seconds, and ranges of two files do not fit together. So a request for a
+//! range gets the version that its validator names. Without a validator, it gets the version that the client has begun to
+//! download at this edge.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
-use model::StreamKey;
+use model::{StreamKey, url};
 use quick_cache::sync::Cache;
-use recording::{File, Format, Reel};
+use recording::{EntityTag, File, Format, Reel};
+use tracing::warn;
 
+use super::conditions::{self, Validator, Wanted, cut, wanted};
 use super::responses::{missing, nothing, respond, set};
 use crate::access::{Grant, Play};
+use crate::cluster::library::{Exported, Found, Missing};
 use crate::egress;
 use crate::http::refusal::refuse;
 use crate::http::sender::Sender;
 use crate::http::visits::Guest;
 use crate::limits::FILES_BEGUN;
 
+/// Names what a file lacks.
+const OMITTED: HeaderName = HeaderName::from_static("selvage-omitted");
+
+/// The headers that scripts of other web origins may read.
+const EXPOSED: &str = "Accept-Ranges, Content-Range, ETag, Link, Selvage-Omitted";
+
+/// Bytes of all `Link` headers. Proxies refuse long headers, and the body lists all.
+const LINKS_BYTES: usize = 2_048;
+
+const UNREADABLE: &str = "no origin has the segments of this recording";
+
 /// Serves the files of recordings.
 pub(super) struct Downloads {
     store: egress::Recordings,
-    /// The last file that each client has begun to download, by the bytes of its segments. A recording that grows has
-    /// another file soon, and ranges of two files do not fit together.
-    begun: Cache<(IpAddr, StreamKey, Format), u64>,
+    /// The last file that each client has begun to download.
+    begun: Cache<Client, EntityTag>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Client {
+    address: IpAddr,
+    /// A hash of `User-Agent`, which tells programs at one address apart. `None` stands for all of them.
+    program: Option<u64>,
+    stream: StreamKey,
+    format: Format,
+    number: usize,
+}
+
+/// A request for a file.
+struct Download<'a> {
+    sender: &'a Sender,
+    grant: &'a Grant<Play>,
+    format: Format,
+    /// The value of `file` in the query: which of several files, from 1 on.
+    number: Option<usize>,
+    range: Option<&'a HeaderValue>,
 }
 
 impl Downloads {
@@ -37,46 +76,169 @@ impl Downloads {
         }
     }
 
-    /// A whole recording, or a part of the file.
+    /// A whole recording, or a range of the file.
     pub(super) async fn file(
         &self,
         sender: &Sender,
         guest: &Arc<Guest>,
         format: Format,
     ) -> Response {
-        let (grant, range) = (&guest.grant, sender.headers.get(header::RANGE));
-        let found = self.store.find_newest(grant).await;
-        if found.timeline.entries().is_empty() {
-            return nothing(&found);
-        }
-        let is_first = range.is_none_or(|range| range.as_bytes().starts_with(b"bytes=0-"));
-        let client = (sender.peer.ip(), grant.stream().clone(), format);
-        let begun = match is_first {
-            true => None,
-            false => self.begun.get(&client),
+        let (Ok(mut response) | Err(mut response)) = self.serve(sender, guest, format).await;
+        set(
+            &mut response,
+            header::ACCESS_CONTROL_EXPOSE_HEADERS,
+            EXPOSED,
+        );
+        *response
+    }
+
+    async fn serve(
+        &self,
+        sender: &Sender,
+        guest: &Arc<Guest>,
+        format: Format,
+    ) -> Result<Box<Response>, Box<Response>> {
+        // Anything but a number may be meant for an authorization webhook.
+        let number = url::values(sender.query(), "file").find_map(|it| it.parse().ok());
+        let download = Download {
+            sender,
+            grant: &guest.grant,
+            format,
+            number,
+            // Only `GET` has ranges (RFC 9110, 14.2).
+            range: sender
+                .headers
+                .get(header::RANGE)
+                .filter(|_| !sender.is_head),
         };
-        let begun = begun.and_then(|bytes| self.store.earlier_file(grant, format, bytes));
-        let file = match begun {
-            Some(file) => Ok(file),
+        let found = self.store.find_newest(download.grant).await;
+        if found.timeline.entries().is_empty() {
+            return Err(nothing(&found).into());
+        }
+        let exported = match self.continued(&download, &found).await? {
+            Some(earlier) => earlier,
             None => {
-                self.begun.insert(client, found.newest.version());
-                self.store.file(grant, format, &found).await
+                let newest = self.store.export(download.grant, format, &found).await;
+                newest.map_err(|why| missing(why, UNREADABLE))?
             }
         };
-        let gone = "the recording cannot be read, or MP4 cannot carry its codecs: load it as .flv";
-        let file = match file {
-            Ok(file) => file,
-            Err(why) => return missing(why, gone),
+        let index = download.choose(&exported)?;
+        let mut response = self.send(&download, guest, &exported, index);
+        let lost = exported
+            .lost
+            .map(|(count, _)| format!("{count} lost segments"));
+        let omitted = exported.export.omissions().into_iter().chain(lost);
+        if let Some(omitted) = omitted.reduce(|all, next| format!("{all}, {next}")) {
+            set(&mut response, OMITTED, &omitted);
+        }
+        Ok(response.into())
+    }
+
+    /// The version of which a request continues a file. `None` stands for the newest.
+    async fn continued(
+        &self,
+        download: &Download<'_>,
+        found: &Found,
+    ) -> Result<Option<Arc<Exported>>, Box<Response>> {
+        if download.range.is_none() {
+            return Ok(None);
+        }
+        match conditions::validator(&download.sender.headers) {
+            Validator::Tag(tag) => return self.earlier(download, tag, found).await,
+            Validator::Foreign => return Ok(None),
+            Validator::Absent if download.is_from_start() => return Ok(None),
+            Validator::Absent => {}
+        }
+        let begun = download.clients().iter().find_map(|it| self.begun.get(it));
+        if let Some(tag) = begun
+            && let Some(earlier) = self.earlier(download, tag, found).await?
+        {
+            return Ok(Some(earlier));
+        }
+        if !found.is_growing {
+            return Ok(None);
+        }
+        // Status 200 would not do: wget skips the bytes that it has, and appends the rest.
+        let why = "the recording grows, and this edge does not know which version the range belongs to: \
+                   send If-Range with the ETag of the first response, or download from the beginning";
+        Err(refuse(StatusCode::PRECONDITION_REQUIRED, why).into())
+    }
+
+    /// The version with this tag, if the requested range of its file can still be made.
+    async fn earlier(
+        &self,
+        download: &Download<'_>,
+        tag: EntityTag,
+        found: &Found,
+    ) -> Result<Option<Arc<Exported>>, Box<Response>> {
+        let which = (download.format, tag.version);
+        let exported = match self
+            .store
+            .export_earlier(download.grant, which, found)
+            .await
+        {
+            Ok(exported) => exported,
+            Err(Missing::Gone) => return Ok(None),
+            Err(why) => return Err(missing(why, UNREADABLE).into()),
         };
-        let len = file.len();
-        let (status, range) = match range.map(|range| wanted(range, len)) {
-            None | Some(Wanted::Whole) => (StatusCode::OK, 0..len),
-            Some(Wanted::Part(range)) => (StatusCode::PARTIAL_CONTENT, range),
+        let Ok(index) = download.choose(&exported) else {
+            return Ok(None);
+        };
+        // An index in memory outlives segments that are deleted, replaced, or removed for their age.
+        let file = &exported.export.files[index];
+        let first = match download.range.map(|range| wanted(range, file.len())) {
+            Some(Wanted::Part(range)) => reels(file, &range).first(),
+            Some(Wanted::Whole | Wanted::Nothing) | None => None,
+        };
+        let exists = |reel: &Reel| {
+            let (piece, mut all) = (reel.entry.piece, found.newest.entries().iter());
+            all.any(|it| (it.piece.epoch, it.piece.first) == (piece.epoch, piece.first))
+        };
+        let is_there = first.into_iter().chain(file.reels.last()).all(exists);
+        Ok((exported.tags[index] == tag && is_there).then_some(exported))
+    }
+
+    /// The response with the file that has this index.
+    fn send(
+        &self,
+        download: &Download<'_>,
+        guest: &Arc<Guest>,
+        exported: &Arc<Exported>,
+        index: usize,
+    ) -> Response {
+        let (sender, tag) = (download.sender, exported.tags[index]);
+        let (text, len) = (tag.to_string(), exported.export.files[index].len());
+        let kind = match download.format {
+            Format::Flv => "video/x-flv",
+            Format::Mp4 => "video/mp4",
+        };
+        let mut response = respond((kind, "no-cache"), Body::empty());
+        set(&mut response, header::ETAG, &text);
+        set(&mut response, header::ACCEPT_RANGES, "bytes");
+        match conditions::failed(&sender.headers, &text) {
+            None => {}
+            Some(StatusCode::NOT_MODIFIED) => {
+                *response.status_mut() = StatusCode::NOT_MODIFIED;
+                response.headers_mut().remove(header::CONTENT_TYPE);
+                // The router would say 0, which is wrong for this status (RFC 9110, 8.6).
+                set(&mut response, header::CONTENT_LENGTH, &len.to_string());
+                return response;
+            }
+            Some(status) => return refuse(status, "the recording has changed"),
+        }
+        let range = download.range;
+        let range = range.filter(|_| conditions::is_range_valid(&sender.headers, &text));
+        let range = match range.map(|range| wanted(range, len)) {
+            None | Some(Wanted::Whole) => 0..len,
+            Some(Wanted::Part(range)) => {
+                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+                let part = format!("bytes {}-{}/{len}", range.start, range.end - 1);
+                set(&mut response, header::CONTENT_RANGE, &part);
+                range
+            }
             Some(Wanted::Nothing) => {
-                let mut response = refuse(
-                    StatusCode::RANGE_NOT_SATISFIABLE,
-                    "the file ends before this",
-                );
+                let why = "the file ends before this";
+                let mut response = refuse(StatusCode::RANGE_NOT_SATISFIABLE, why);
                 set(
                     &mut response,
                     header::CONTENT_RANGE,
@@ -85,31 +247,21 @@ impl Downloads {
                 return response;
             }
         };
-        let kind = match format {
-            Format::Flv => "video/x-flv",
-            Format::Mp4 => "video/mp4",
-        };
+        for client in download.clients() {
+            // A look at the headers does not replace a download that may be resumed.
+            if range.start == 0 && !sender.is_head || self.begun.get(&client).is_none() {
+                self.begun.insert(client, tag);
+            }
+        }
+        let length = (range.end - range.start).to_string();
+        set(&mut response, header::CONTENT_LENGTH, &length);
         let held = (guest.clone(), sender.request());
         // A body that is shorter than its `Content-Length` ends the connection, so the client notices.
-        let parts = self
-            .parts(grant.clone(), file, range.clone())
-            .take_until(guest.ended());
-        let body = Body::from_stream(parts.inspect(move |_| {
+        let parts = self.parts(download.grant.clone(), (exported.clone(), index), range);
+        let parts = parts.take_until(guest.ended()).inspect(move |_| {
             let _until_the_end = &held;
-        }));
-        let mut response = respond((kind, "no-cache"), body);
-        *response.status_mut() = status;
-        set(&mut response, header::ACCEPT_RANGES, "bytes");
-        set(
-            &mut response,
-            header::CONTENT_LENGTH,
-            &(range.end - range.start).to_string(),
-        );
-        if status == StatusCode::PARTIAL_CONTENT {
-            let last = range.end.saturating_sub(1);
-            let text = format!("bytes {}-{last}/{len}", range.start);
-            set(&mut response, header::CONTENT_RANGE, &text);
-        }
+        });
+        *response.body_mut() = Body::from_stream(parts);
         response
     }
 
@@ -117,32 +269,31 @@ impl Downloads {
     fn parts(
         &self,
         grant: Grant<Play>,
-        file: Arc<File>,
+        (exported, index): (Arc<Exported>, usize),
         range: Range<u64>,
-    ) -> impl Stream<Item = Result<Bytes, std::io::Error>> + Send + use<> {
-        let head_len = file.head.len() as u64;
+    ) -> impl Stream<Item = Result<Bytes, io::Error>> + Send + use<> {
+        let file = &exported.export.files[index];
         let head = cut(vec![file.head.clone()], 0, &range);
-        let reels: Vec<Reel> = file
-            .reels
-            .iter()
-            .filter(|reel| {
-                let begins = head_len + reel.at;
-                begins < range.end && begins + reel.len > range.start
-            })
-            .cloned()
-            .collect();
-        let store = self.store.clone();
-        let bodies = stream::iter(reels).then(move |reel| {
-            let (store, grant, file, range) =
-                (store.clone(), grant.clone(), file.clone(), range.clone());
+        let (store, count) = (self.store.clone(), reels(file, &range).len());
+        let bodies = stream::iter(0..count).then(move |nth| {
+            let (store, grant) = (store.clone(), grant.clone());
+            let (exported, range) = (exported.clone(), range.clone());
             async move {
-                let piece = &reel.entry.piece;
+                let file = &exported.export.files[index];
+                let reel = &reels(file, &range)[nth];
+                let (stream, piece) = (grant.stream(), &reel.entry.piece);
+                // After an error, the client cannot take what it has for the whole file.
                 let Ok(content) = store.load_part(&grant, piece).await else {
-                    // The client must not take the rest for the file.
-                    return vec![Err(std::io::Error::other("a piece was lost"))];
+                    return vec![Err(io::Error::other("a segment was lost"))];
                 };
-                let body = file.body(&reel, &content);
-                let parts = cut(body, head_len + reel.at, &range);
+                let Some(body) = file.body(reel, &content) else {
+                    warn!(%stream, %piece, "a download ends: a segment does not fit the file's index");
+                    return vec![Err(io::Error::other("a segment does not fit"))];
+                };
+                if body.unforeseen > 0 {
+                    warn!(%stream, %piece, frames = body.unforeseen, "the MP4 file lacks frames of an unannounced track: use `selvage record export`");
+                }
+                let parts = cut(body.parts, file.head.len() as u64 + reel.at, &range);
                 parts.into_iter().map(Ok).collect()
             }
         });
@@ -151,89 +302,92 @@ impl Downloads {
     }
 }
 
-/// The parts that are in a range of the file. The first begins at `at`.
-fn cut(parts: Vec<Bytes>, mut at: u64, range: &Range<u64>) -> Vec<Bytes> {
-    let mut inside = Vec::with_capacity(parts.len());
-    for part in parts {
-        let len = part.len() as u64;
-        let begin = range.start.clamp(at, at + len) - at;
-        let end = range.end.clamp(at, at + len) - at;
-        at += len;
-        if let (Ok(begin), Ok(end)) = (usize::try_from(begin), usize::try_from(end))
-            && begin < end
-        {
-            inside.push(part.slice(begin..end));
-        }
+/// The segments that have bytes in a range of a file.
+fn reels<'a>(file: &'a File, range: &Range<u64>) -> &'a [Reel] {
+    let (head, all) = (file.head.len() as u64, &file.reels[..]);
+    let begun = &all[..all.partition_point(|reel| head + reel.at < range.end)];
+    &begun[begun.partition_point(|reel| head + reel.at + reel.len <= range.start)..]
+}
+
+impl Download<'_> {
+    fn is_from_start(&self) -> bool {
+        self.range
+            .is_none_or(|range| match wanted(range, u64::MAX) {
+                Wanted::Whole => true,
+                Wanted::Part(range) => range.start == 0,
+                Wanted::Nothing => false,
+            })
     }
-    inside
-}
 
-/// What a client wants of a file.
-#[derive(Debug, PartialEq, Eq)]
-enum Wanted {
-    Whole,
-    Part(Range<u64>),
-    /// A part that is not there.
-    Nothing,
-}
-
-/// Reads `Range` (RFC 9110, 14.2). A list of ranges, or something else, is answered with the whole file.
-fn wanted(range: &HeaderValue, len: u64) -> Wanted {
-    let parse = || {
-        let (first, last) = range
-            .to_str()
-            .ok()?
-            .strip_prefix("bytes=")?
-            .split_once('-')?;
-        let number = |text: &str| text.trim().parse::<u64>().ok();
-        Some(match (number(first), number(last)) {
-            (Some(first), Some(last)) if first <= last => first..last.saturating_add(1).min(len),
-            (Some(first), None) if last.trim().is_empty() => first..len,
-            (None, Some(last)) if first.trim().is_empty() => len.saturating_sub(last)..len,
-            _ => return None,
+    /// The client as this program, and as any program at its address.
+    fn clients(&self) -> [Client; 2] {
+        let mut program = DefaultHasher::new();
+        self.sender
+            .headers
+            .get(header::USER_AGENT)
+            .hash(&mut program);
+        [Some(program.finish()), None].map(|program| Client {
+            address: self.sender.peer.ip(),
+            program,
+            stream: self.grant.stream().clone(),
+            format: self.format,
+            number: self.number.unwrap_or(1),
         })
-    };
-    match parse() {
-        None => Wanted::Whole,
-        Some(range) if range.start >= range.end => Wanted::Nothing,
-        Some(range) => Wanted::Part(range),
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_is_a_part_of_the_file() {
-        for (range, expected) in [
-            ("bytes=0-", Wanted::Part(0..100)),
-            ("bytes=10-19", Wanted::Part(10..20)),
-            ("bytes=90-200", Wanted::Part(90..100)),
-            ("bytes=-30", Wanted::Part(70..100)),
-            ("bytes=-300", Wanted::Part(0..100)),
-            ("bytes=100-", Wanted::Nothing),
-            ("bytes=-0", Wanted::Nothing),
-            ("bytes=20-10", Wanted::Whole),
-            ("bytes=0-1,5-6", Wanted::Whole),
-            ("lines=0-1", Wanted::Whole),
-            ("bytes=a-b", Wanted::Whole),
-        ] {
-            let header = HeaderValue::from_static(range);
-            assert_eq!(wanted(&header, 100), expected, "{range}");
-        }
-        let parts = || {
-            ["abc", "", "defg", "h"]
-                .map(|it| Bytes::from_static(it.as_bytes()))
-                .to_vec()
+    /// The index of the requested file, or the response that says which files there are.
+    fn choose(&self, Exported { export, .. }: &Exported) -> Result<usize, Box<Response>> {
+        let (status, text, links) = match (export.files.len(), self.number) {
+            (1, None) => return Ok(0),
+            (count, Some(number)) if (1..=count).contains(&number) => return Ok(number - 1),
+            (0, _) => {
+                let flv = self.url("flv", None);
+                let text = format!("{}: download {flv}", export.refusal());
+                (StatusCode::NOT_ACCEPTABLE, text, vec![flv])
+            }
+            (count, Some(_)) => {
+                let text = format!("the files of this recording have the numbers 1 to {count}");
+                (StatusCode::NOT_FOUND, text, Vec::new())
+            }
+            (count, None) => {
+                let urls = (1..=count).map(|number| self.url("mp4", Some(number)));
+                let urls: Vec<String> = urls.collect();
+                let text = format!(
+                    "the format of a track changes, so this recording is {count} MP4 files:\n{}\nor one FLV file:\n{}",
+                    urls.join("\n"),
+                    self.url("flv", None)
+                );
+                (StatusCode::MULTIPLE_CHOICES, text, urls)
+            }
         };
-        for begin in 0..8_u64 {
-            for end in begin..=8 {
-                let inside = cut(parts(), 5, &(5 + begin..5 + end)).concat();
-                let all = b"abcdefgh";
-                let expected = &all[usize::try_from(begin).unwrap()..usize::try_from(end).unwrap()];
-                assert_eq!(inside, expected);
+        let (mut response, mut len) = (refuse(status, &text), 0);
+        for link in links {
+            let link = format!("<{link}>; rel=\"alternate\"");
+            len += link.len();
+            if let Some(link) = HeaderValue::try_from(link)
+                .ok()
+                .filter(|_| len <= LINKS_BYTES)
+            {
+                response.headers_mut().append(header::LINK, link);
             }
         }
+        if let Some(omitted) = export.omissions() {
+            set(&mut response, OMITTED, &omitted);
+        }
+        Err(response.into())
+    }
+
+    /// The URL of another file of the recording, with the client's credentials.
+    fn url(&self, ending: &str, number: Option<usize>) -> String {
+        let is_number = |pair: &str| {
+            let value = pair.strip_prefix("file=");
+            value.is_some_and(|value| value.parse::<usize>().is_ok())
+        };
+        let number = number.map(|number| format!("file={number}"));
+        let others = url::parameters(self.sender.query()).filter(|pair| !is_number(pair));
+        let query: Vec<&str> = number.as_deref().into_iter().chain(others).collect();
+        let (path, query) = (self.grant.stream().path(), query.join("&"));
+        let (path, query) = (url::encode_path(&path), segment::suffix(&query));
+        format!("/recordings/{path}.{ending}{query}")
     }
 }

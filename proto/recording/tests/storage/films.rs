@@ -20,8 +20,8 @@ fn file(format: Format) -> Vec<u8> {
     let timeline = Timeline::new([piece]);
     let mut exporter = Exporter::new(format);
     exporter.push(&timeline.entries()[0], &content);
-    let file = exporter.finish().unwrap();
-    let body = file.body(&file.reels[0], &content);
+    let file = exporter.finish().files.remove(0);
+    let body = file.body(&file.reels[0], &content).unwrap().parts;
     [&file.head[..], &body.concat()].concat()
 }
 
@@ -107,9 +107,7 @@ fn the_frames_of_mp4_and_flv_files_are_played_where_they_are() {
         {
             assert_eq!((class, payload), (expected_class, expected));
             let apart = (time + first).abs_diff(*expected_time);
-            // In our MP4 files, sound that begins later has a longer first frame.
-            let is_late = *class == Class::Audio && *time == 0;
-            assert!(apart <= 1 || is_late, "{time} instead of {expected_time}");
+            assert!(apart <= 1, "{time} instead of {expected_time}");
         }
         // The film ended when its file was written.
         let last = pieces.last().unwrap();
@@ -174,7 +172,7 @@ fn written(file: &File, contents: &[Content]) -> Vec<u8> {
     let mut all = file.head.to_vec();
     for (reel, content) in file.reels.iter().zip(contents) {
         assert_eq!((all.len() - file.head.len()) as u64, reel.at);
-        all.extend(file.body(reel, content).concat());
+        all.extend(file.body(reel, content).unwrap().parts.concat());
     }
     assert_eq!(all.len() as u64, file.len());
     all
@@ -225,7 +223,7 @@ fn an_hour_is_exported_whole() {
     for (entry, content) in timeline.entries().iter().zip(&contents) {
         exporter.push(entry, content);
     }
-    let file = exporter.finish().unwrap();
+    let file = exporter.finish().files.remove(0);
     assert!(file.head.len() < 4_000_000, "{}", file.head.len());
     let file = written(&file, &contents);
     same(&seen(Format::Mp4, &file), &media(&contents));
@@ -236,14 +234,17 @@ fn files_of_long_recordings_need_only_the_names_of_their_pieces() {
     let (timeline, contents) = recorded(60);
     assert!(timeline.entries().len() > 8);
     for format in [Format::Mp4, Format::Flv] {
-        let plan = Plan::of(format, &timeline.entries()[0], &contents[0]).unwrap();
         let last = timeline.entries().len() - 1;
-        let later = Plan::of(format, &timeline.entries()[last], &contents[last]);
-        assert_eq!(later.as_ref(), Some(&plan), "the tracks are the same");
         let planned = |count| {
-            let pieces = timeline.entries()[..count].iter().map(|it| it.piece);
-            let timeline = Timeline::new(pieces);
-            let file = plan.clone().file(&timeline, &contents[0]).unwrap();
+            let (mut plan, entries) = (Plan::new(format), &timeline.entries()[..count]);
+            for (index, entry) in entries.iter().enumerate() {
+                assert_eq!(plan.needs(entries, index), index == 0 || index == count - 1);
+                match plan.needs(entries, index) {
+                    true => plan.push(entry, &contents[index]),
+                    false => plan.skip(entry),
+                }
+            }
+            let file = plan.finish().files.remove(0);
             (written(&file, &contents), file.head.len())
         };
         let (file, head) = planned(last + 1);

@@ -418,11 +418,15 @@ fn export(format: Format, recorded: &[Finished]) -> Vec<u8> {
     for entry in timeline.entries() {
         exporter.push(entry, &contents[&entry.piece]);
     }
-    let file = exporter.finish().unwrap();
+    let file = exporter.finish().files.remove(0);
     let mut bytes = file.head.to_vec();
     for reel in &file.reels {
         assert_eq!(bytes.len() as u64, file.head.len() as u64 + reel.at);
-        let body = file.body(reel, &contents[&reel.entry.piece]).concat();
+        let body = file
+            .body(reel, &contents[&reel.entry.piece])
+            .unwrap()
+            .parts
+            .concat();
         assert_eq!(body.len() as u64, reel.len);
         bytes.extend(body);
     }
