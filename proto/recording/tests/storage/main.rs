@@ -8,6 +8,7 @@
 
 mod corpus;
 mod edits;
+mod exports;
 mod films;
 mod formats;
 mod recording;
