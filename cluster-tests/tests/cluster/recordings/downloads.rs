@@ -38,7 +38,7 @@ fn a_growing_recording_is_resumed_at_another_edge() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 2);
     let (one, other) = (cluster.edges[0].addr, cluster.edges[1].addr);
-    let mut show = Show::start(&cluster, &clip(24, 440, "-r 25"));
+    let mut show = Show::start(&cluster, &clip(24, 440, "-vf fps=25"));
     // The other edge must not know this client.
     let mut grow_to = |second: usize| {
         show.run_to(second);
