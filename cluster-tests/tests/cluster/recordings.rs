@@ -2,6 +2,7 @@
 
 mod access;
 mod basics;
+mod codecs;
 mod delete;
 mod disks;
 mod downloads;
@@ -17,4 +18,5 @@ mod rules;
 mod seeks;
 mod transitions;
 mod vod;
+mod vod_files;
 mod webhooks;
