@@ -40,7 +40,7 @@ impl FrameLength {
 
 impl Track {
     /// An audio track, from the configuration, which may be empty, and a frame.
-    pub(crate) fn audio(codec: FourCc, config: &[u8], first: &[u8]) -> Option<Self> {
+    pub(super) fn audio(codec: FourCc, config: &[u8], first: &[u8]) -> Option<Self> {
         match &codec.0 {
             b"mp4a" => aac(config).or_else(|| {
                 let config = aac::adts_config(config).or_else(|| aac::adts_config(first))?;

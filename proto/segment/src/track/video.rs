@@ -21,7 +21,7 @@ type Video = (SampleEntry, (u16, u16));
 
 impl Track {
     /// A video track, from the configuration, which may be empty, and a key frame.
-    pub(crate) fn video(codec: FourCc, config: &[u8], key: &[u8]) -> Option<Self> {
+    pub(super) fn video(codec: FourCc, config: &[u8], key: &[u8]) -> Option<Self> {
         let mut configured = match &codec.0 {
             b"avc1" => avc1(config),
             b"hvc1" => hvc1(config),

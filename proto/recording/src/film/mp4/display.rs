@@ -37,6 +37,7 @@ impl Display {
         (width, height): (u16, u16),
         pasp: Option<&[u8]>,
     ) -> Presentation {
+        // Even square pixels are stated: the codec may say otherwise.
         let stated = pasp.and_then(|pasp| ratio(u32_at(pasp, 0)?, u32_at(pasp, 4)?));
         // A matrix that stretches says the ratio itself.
         let is_stretched = self.matrix.is_some_and(|matrix| {
@@ -47,10 +48,10 @@ impl Display {
             self.size.0 * u32::from(height),
             self.size.1 * u32::from(width),
         );
-        let aspect = stated.or(implied.filter(|_| !is_stretched));
+        let aspect = stated.or(implied.filter(|it| !is_stretched && *it != [1, 1]));
         Presentation {
             matrix: self.matrix,
-            aspect: aspect.filter(|it| *it != [1, 1]),
+            aspect,
         }
     }
 }
