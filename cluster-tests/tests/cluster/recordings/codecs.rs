@@ -10,7 +10,7 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Message, Raw, dial, kind};
 use selvage_cluster_tests::lab::{Cadence, PLAYER, http, until, until_some};
 
-use super::vod_files::{H264, SOURCE, Served, in_chromium, probe};
+use super::vod_files::{H264, SOURCE, Served, first_segments, in_chromium, probe};
 
 const AAC: &str = "-c:a aac";
 const HEVC: &str =
@@ -88,6 +88,7 @@ impl Row {
             std::fs::write(served.at("speex.source.flv"), sample).unwrap();
         }
         served.make(Ffmpeg::Modern, &format!("{SOURCE} {args} {other} {file}"));
+        std::fs::copy(served.at(&file), served.at(&format!("{name}.encoded.flv"))).unwrap();
         let decoded = play(served.at(&file).to_str().unwrap());
         if self.codec == "VP6" {
             // FFmpeg cannot encode it. The server reads only the number of the codec, so these frames stand for it.
@@ -98,6 +99,25 @@ impl Row {
             served.write_flv(&file, &tags);
         }
         decoded
+    }
+
+    /// Writes `NAME-copy.mp4`, with the tracks of `NAME.flv`.
+    fn copy(&self, served: &Served) {
+        let (name, copy) = (self.name(), format!("{}-copy.mp4", self.name()));
+        // Only QuickTime has a place for the old codecs.
+        let is_old =
+            ["Sorenson Spark", "VP6", "G.711", "Speex", "Nellymoser"].contains(&self.codec);
+        let format = if is_old { "mov" } else { "mp4" };
+        served.make(
+            Ffmpeg::Modern,
+            &format!("-i {name}.encoded.flv -c copy -f {format} {copy}"),
+        );
+        if self.codec == "VP6" {
+            let mut file = std::fs::read(served.at(&copy)).unwrap();
+            let at = file.windows(4).rposition(|it| it == b"FLV1").unwrap();
+            file[at..at + 4].copy_from_slice(b"VP6F");
+            std::fs::write(served.at(&copy), file).unwrap();
+        }
     }
 
     /// Whether FFmpeg decodes at least this share of the track, unchanged. The other track must be there in any case.
@@ -167,13 +187,19 @@ fn publish(served: &Served, name: &str) -> Live {
             raw.send(tag.kind, *stream, tag.time, &tag.body).unwrap();
         }
     };
-    let (beginning, rest) = source.split_at(5);
+    // Players join at the first key frame.
+    let is_key =
+        |tag: &Message| tag.kind == kind::VIDEO && tag.body.len() > 500 && tag.body[0] != 0x90;
+    let (beginning, rest) = source.split_at(source.iter().position(is_key).unwrap() + 1);
     send(beginning);
     let mut viewer = Raw::connect(edge, "live").unwrap();
     let stream = viewer.create_stream().unwrap();
     viewer.play(stream, name).unwrap();
     let request = http::Request::new("GET", &format!("/live/{file}"));
-    let (_, mut socket) = request.begin(dial(edge).unwrap(), "1.0").unwrap();
+    let mut socket = until_some("the stream is served as HTTP-FLV", PLAYER, || {
+        let (response, socket) = request.begin(dial(edge).unwrap(), "1.0").unwrap();
+        (response.status == 200).then_some(socket)
+    });
     send(rest);
 
     let mut rtmp = vec![viewer.read_media().unwrap()];
@@ -192,20 +218,9 @@ fn publish(served: &Served, name: &str) -> Live {
             break;
         }
     }
-    let files = until_some("the playlist has two segments", PLAYER, || {
-        let (_, list) = http::get(edge, &format!("/live/{name}/live.m3u8")).unwrap();
-        let init = list.split("#EXT-X-MAP:URI=\"").nth(1)?.split('"').next();
-        let segments = list.lines().filter(|line| !line.starts_with('#')).take(2);
-        let files: Vec<_> = init
-            .into_iter()
-            .chain(segments)
-            .map(str::to_owned)
-            .collect();
-        (files.len() == 3).then_some(files)
-    });
-    let load = |file: &String| http::get_bytes(edge, &format!("/live/{name}/{file}")).unwrap();
     let hls = served.at(&format!("{name}.hls.mp4"));
-    std::fs::write(&hls, files.iter().flat_map(load).collect::<Vec<_>>()).unwrap();
+    let segments = first_segments(edge, &format!("/live/{name}/live.m3u8"), 2);
+    std::fs::write(&hls, segments).unwrap();
     publisher.say("closeStream", &[]);
     publisher.until("Unpublish.Success");
     until("the recording is complete", PLAYER, || {
@@ -255,10 +270,7 @@ fn check(served: &Served, row: &Row) {
             ],
             "MP4 file" => vec![whole(&recorded(".mp4")), whole(&vod_mp4)],
             "read from an MP4 VOD file" => {
-                // Only QuickTime has a place for the old codecs.
-                let format = if *is_yes { "mp4" } else { "mov" };
-                let args_of_copy = format!("-i {name}.flv -c copy -f {format} {name}-copy.mp4");
-                served.make(Ffmpeg::Modern, &args_of_copy);
+                row.copy(served);
                 vec![whole(&served.url(&format!("vod/{name}-copy.flv")))]
             }
             "hls.js in Chromium" => continue,

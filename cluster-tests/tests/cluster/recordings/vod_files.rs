@@ -9,7 +9,7 @@ use selvage_cluster_tests::lab::browser::Browser;
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg, program};
 use selvage_cluster_tests::lab::raw::Message;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, until, until_some};
 use tempfile::TempDir;
 
 /// Inputs of FFmpeg: a test pattern, and a tone that rises, so that no two audio frames are alike.
@@ -129,6 +129,27 @@ pub(super) fn probe(options: &str, url: &str) -> Vec<String> {
     said.stdout.lines().map(str::to_owned).collect()
 }
 
+/// The init segment and this many segments of a playlist, as soon as it has them.
+pub(super) fn first_segments(edge: SocketAddr, playlist: &str, count: usize) -> Vec<u8> {
+    let names = until_some("the playlist has the segments", PLAYER, || {
+        let (_, list) = http::get(edge, playlist).unwrap();
+        let init = list.split("#EXT-X-MAP:URI=\"").nth(1)?.split('"').next();
+        let segments = list
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .take(count);
+        let names: Vec<_> = init
+            .into_iter()
+            .chain(segments)
+            .map(str::to_owned)
+            .collect();
+        (names.len() > count).then_some(names)
+    });
+    let (folder, _) = playlist.rsplit_once('/').unwrap();
+    let download = |name: &String| http::get_bytes(edge, &format!("{folder}/{name}")).unwrap();
+    names.iter().flat_map(download).collect()
+}
+
 fn play(url: &str) -> Decoded {
     peer::decode_recording(Ffmpeg::Legacy, url)
 }
@@ -165,34 +186,42 @@ fn rotation_and_pixel_aspect_reach_mp4_and_hls() {
     let served = Served::with_plain_file();
     let shape = |url: &str| {
         let entries = "stream=sample_aspect_ratio:stream_side_data=displaymatrix";
-        let mut lines = probe(&format!("-select_streams v -show_entries {entries}"), url);
-        // ffprobe lists the streams of HLS twice.
-        lines.sort();
-        lines.dedup();
-        lines
+        probe(&format!("-select_streams v -show_entries {entries}"), url)
     };
     let plain = shape(served.at("plain.mp4").to_str().unwrap());
     for (name, _) in turned_and_stretched(&served) {
         let file = served.at(name).display().to_string();
         let expected = (shape(&file), play(&file).video);
         assert_ne!(expected.0, plain, "{name}");
-        for url in served.packed(name) {
-            assert_eq!((shape(&url), play(&url).video), expected, "{url}");
-        }
+        let [mp4, hls] = served.packed(name);
+        assert_eq!((shape(&mp4), play(&mp4).video), expected, "{mp4}");
+        // FFmpeg's reader of playlists drops the aspect ratio of their segments.
+        let segment = first_segments(
+            served.edge(),
+            &format!("/recordings/vod/{name}/index.m3u8"),
+            1,
+        );
+        std::fs::write(served.at("segment.mp4"), segment).unwrap();
+        let segment = served.at("segment.mp4").display().to_string();
+        assert_eq!((shape(&segment), play(&hls).video), expected, "{hls}");
     }
 }
 
 /// When the last video frame and the last audio frame are shown, in seconds after the first frame of either.
 fn ends(url: &str) -> [f64; 2] {
-    let lines = probe("-show_entries frame=media_type,pts_time", url);
-    let times = |kind: &'static str| {
-        let frames = lines.chunks(2).filter(move |frame| frame[0] == kind);
-        frames.map(|frame| frame[1].parse::<f64>().unwrap())
-    };
-    let first = times("video")
-        .chain(times("audio"))
-        .fold(f64::MAX, f64::min);
-    ["video", "audio"].map(|kind| times(kind).fold(f64::MIN, f64::max) - first)
+    let [video, audio] = ["v", "a"].map(|track| {
+        let lines = probe(
+            &format!("-select_streams {track} -show_entries packet=pts_time,flags"),
+            url,
+        );
+        // FFmpeg marks the frames that an edit list hides.
+        let shown = lines.chunks(2).filter(|packet| !packet[1].contains('D'));
+        let mut times: Vec<f64> = shown.map(|packet| packet[0].parse().unwrap()).collect();
+        times.sort_by(f64::total_cmp);
+        times
+    });
+    let first = video[0].min(audio[0]);
+    [video, audio].map(|times| times[times.len() - 1] - first)
 }
 
 /// The checksum of each video frame, however short it is.
