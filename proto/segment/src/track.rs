@@ -122,6 +122,11 @@ impl Track {
                 && codec.is_none_or(|codec| codec == it.codec)
         };
         let mut configs: Vec<&Frame> = in_force.iter().filter(is_own).collect();
+        // Stereo is the guess for Opus without a header, not for one whose header is of no use.
+        let is_refused = configs.iter().any(|config| {
+            let content = flv::first_content(kind, &config.payload);
+            content.is_some_and(|it| it.data.starts_with(audio::OPUS_HEAD))
+        });
         configs.sort_by_key(|config| config.slot);
         let configured = configs.into_iter().find_map(|config| {
             let data = flv::first_content(kind, &config.payload)?.data;
@@ -129,7 +134,8 @@ impl Track {
             track.is_revised |= flv::content(kind, &config.payload).is_none();
             Some(track)
         });
-        let mut track = configured.or_else(|| Some(describe(codec?, &[])?.revised()))?;
+        let mut track = configured
+            .or_else(|| Some(describe(codec.filter(|_| !is_refused)?, &[])?.revised()))?;
         if kind == Kind::Video {
             track.set_presentation(Presentation::in_force(in_force));
         } else if track.codec == "ac-3" {

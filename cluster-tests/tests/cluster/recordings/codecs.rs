@@ -420,19 +420,13 @@ fn unusual_streams(served: &Served) -> Vec<&'static str> {
     let both: Change = |tags| start_codes(no_configs(tags));
     let h264 = format!("{H264} -x264-params repeat-headers=1");
     let hevc = format!("{HEVC}:repeat-headers=1");
-    let streams: [(&str, &str, &str, Change); 11] = [
+    let streams: [(&str, &str, &str, Change); 10] = [
         ("h264-bare-ac3", &h264, "-c:a ac3 -ac 6", no_configs),
         ("h264-annex-b", &h264, AAC, both),
         ("hevc-annex-b-eac3", &hevc, "-c:a eac3 -ar 44100", both),
         ("av1-bare", AV1, "-c:a libopus -ac 2", no_configs),
         ("vp9-bare", VP9, AAC, no_configs),
         ("adts", H264, AAC, adts),
-        (
-            "opus-surround",
-            H264,
-            "-c:a libopus -ac 6 -mapping_family 1",
-            same,
-        ),
         ("flac-24", H264, "-c:a flac -sample_fmt s32", same),
         (
             "mp3-vbr",
