@@ -420,7 +420,7 @@ fn unusual_streams(served: &Served) -> Vec<&'static str> {
     let both: Change = |tags| start_codes(no_configs(tags));
     let h264 = format!("{H264} -x264-params repeat-headers=1");
     let hevc = format!("{HEVC}:repeat-headers=1");
-    let streams: [(&str, &str, &str, Change); 10] = [
+    let streams: [(&str, &str, &str, Change); 11] = [
         ("h264-bare-ac3", &h264, "-c:a ac3 -ac 6", no_configs),
         ("h264-annex-b", &h264, AAC, both),
         ("hevc-annex-b-eac3", &hevc, "-c:a eac3 -ar 44100", both),
@@ -432,10 +432,11 @@ fn unusual_streams(served: &Served) -> Vec<&'static str> {
             "mp3-vbr",
             H264,
             "-c:a libmp3lame -q:a 4 -ac 2 -ar 44100",
-            three_at_once,
+            same,
         ),
+        ("mp3-mpeg-2", H264, "-c:a libmp3lame -ar 22050", same),
         (
-            "mp3-mpeg-2",
+            "mp3-joined",
             H264,
             "-c:a libmp3lame -ar 22050",
             three_at_once,
@@ -496,8 +497,9 @@ mod needs_system {
     fn chromium_plays_unusual_framing_and_missing_configurations() {
         let served = Served::start();
         let names = unusual_streams(&served).into_iter();
+        // Chromium decodes neither AC-3 nor a sample with several MP3 frames.
         let urls = names
-            .filter(|name| !name.ends_with("ac3"))
+            .filter(|name| !name.ends_with("ac3") && *name != "mp3-joined")
             .flat_map(|name| {
                 // Media Source Extensions refuse MP3 in MP4.
                 served
