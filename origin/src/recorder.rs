@@ -84,6 +84,7 @@ pub(crate) struct Recorder {
     shared: Arc<Shared>,
     folder: Folder,
     keep_free: u64,
+    max_size: u64,
     remote: Option<Remote>,
     films: Option<Films>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
@@ -230,6 +231,7 @@ impl Recorder {
             shared,
             folder,
             keep_free: config.record.keep_free,
+            max_size: config.record.max_size,
             remote,
             films: config.vod.folder.clone().map(Films::new),
             threads: Arc::new(Mutex::new(vec![thread, writer])),
@@ -392,6 +394,12 @@ impl Recorder {
         let found = known.find(|it| it.piece == *piece)?.clone();
         drop(registry);
         Some(found.data.concat().into())
+    }
+
+    /// Whether a recording keeps its old segments. A bucket may have a lifecycle rule.
+    pub(crate) fn keeps_all(&self, key: &StreamKey) -> bool {
+        let max_age = self.shared.rules.of(key).max_age;
+        max_age.is_zero() && self.max_size == 0 && self.remote.is_none()
     }
 
     /// Whether a stream is being recorded.

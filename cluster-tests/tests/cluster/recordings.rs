@@ -16,6 +16,7 @@ mod repair;
 mod rtmfp;
 mod rules;
 mod seeks;
+mod sequence;
 mod transitions;
 mod vod;
 mod vod_files;

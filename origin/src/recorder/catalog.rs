@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::debug;
 
+use super::storing::Ending;
 use crate::raft::{RaftHandle, not_enabled};
 
 /// Rows that are written at a time. The log commits them together.
@@ -126,9 +127,11 @@ pub(super) async fn adopt(
 /// What the recorder of this origin has done.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Note {
-    Stored(Piece),
+    Stored(Piece, Ending),
     /// See [`Catalog::note_replaced`].
     Replaced(Epoch),
+    /// See [`Catalog::note_complete`].
+    Complete(Epoch),
 }
 
 /// Writes notes until the queue is closed. `missed` gets the streams whose rows must be compared with the stores.
@@ -141,10 +144,10 @@ pub(super) async fn write_notes(
     // The names of segments do not say this, so it is kept until the log has it.
     let mut replaced: BTreeMap<StreamKey, Epoch> = BTreeMap::new();
     while queue.recv_many(&mut batch, queue.max_capacity()).await > 0 {
-        let mut stored: BTreeMap<StreamKey, Vec<Piece>> = BTreeMap::new();
+        let mut stored: BTreeMap<StreamKey, Vec<Note>> = BTreeMap::new();
         for (key, note) in batch.drain(..) {
             match note {
-                Note::Stored(piece) => stored.entry(key).or_default().push(piece),
+                Note::Stored(..) | Note::Complete(_) => stored.entry(key).or_default().push(note),
                 Note::Replaced(began) => drop(replaced.insert(key, began)),
             }
         }
@@ -152,9 +155,9 @@ pub(super) async fn write_notes(
             replaced.clear();
             continue;
         }
-        let writes = stored.into_iter().map(|(key, pieces)| {
+        let writes = stored.into_iter().map(|(key, notes)| {
             let began = replaced.get(&key).copied();
-            node::task::boxed(write_note(&raft, key, began, pieces))
+            node::task::boxed(write_note(&raft, key, began, notes))
         });
         let writes: Vec<_> = writes.collect();
         let mut written = futures_util::stream::iter(writes).buffer_unordered(WRITES);
@@ -174,15 +177,25 @@ async fn write_note(
     raft: &RaftHandle,
     key: StreamKey,
     began: Option<Epoch>,
-    pieces: Vec<Piece>,
+    notes: Vec<Note>,
 ) -> (StreamKey, Option<bool>) {
     let mut is_whole = true;
     let note = &mut |row: &mut Row| {
         if let Some(began) = began {
             row.catalog.note_replaced(began);
         }
-        for piece in &pieces {
-            is_whole &= row.catalog.note_stored(piece);
+        for note in &notes {
+            match note {
+                Note::Stored(piece, ending) => {
+                    is_whole &= row.catalog.note_stored(piece);
+                    is_whole &= row.catalog.is_numbered(piece);
+                    if *ending == Ending::Boundary {
+                        row.catalog.note_whole(piece);
+                    }
+                }
+                Note::Complete(epoch) => row.catalog.note_complete(*epoch),
+                Note::Replaced(began) => row.catalog.note_replaced(*began),
+            }
         }
     };
     let written = update(raft, &key, note).await;

@@ -13,7 +13,7 @@ use node::telemetry::SpanPlace;
 use recording::{Finished, Writer};
 use tracing::{info, warn};
 
-use super::storing::{Storing, Work};
+use super::storing::{Ending, Storing, Work};
 use super::{Shared, SubscriptionNumber};
 use crate::hub::Hub;
 use crate::stream::{SharedStream, Sink, SubscriberId, Turn};
@@ -185,7 +185,7 @@ impl Reader {
                 let now = node::clock::now_ms();
                 let writer = recorded.writer.as_mut();
                 if let Some(finished) = writer.and_then(|(_, writer)| writer.push(&item, now)) {
-                    self.store(recorded, finished);
+                    self.store(recorded, finished, Ending::Boundary);
                 }
             }
             Item::Skipped(frames) => {
@@ -214,7 +214,7 @@ impl Reader {
     fn end_segment(&self, recorded: &mut Recorded) {
         let writer = recorded.writer.as_mut();
         if let Some(finished) = writer.and_then(|(_, writer)| writer.end()) {
-            self.store(recorded, finished);
+            self.store(recorded, finished, Ending::Early);
         }
     }
 
@@ -235,12 +235,13 @@ impl Reader {
         recorded.mode
     }
 
-    fn store(&self, recorded: &mut Recorded, mut finished: Finished) {
+    fn store(&self, recorded: &mut Recorded, mut finished: Finished, ending: Ending) {
         if let Some(mode) = self.mode(recorded) {
             finished.piece.mode = mode;
             let key = recorded.stream.key();
             self.shared.note_complete(key);
-            self.storing.push(Work::Piece(key.clone(), finished));
+            self.storing
+                .push(Work::Piece(key.clone(), finished, ending));
         }
     }
 }

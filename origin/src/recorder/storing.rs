@@ -24,9 +24,18 @@ const TIDY_AFTER: Duration = Duration::from_secs(60);
 /// What the thread does, in order.
 pub(super) enum Work {
     /// Writes a piece.
-    Piece(StreamKey, Finished),
+    Piece(StreamKey, Finished, Ending),
     /// Tells that all pieces of a publish are written.
     End(StreamKey, Epoch),
+}
+
+/// Why a segment ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The next one begins.
+    Boundary,
+    /// This origin has no more frames. Another origin may store a longer one.
+    Early,
 }
 
 /// The queue of the thread.
@@ -58,7 +67,7 @@ pub(super) trait Told: Send {
     /// A piece is stored, or cannot be.
     fn handled(&self, key: &StreamKey);
     /// A piece is stored.
-    fn stored(&self, key: &StreamKey, finished: Finished);
+    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending);
     /// Everything of a publish is stored.
     fn ended(&self, key: &StreamKey, epoch: Epoch);
     /// Pieces of this stream can, or cannot, be written.
@@ -102,7 +111,7 @@ impl Storing {
     }
 
     pub(super) fn push(&self, work: Work) {
-        if let Work::Piece(_, finished) = &work {
+        if let Work::Piece(_, finished, _) = &work {
             let bytes = finished.piece.bytes;
             self.backlog.unwritten.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -127,7 +136,7 @@ impl<T: Told> Writer<T> {
         let mut tidy_at = Some(clean_at + TIDY_AFTER);
         loop {
             match works.recv_timeout(clean_at.saturating_duration_since(Instant::now())) {
-                Ok(Work::Piece(key, finished)) => self.write(key, finished),
+                Ok(Work::Piece(key, finished, ending)) => self.write(key, finished, ending),
                 Ok(Work::End(key, epoch)) => self.told.ended(&key, epoch),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -147,7 +156,7 @@ impl<T: Told> Writer<T> {
         }
     }
 
-    fn write(&mut self, key: StreamKey, finished: Finished) {
+    fn write(&mut self, key: StreamKey, finished: Finished, ending: Ending) {
         let piece = finished.piece;
         let written = match self.folder.free() {
             Ok(free) if free < self.settings.keep_free.saturating_add(piece.bytes) => {
@@ -166,7 +175,7 @@ impl<T: Told> Writer<T> {
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
                     self.told.state(&key, State::Recording);
                 }
-                self.told.stored(&key, finished);
+                self.told.stored(&key, finished, ending);
             }
             Err(error) => {
                 let is_full = matches!(
@@ -238,7 +247,7 @@ mod tests {
 
     impl Told for Nobody {
         fn handled(&self, _: &StreamKey) {}
-        fn stored(&self, _: &StreamKey, _: Finished) {}
+        fn stored(&self, _: &StreamKey, _: Finished, _: Ending) {}
         fn ended(&self, _: &StreamKey, _: Epoch) {}
         fn state(&self, _: &StreamKey, _: State) {}
         fn evicted(&self, _: &Piece) {}

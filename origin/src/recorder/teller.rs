@@ -11,7 +11,7 @@ use super::catalog::Note;
 use super::copying::Copying;
 use super::files::{Files, News};
 use super::notices::Event;
-use super::storing::Told;
+use super::storing::{Ending, Told};
 use super::{Remote, Repair, Shared, lock};
 use crate::hub::Hub;
 
@@ -34,14 +34,14 @@ impl Told for Teller {
         }
     }
 
-    fn stored(&self, key: &StreamKey, finished: Finished) {
+    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending) {
         self.hub.counters().recorded_bytes.add(finished.piece.bytes);
         let piece = finished.piece;
         self.files.push(key, || News::Stored(key.clone(), piece));
         self.copying.push(key, finished);
         if self
             .notes
-            .try_send((key.clone(), Note::Stored(piece)))
+            .try_send((key.clone(), Note::Stored(piece, ending)))
             .is_err()
         {
             self.repair.check(key);
@@ -53,6 +53,8 @@ impl Told for Teller {
 
     fn ended(&self, key: &StreamKey, epoch: Epoch) {
         self.files.push(key, || News::Ended(key.clone(), epoch));
+        // Without this note, edges wait longer before they end the playlist.
+        let _ = self.notes.try_send((key.clone(), Note::Complete(epoch)));
         self.shared.notify(key, epoch, Event::Done);
     }
 

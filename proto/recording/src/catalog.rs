@@ -14,6 +14,7 @@
 
 mod changes;
 mod codec;
+mod numbers;
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -21,6 +22,8 @@ use std::ops::RangeInclusive;
 
 use model::{Epoch, MediaTime, RecordMode};
 
+use self::numbers::Numbers;
+pub(crate) use self::numbers::{Head, is_discontinuous};
 use crate::limits::SESSIONS_MAX;
 use crate::piece::Piece;
 
@@ -73,6 +76,7 @@ pub struct Recording {
     sessions: Vec<Session>,
     /// Segments were deleted or replaced, and the object store may still have them.
     pub has_garbage: bool,
+    pub(crate) numbers: Numbers,
 }
 
 /// The position of a session in its recording.

@@ -49,6 +49,17 @@ pub const START_MS: u64 = 12_000;
 /// Sessions in the catalog's row of a recording. The row is written with every segment, so older ones are added up.
 pub const SESSIONS_MAX: usize = 16;
 
+/// Segments whose media sequence numbers such a row has. An edge needs one that it has listed, and its list may be some seconds
+/// older than the row.
+pub const MARKS_MAX: usize = 4;
+
+/// A segment that begins with a later frame may not be the first of its session. Only metadata and configurations precede that.
+pub const FIRST_FRAMES_MAX: u64 = 32;
+
+/// The target duration in the playlist of a recording, in seconds. It must not change (RFC 8216 §6.2.1), and an encoder may space
+/// its key frames further at any time. So it is the length of the longest segments, and not of the usual ones.
+pub const TARGET_SECONDS: u64 = 15;
+
 /// Groups of sessions of other logs that such a row remembers: one for each time that the cluster was restored.
 pub const ERAS_MAX: usize = 16;
 

@@ -1,27 +1,101 @@
-//! HLS playlists of recordings: RFC 8216. Every piece is one segment.
+//! HLS playlists of recordings and VOD files: RFC 8216. Every piece is one segment.
+//!
+//! A recording's playlist only gains segments at its end, loses them at its beginning, and gets `EXT-X-ENDLIST` (§6.2.1). So its
+//! type and its target duration are the same while it grows and afterwards.
 
 use std::fmt::Write as _;
 
+use crate::catalog::{Catalog, Head, is_discontinuous};
+use crate::limits::TARGET_SECONDS;
 use crate::names::name;
 use crate::piece::Piece;
 use crate::timeline::{Entry, Timeline};
 
+impl Timeline {
+    /// Gives the segments of a recording their media sequence numbers. `keeps_all`: no setting removes old segments. Without
+    /// this call, the timeline is that of a VOD file.
+    #[must_use]
+    pub fn numbered(mut self, catalog: &Catalog, keeps_all: bool) -> Self {
+        let (numbers, pieces) = (&catalog.recording.numbers, self.pieces());
+        let first = numbers.of_first(&pieces);
+        self.head = Some(Head {
+            first,
+            longest_ms: numbers.longest_ms(),
+            is_event: keeps_all && !numbers.has_lost(first),
+            is_last_unsure: pieces.len() > 1 && self.is_last_whole(catalog) == Some(false),
+        });
+        self
+    }
+
+    /// Whether the last segment is of the stream's newest publish, and the catalog says that its session is not complete.
+    #[must_use]
+    pub fn is_unfinished(&self, catalog: &Catalog) -> bool {
+        self.is_last_whole(catalog).is_some()
+    }
+
+    /// Whether the last segment of an unfinished session ends at a segment boundary.
+    fn is_last_whole(&self, catalog: &Catalog) -> Option<bool> {
+        let last = self.entries().last()?.piece;
+        let is_whole = catalog.recording.numbers.is_whole(&last);
+        is_whole.filter(|_| last.epoch == catalog.last)
+    }
+
+    fn pieces(&self) -> Vec<Piece> {
+        self.entries().iter().map(|entry| entry.piece).collect()
+    }
+}
+
+impl Catalog {
+    /// Numbers the segments that were stored while the log could not be written. `pieces` has those of all stores that answer;
+    /// `is_all` is as for [`Self::adopt`].
+    pub fn renumber(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
+        let pieces = Timeline::of(self, pieces).pieces();
+        self.recording.numbers.catch_up(&pieces, is_all);
+    }
+}
+
 /// The playlist of a recording; `is_growing` says that more will follow. `suffix` is repeated in every address.
 #[must_use]
 pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
-    let entries = timeline.entries();
-    let longest = entries.iter().map(length).max();
-    let target = longest.unwrap_or_default().div_ceil(1_000).max(1);
-    let kind = if is_growing { "EVENT" } else { "VOD" };
-    let mut text = format!(
-        "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:{target}\n#EXT-X-PLAYLIST-TYPE:{kind}\n\
-         #EXT-X-INDEPENDENT-SEGMENTS\n"
-    );
+    let mut entries = timeline.entries();
+    let longest = entries.iter().map(length).max().unwrap_or_default();
+    let head = timeline.head.or(is_growing.then(Head::default));
+    let (target, kind) = match head {
+        None => (longest.div_ceil(1_000).max(1), Some("VOD")),
+        Some(head) => {
+            // Earlier releases wrote longer segments.
+            let longest = longest.max(head.longest_ms).saturating_add(500) / 1_000;
+            (
+                longest.max(TARGET_SECONDS),
+                head.is_event.then_some("EVENT"),
+            )
+        }
+    };
+    let mut text = format!("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:{target}\n");
+    if let Some(kind) = kind {
+        let _ = writeln!(text, "#EXT-X-PLAYLIST-TYPE:{kind}");
+    }
+    if let Some(Head {
+        first,
+        is_last_unsure,
+        ..
+    }) = head
+    {
+        let _ = writeln!(text, "#EXT-X-MEDIA-SEQUENCE:{}", first.segments);
+        let _ = writeln!(
+            text,
+            "#EXT-X-DISCONTINUITY-SEQUENCE:{}",
+            first.discontinuities
+        );
+        if is_growing && is_last_unsure {
+            entries = &entries[..entries.len() - 1];
+        }
+    }
+    text.push_str("#EXT-X-INDEPENDENT-SEGMENTS\n");
     let mut before: Option<&Piece> = None;
     for entry in entries {
         let piece = &entry.piece;
-        let of = |piece: &Piece| (piece.epoch, piece.discontinuity);
-        if before.is_none_or(|before| of(before) != of(piece)) {
+        if before.is_none_or(|before| is_discontinuous(before, piece)) {
             if before.is_some() {
                 text.push_str("#EXT-X-DISCONTINUITY\n");
             }
@@ -48,6 +122,9 @@ fn length(entry: &Entry) -> u64 {
     let end = entry.piece.time.0 + entry.piece.duration_ms;
     end.saturating_sub(entry.time.0)
 }
+
+#[cfg(test)]
+mod transitions;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use model::{MediaTime, RecordMode};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Head};
 use crate::piece::Piece;
 
 /// A recording, as the names of its pieces describe it.
@@ -14,6 +14,8 @@ pub struct Timeline {
     entries: Vec<Entry>,
     duration_ms: u64,
     bytes: u64,
+    /// See [`Self::numbered`].
+    pub(crate) head: Option<Head>,
 }
 
 /// A piece at its place.

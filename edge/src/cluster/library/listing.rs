@@ -25,6 +25,10 @@ const LATE_MS: u64 = 60_000;
 /// After a publish ends, its last segment may take this long to be written, in milliseconds.
 const WRITTEN_MS: u64 = 3_000;
 
+/// How long a recording of a published stream counts as growing while no origin records it, in milliseconds: longer than a
+/// segment and the time until another origin takes over.
+const TAKEOVER_MS: u64 = 60_000;
+
 /// What the origins have said about a recording.
 #[derive(Clone, Default)]
 pub(super) struct Listing {
@@ -51,6 +55,8 @@ struct Answers {
     keeper: Option<Client>,
     unanswered: usize,
     has_answer: bool,
+    /// An origin may remove old segments.
+    may_lose: bool,
 }
 
 impl Library {
@@ -157,6 +163,7 @@ impl Answers {
                 self.add_catalog(row);
                 self.keeper.get_or_insert_with(|| origin.clone());
             }
+            self.may_lose |= !list.keeps_all;
             let head = &mut self.head;
             if list.oldest_ms > 0 && (head.oldest_ms == 0 || list.oldest_ms < head.oldest_ms) {
                 head.oldest_ms = list.oldest_ms;
@@ -223,7 +230,11 @@ impl Answers {
         let has_catalog = self.catalog.is_some();
         let catalog = self.catalog.filter(|_| !head.is_file);
         let catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
-        let timeline = Arc::new(Timeline::of(&catalog, self.pieces));
+        let timeline = Timeline::of(&catalog, self.pieces);
+        let timeline = Arc::new(match head.is_file {
+            true => timeline,
+            false => timeline.numbered(&catalog, !self.may_lose),
+        });
         let is_empty = timeline.entries().is_empty();
         // The catalog of one origin may have a segment that another one had not written when it answered.
         let slack_ms = if head.recording && !is_empty {
@@ -252,7 +263,10 @@ impl Answers {
         if why.is_none() {
             let last = timeline.entries().last().map(|last| last.piece);
             let last = last.filter(|last| !last.is_imported());
-            let ended_ms = last.map(|last| last.wall_ms + last.duration_ms + WRITTEN_MS);
+            // If no origin records it, another one is about to take over.
+            let goes_on = head.published && timeline.is_unfinished(&catalog);
+            let wait_ms = if goes_on { TAKEOVER_MS } else { WRITTEN_MS };
+            let ended_ms = last.map(|last| last.wall_ms + last.duration_ms + wait_ms);
             found.is_growing =
                 head.recording || ended_ms.is_some_and(|end| node::clock::now_ms() < end);
             let with_newest = self.newest.map(|newest| {

@@ -67,6 +67,7 @@ impl Repair {
         let adopt = &mut |row: &mut Row| {
             let is_all = gathered.is_all() && row.version == before.version;
             row.catalog.adopt(gathered.pieces(), is_all);
+            row.catalog.renumber(gathered.pieces(), is_all);
         };
         let mut row = before.clone();
         adopt(&mut row);

@@ -45,6 +45,7 @@ impl Service {
         let mut head = RecordingList {
             published: self.hub.is_claimed(key),
             recording: self.recorder.records(key),
+            keeps_all: self.recorder.keeps_all(key),
             ..RecordingList::default()
         };
         // Before the others: what is complete meanwhile is among them.

@@ -15,6 +15,22 @@ impl Catalog {
         self.add(piece)
     }
 
+    /// A stored segment ends at a segment boundary: the publish went on after it.
+    pub fn note_whole(&mut self, piece: &Piece) {
+        self.recording.numbers.note_whole(piece);
+    }
+
+    /// All segments of a session are stored, and no other origin goes on with it.
+    pub fn note_complete(&mut self, epoch: Epoch) {
+        self.recording.numbers.note_complete(epoch);
+    }
+
+    /// Whether the row has the media sequence number of a stored segment. If not, [`Self::renumber`] is due.
+    #[must_use]
+    pub fn is_numbered(&self, piece: &Piece) -> bool {
+        self.recording.numbers.has(piece)
+    }
+
     fn add(&mut self, piece: &Piece) -> bool {
         let Some(run) = self.sort([*piece]).0.pop() else {
             return true;
@@ -23,9 +39,14 @@ impl Catalog {
         if let Some(session) = known.map(|index| &mut self.recording.sessions[index]) {
             let follows = piece.first <= session.next;
             session.add(piece);
+            self.recording.numbers.add(piece, None);
             return follows;
         }
         self.take_in(&[run], false);
+        let last = self.recording.sessions.split_last();
+        let before = last.filter(|(last, _)| last.epoch == piece.epoch);
+        let before = before.map(|(_, before)| before.len());
+        self.recording.numbers.add(piece, before);
         true
     }
 
@@ -174,6 +195,13 @@ impl Catalog {
             wall_ms = wall_ms.max(session.ended_ms);
             recording.has_garbage = true;
         }
+        let sessions = &recording.sessions;
+        recording
+            .numbers
+            .begin_anew(|epoch, first| match epoch == keeps {
+                true => first >= from,
+                false => sessions.iter().any(|it| it.epoch == epoch),
+            });
         recording.floor = Floor {
             rank,
             wall_ms,

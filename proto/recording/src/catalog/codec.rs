@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ledger::tables::Schema;
 use model::{Epoch, MediaTime};
 
-use super::{Era, Floor, Rank, Recording, Session};
+use super::{Era, Floor, Numbers, Rank, Recording, Session};
 use crate::limits::{ERAS_MAX, SESSIONS_MAX};
 use crate::packed::{put, take};
 
@@ -33,6 +33,7 @@ impl Schema for Recording {
             all(&[it.began_ms, it.ended_ms, it.first, it.next, it.ends.0]);
             all(&[it.duration_ms, it.bytes]);
         }
+        self.numbers.encode(&mut out);
         out.into()
     }
 
@@ -72,6 +73,7 @@ impl Schema for Recording {
                 bytes: next()?,
             });
         }
+        read.numbers = Numbers::decode(bytes)?;
         Some(read)
     }
 }

@@ -1,0 +1,276 @@
+//! The media sequence numbers of a recording.
+//!
+//! Old segments disappear without notice, for example by a lifecycle rule of a bucket, and their names have no number. So the
+//! row has the numbers of the *newest* segments, and an edge counts back from one of them.
+
+use model::Epoch;
+
+use crate::limits::{FIRST_FRAMES_MAX, MARKS_MAX};
+use crate::packed::{put, take};
+use crate::piece::Piece;
+
+/// How many segments and discontinuities precede a segment, including those that are gone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Count {
+    pub(crate) segments: u64,
+    pub(crate) discontinuities: u64,
+}
+
+/// The numbers in the row of a recording. An origin of an earlier release drops them when it writes the row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Numbers {
+    /// Of the recording's first segment. The numbers go on when a recording is deleted or replaced.
+    start: Count,
+    /// The newest segments, in order. An edge may get a row that is newer than its list of segments.
+    marks: Vec<Mark>,
+    /// The epoch and the end of the newest segment that ended at a segment boundary; epoch 0 if there is none, or if its
+    /// session is complete.
+    whole: (Epoch, u64),
+    /// Milliseconds of the longest segment, including those that are gone.
+    longest_ms: u64,
+}
+
+/// A segment with its numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Mark {
+    epoch: Epoch,
+    first: u64,
+    next: u64,
+    discontinuity: u64,
+    count: Count,
+}
+
+/// Whether a playlist has a discontinuity between two segments.
+pub(crate) fn is_discontinuous(before: &Piece, piece: &Piece) -> bool {
+    (before.epoch, before.discontinuity) != (piece.epoch, piece.discontinuity)
+}
+
+impl Count {
+    /// The difference between the counts of the last and the first of these segments.
+    fn between(pieces: &[Piece]) -> Self {
+        let changes = pieces
+            .windows(2)
+            .filter(|it| is_discontinuous(&it[0], &it[1]));
+        Self {
+            segments: pieces.len().saturating_sub(1) as u64,
+            discontinuities: changes.count() as u64,
+        }
+    }
+
+    const fn step(is_discontinuous: bool) -> Self {
+        Self {
+            segments: 1,
+            discontinuities: is_discontinuous as u64,
+        }
+    }
+
+    fn with(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            segments: combine(self.segments, other.segments),
+            discontinuities: combine(self.discontinuities, other.discontinuities),
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        self.with(other, u64::saturating_add)
+    }
+
+    fn minus(self, other: Self) -> Self {
+        self.with(other, u64::saturating_sub)
+    }
+}
+
+impl Mark {
+    const fn new(piece: &Piece, count: Count) -> Self {
+        Self {
+            epoch: piece.epoch,
+            first: piece.first,
+            next: piece.next,
+            discontinuity: piece.discontinuity,
+            count,
+        }
+    }
+
+    /// A longer segment that replaces this one has its numbers.
+    fn is(&self, piece: &Piece) -> bool {
+        (self.epoch, self.first) == (piece.epoch, piece.first)
+    }
+
+    fn is_after(&self, piece: &Piece) -> bool {
+        (self.epoch, self.first) > (piece.epoch, piece.first)
+    }
+
+    /// The step between this segment and a neighbour.
+    fn step(&self, piece: &Piece) -> Count {
+        Count::step((self.epoch, self.discontinuity) != (piece.epoch, piece.discontinuity))
+    }
+}
+
+impl Numbers {
+    /// The count of the first of these segments, which are in the order of the playlist.
+    pub(crate) fn of_first(&self, pieces: &[Piece]) -> Count {
+        let (Some(oldest), Some(newest), Some(first)) =
+            (self.marks.first(), self.marks.last(), pieces.first())
+        else {
+            return self.start;
+        };
+        let listed = self.marks.iter().rev().find_map(|mark| {
+            let index = pieces.iter().rposition(|piece| mark.is(piece))?;
+            Some((index, mark.count))
+        });
+        // Otherwise the best guess is that no segment is missing between the marks and the list.
+        let before = || {
+            let index = pieces.iter().rposition(|piece| oldest.is_after(piece))?;
+            Some((index, oldest.count.minus(oldest.step(&pieces[index]))))
+        };
+        let after = || (0, newest.count.plus(newest.step(first)));
+        let (index, count) = listed.or_else(before).unwrap_or_else(after);
+        let count = count.minus(Count::between(&pieces[..=index]));
+        count.with(self.start, u64::max)
+    }
+
+    /// Whether a recording that begins with this count has lost segments.
+    pub(crate) const fn has_lost(&self, first: Count) -> bool {
+        first.segments > self.start.segments
+    }
+
+    pub(crate) const fn longest_ms(&self) -> u64 {
+        self.longest_ms
+    }
+
+    /// Whether a segment ends at a segment boundary, so that no longer one will replace it. `None` if its session is
+    /// complete, or if the row does not say that about its segments.
+    pub(crate) fn is_whole(&self, piece: &Piece) -> Option<bool> {
+        let (epoch, next) = self.whole;
+        (epoch == piece.epoch).then_some(piece.next <= next)
+    }
+
+    pub(super) fn note_whole(&mut self, piece: &Piece) {
+        if self.is_whole(piece) != Some(true) {
+            self.whole = (piece.epoch, piece.next);
+        }
+    }
+
+    pub(super) fn note_complete(&mut self, epoch: Epoch) {
+        if self.whole.0 == epoch {
+            self.whole = (Epoch(0), 0);
+        }
+    }
+
+    /// Whether the marks have reached this segment.
+    pub(super) fn has(&self, piece: &Piece) -> bool {
+        let newest = self.marks.last();
+        newest.is_some_and(|mark| mark.epoch == piece.epoch && mark.next >= piece.next)
+    }
+
+    /// Numbers a stored segment, if it is certain which segment precedes it. `sessions_before` is set if the segment adds a
+    /// session at the end of the row.
+    pub(super) fn add(&mut self, piece: &Piece, sessions_before: Option<usize>) {
+        if self.has(piece) {
+            return;
+        }
+        let is_covered = |mark: &Mark| mark.epoch == piece.epoch && mark.first >= piece.first;
+        let count = if let Some(index) = self.marks.iter().position(is_covered) {
+            let count = self.marks[index].count;
+            self.marks.truncate(index);
+            count
+        } else {
+            let sessions_before = sessions_before.filter(|_| piece.first <= FIRST_FRAMES_MAX);
+            let follows = |newest: &Mark| match newest.epoch == piece.epoch {
+                true => piece.first <= newest.next,
+                // The last segment of a session never ends at a boundary.
+                false => sessions_before.is_some() && self.whole != (newest.epoch, newest.next),
+            };
+            match self.marks.last() {
+                Some(newest) if follows(newest) => newest.count.plus(newest.step(piece)),
+                None if sessions_before == Some(0) => self.start,
+                Some(_) | None => return,
+            }
+        };
+        if self.marks.len() == MARKS_MAX {
+            self.marks.remove(0);
+        }
+        self.marks.push(Mark::new(piece, count));
+        self.longest_ms = self.longest_ms.max(piece.duration_ms);
+    }
+
+    /// Moves the marks to the end of these segments, with the numbers that edges give them. `is_all`: no store has others.
+    pub(crate) fn catch_up(&mut self, pieces: &[Piece], is_all: bool) {
+        let Some(last) = pieces.last() else { return };
+        let is_ahead = |mark: &Mark| mark.is_after(last) && !pieces.iter().any(|it| mark.is(it));
+        if !is_all && (self.has(last) || self.marks.last().is_some_and(is_ahead)) {
+            return;
+        }
+        let first = self.of_first(pieces);
+        let newest = pieces.len().saturating_sub(MARKS_MAX)..pieces.len();
+        let count = |index| first.plus(Count::between(&pieces[..=index]));
+        self.marks = newest
+            .map(|index| Mark::new(&pieces[index], count(index)))
+            .collect();
+        let lengths = pieces.iter().map(|piece| piece.duration_ms);
+        self.longest_ms = lengths.fold(self.longest_ms, u64::max);
+    }
+
+    /// Segments were deleted or replaced. `stays` gets the epoch and the first frame of a segment.
+    pub(super) fn begin_anew(&mut self, stays: impl Fn(Epoch, u64) -> bool) {
+        let gone = self.marks.extract_if(.., |it| !stays(it.epoch, it.first));
+        if let Some(last) = gone.last() {
+            self.start = last.count.plus(Count::step(true));
+            self.longest_ms = 0;
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let mut all = |numbers: &[u64]| numbers.iter().for_each(|it| put(out, *it));
+        all(&[self.start.segments, self.start.discontinuities]);
+        all(&[self.whole.0.0, self.whole.1, self.longest_ms]);
+        all(&[self.marks.len() as u64]);
+        for it in &self.marks {
+            all(&[it.epoch.0, it.first, it.next, it.discontinuity]);
+            all(&[it.count.segments, it.count.discontinuities]);
+        }
+    }
+
+    /// Reads the rest of a row, which is empty if an earlier release has written it.
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
+        let mut next = || take(&mut bytes);
+        let mut read = Self {
+            start: Count {
+                segments: next()?,
+                discontinuities: next()?,
+            },
+            whole: (Epoch(next()?), next()?),
+            longest_ms: next()?,
+            marks: Vec::new(),
+        };
+        for _ in 0..next().filter(|count| *count <= MARKS_MAX as u64)? {
+            read.marks.push(Mark {
+                epoch: Epoch(next()?),
+                first: next()?,
+                next: next()?,
+                discontinuity: next()?,
+                count: Count {
+                    segments: next()?,
+                    discontinuities: next()?,
+                },
+            });
+        }
+        Some(read)
+    }
+}
+
+/// What the playlist of a recording says besides its segments. VOD files have none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Head {
+    /// Of the first segment.
+    pub(crate) first: Count,
+    /// Milliseconds of the longest segment, including those that are gone.
+    pub(crate) longest_ms: u64,
+    /// It has lost no segment, and no setting removes any.
+    pub(crate) is_event: bool,
+    /// Another origin may replace the last segment by a longer one.
+    pub(crate) is_last_unsure: bool,
+}
