@@ -25,7 +25,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("access", &["model"]),
     // Pure machines.
     ("session", &["amf", "flv", "model", "rtmp"]),
-    ("media", &["model"]),
+    ("media", &["flv", "model"]),
     ("segment", &["amf", "flv", "media", "model"]),
     ("ledger", &["model"]),
     (
