@@ -92,7 +92,7 @@ fn export(sessions: &[&[Tag]], (format, is_planned): (Format, bool)) -> Exported
         match is_planned {
             false => exporter.push(entry, &content(&entry.piece)),
             true if plan.needs(timeline.entries(), index) => {
-                plan.push(entry, &content(&entry.piece))
+                plan.push(entry, &content(&entry.piece));
             }
             true => plan.skip(entry),
         }
@@ -210,7 +210,9 @@ fn each_track_keeps_its_times() {
 #[test]
 fn errors_of_the_audio_clock_do_not_add_up() {
     let source = tags(&clip(30, 440, ""));
-    let faults: [(&str, fn(u32) -> Option<u32>); 6] = [
+    /// The time of an audio frame, unless it is lost.
+    type Fault = fn(u32) -> Option<u32>;
+    let faults: [(&str, Fault); 6] = [
         ("none", Some),
         ("slow", |ms| Some(ms - ms / 100)),
         ("fast", |ms| Some(ms + ms / 100)),
