@@ -54,7 +54,7 @@ impl Presentation {
             header.matrix = matrix;
         }
         let shown = self.aspect.and_then(|[wide, high]| {
-            let shown = (i64::from(width) * i64::from(wide) << 16).checked_div(high.into())?;
+            let shown = ((i64::from(width) * i64::from(wide)) << 16).checked_div(high.into())?;
             let whole = i16::try_from(shown >> 16).ok().filter(|it| *it > 0)?;
             Some(FixedPointNumber::new(
                 whole,

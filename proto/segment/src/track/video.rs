@@ -60,6 +60,10 @@ impl Track {
 }
 
 /// The optional boxes of a video sample entry.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "no other entry is made for video"
+)]
 pub(super) const fn extensions(entry: &mut SampleEntry) -> Option<&mut Vec<UnknownBox>> {
     match entry {
         SampleEntry::Avc1(Avc1Box { unknown_boxes, .. })
@@ -71,6 +75,10 @@ pub(super) const fn extensions(entry: &mut SampleEntry) -> Option<&mut Vec<Unkno
 }
 
 /// The bytes of the length of a NAL unit, less one.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "no other entry has NAL units here"
+)]
 const fn length_size(entry: &mut SampleEntry) -> Option<&mut Uint<u8, 2>> {
     match entry {
         SampleEntry::Avc1(entry) => Some(&mut entry.avcc_box.length_size_minus_one),
