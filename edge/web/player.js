@@ -249,6 +249,13 @@ function playHls() {
         video.currentTime = live;
       }
     });
+    // hls.js does not reload a playlist that has ended. One that has ended before the first request is not played again.
+    hls.on(Hls.Events.MEDIA_ENDED, hasEnded);
+    hls.once(Hls.Events.LEVEL_LOADED, (_event, { details }) => {
+      if (!details.live) {
+        setTimeout(() => isStopped || hasEnded());
+      }
+    });
     hls.on(Hls.Events.ERROR, (_event, { fatal, response }) => {
       if (fatal) {
         response?.code === 403 ? refused() : isAbsent();
