@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Bytes of recordings that wait for the disk, and as many for other origins. Beyond, recorded streams keep their frames
-/// for as long as their backlogs can: 8 s. A hundred streams of 2.5 Mbit/s bridge 10 s with both.
+/// for as long as their backlogs can: 16 MiB each, within the budget of all backlogs.
 pub const RECORDINGS_UNWRITTEN: u64 = 64 << 20;
 
 /// The virtual host of the objects in which origins keep applications. No client can reach it.
@@ -41,6 +41,9 @@ pub const SNAPSHOTS_RECEIVED: usize = 4;
 /// Addresses that other origins have reported for themselves. Beyond, those of non-members are
 /// forgotten; origins report theirs with each connection.
 pub const REPORTED_ADDRESSES: usize = 256;
+
+/// Unread frames after which the recorder does not wait for its next round. In real time a round has some 50.
+pub const HURRY_FRAMES: u64 = 128;
 
 /// Milliseconds of media that edges can make a stream keep. They want 16 s for the playlists of HLS.
 pub const PAST_MS_MAX: u32 = 30_000;

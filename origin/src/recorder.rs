@@ -579,6 +579,10 @@ impl Output for Shared {
         lock(&self.ready).ids.push(id);
     }
 
+    fn hurry(&self) {
+        self.wake_reader();
+    }
+
     fn detached(&self, id: u32) {
         lock(&self.ready).streams.remove(&id);
     }

@@ -38,7 +38,7 @@ use segment::Cut;
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
 
-use crate::limits::{INCARNATIONS_MAX, LAST_FRAMES_GRACE};
+use crate::limits::{HURRY_FRAMES, INCARNATIONS_MAX, LAST_FRAMES_GRACE};
 
 pub use output::{Output, OutputId, Sink, SubscribeRequest, SubscriberId, Turn};
 pub use publication::{
@@ -238,16 +238,30 @@ impl Stream {
         if !self.is_held_by(by) {
             return Err(NotHolder);
         }
+        let serial = self.serial_behind().saturating_sub(1);
         let Some(incarnation) = self.incarnations.back_mut() else {
             return Err(NotHolder);
         };
+        let (epoch, subscribers) = (incarnation.epoch, self.subscribers.values());
+        let needed = subscribers.filter_map(|it| it.needs(serial)).min();
+        let held = needed.map(|seq| Position { epoch, seq });
+        incarnation.backlog.hold(held);
         let taken = incarnation.append(frames, ingest_micros);
         if let Some(cut) = &incarnation.last_cut {
             self.last_cut.clone_from(cut);
         }
+        let next = incarnation.next();
         self.taken.0 += taken.frames;
         self.taken.1 += taken.bytes;
-        self.wake_all();
+        for (by, subscriber) in &mut self.subscribers {
+            subscriber.wake(by.id);
+            if subscriber
+                .needs(serial)
+                .is_some_and(|seq| seq + HURRY_FRAMES < next)
+            {
+                subscriber.output.hurry();
+            }
+        }
         Ok(taken)
     }
 
@@ -267,7 +281,7 @@ impl Stream {
     /// read everything continue; the others join at the next key frame.
     pub fn shed(&mut self) {
         for incarnation in &mut self.incarnations {
-            incarnation.shed();
+            incarnation.backlog.shed();
         }
     }
 

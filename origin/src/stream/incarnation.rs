@@ -145,12 +145,4 @@ impl Incarnation {
             None => 0,
         }
     }
-
-    pub(super) fn shed(&mut self) {
-        let in_force = self.backlog.in_force().to_vec();
-        self.backlog.end();
-        for frame in in_force {
-            self.backlog.prime(frame);
-        }
-    }
 }

@@ -70,6 +70,8 @@ pub trait Output: Send + Sync {
     fn attached(&self, id: u32, stream: Arc<SharedStream>);
     /// Subscription `id` has something to read. Called once until the output reads.
     fn ready(&self, id: u32);
+    /// Many frames wait. An output that reads only now and then should do so at once.
+    fn hurry(&self) {}
     /// Subscription `id` is over.
     fn detached(&self, id: u32);
 }

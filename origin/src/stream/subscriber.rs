@@ -68,6 +68,16 @@ impl Subscriber {
         }
     }
 
+    /// The first frame of an incarnation that it has yet to read, if it must get all of them. Subscribers that begin with
+    /// the past make segments, and a missing frame would cost a whole one.
+    pub(super) fn needs(&self, serial: u64) -> Option<u64> {
+        let next = match &self.reading {
+            Reading::In { serial: at, cursor } if *at == serial => cursor.next(),
+            Reading::In { .. } | Reading::Before { .. } => None,
+        };
+        (self.past_ms > 0).then(|| next.map_or(0, |next| next.seq))
+    }
+
     pub(super) fn wake(&mut self, id: u32) {
         if !self.queued {
             self.queued = true;

@@ -10,6 +10,7 @@ use node::telemetry::SpanPlace;
 
 use super::*;
 
+mod keeping;
 mod log;
 
 const GRACE: Duration = Duration::from_secs(3);

@@ -45,6 +45,8 @@ pub struct Backlog {
     video: Video,
     /// It has had a multitrack message.
     is_multitrack: bool,
+    /// Frames from this one on do not grow old.
+    held: Option<Position>,
 }
 
 #[derive(Clone, Debug)]
@@ -106,6 +108,7 @@ impl Backlog {
             ended: None,
             concluded: false,
             video: Video::default(),
+            held: None,
             is_multitrack: false,
         }
     }
@@ -130,6 +133,7 @@ impl Backlog {
             ended: self.ended,
             concluded: self.concluded,
             video: self.video.clone(),
+            held: None,
             is_multitrack: self.is_multitrack,
         }
     }
@@ -137,6 +141,12 @@ impl Backlog {
     /// Changes the limits. They are applied with the next frame.
     pub const fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
+    }
+
+    /// Keeps the frames from `next` on, however old they are, for a reader that must get all of them. Media time may pass
+    /// at once: at a gap, or if a file is sent faster than it plays. The limits of bytes and frames still apply.
+    pub const fn hold(&mut self, next: Option<Position>) {
+        self.held = next;
     }
 
     /// Supplies a configuration in force before the frame `at`. The other end of a link sends them
@@ -218,6 +228,20 @@ impl Backlog {
             self.ended = Some(head);
         }
         self.forget();
+    }
+
+    /// Drops the frames to free memory. The next frame has the configuration that it would have had.
+    pub fn shed(&mut self) {
+        if self.is_empty() {
+            return;
+        }
+        let primed = std::mem::take(&mut self.primed);
+        let in_force = self.configs.frames().to_vec();
+        self.end();
+        match primed.is_empty() {
+            true => in_force.into_iter().for_each(|frame| self.prime(frame)),
+            false => self.primed = primed,
+        }
     }
 
     /// The publish is over, or seems to be: readers continue to its end, and new readers wait for the
@@ -416,7 +440,8 @@ impl Backlog {
         let needed = self.video.join_point().is_some_and(|key| {
             key.seq <= front.item.at.seq && now - key.at_ms <= self.limits.join_ms
         });
-        now - front.at_ms > self.limits.time_ms && !needed
+        let is_held = self.held.is_some_and(|held| held <= front.item.at);
+        now - front.at_ms > self.limits.time_ms && !needed && !is_held
     }
 }
 

@@ -104,6 +104,8 @@ impl<U: Uplink> Feed<U> {
             let is_made = self.attached.is_some();
             self.reach_back(if is_made { time_ms } else { RECORDED_TIME_MS });
         }
+        let unsent = self.attached.as_ref().and_then(|_| self.cursor.next());
+        self.replay.hold(unsent);
         let at = self.replay.append(self.next.epoch, frame);
         self.next.seq = at.seq + 1;
         at

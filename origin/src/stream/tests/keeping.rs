@@ -1,0 +1,36 @@
+//! What backlogs keep for subscribers.
+
+use super::*;
+
+#[test]
+fn the_configuration_outlasts_shedding_twice() {
+    let (mut stream, publisher, watcher) = (stream(), at(1, 1), at(2, 1));
+    stream.publish(publisher, claimed(life("a", 1), 7)).unwrap();
+    append(&mut stream, publisher, 0..6);
+    stream.shed();
+    stream.shed();
+    append(&mut stream, publisher, 6..8);
+    subscribe(&mut stream, watcher, PLENTY);
+    assert_eq!(read(&mut stream, watcher), "published:7 c 6 7");
+}
+
+#[test]
+fn a_subscriber_that_makes_segments_gets_all_frames_of_a_minute_that_comes_at_once() {
+    for (past_ms, skips) in [(16_000, false), (0, true)] {
+        let (mut stream, publisher, watcher) = (stream(), at(1, 1), at(2, 1));
+        let request = SubscribeRequest {
+            past_ms,
+            ..request(None, PLENTY)
+        };
+        stream.subscribe(watcher.into(), &request, Arc::new(Rings::default()));
+        stream.publish(publisher, claimed(life("a", 1), 7)).unwrap();
+        append(&mut stream, publisher, 0..2);
+        assert_eq!(read(&mut stream, watcher), "published:7 0 1");
+        append(&mut stream, publisher, 2..1_500);
+        assert_eq!(read(&mut stream, watcher).contains("skip"), skips);
+        // Frames that were read grow old.
+        let held = stream.bytes();
+        append(&mut stream, publisher, 1_500..1_501);
+        assert_eq!(stream.bytes() < held / 2, !skips);
+    }
+}
