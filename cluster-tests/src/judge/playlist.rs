@@ -17,6 +17,8 @@ pub struct Watch {
     /// When the newest segment was seen first, and when the last playlist came.
     grown: Option<(Instant, Instant)>,
     broken: Vec<String>,
+    /// The encoder may pause, or send key frames late.
+    is_imperfect: bool,
 }
 
 /// A media playlist.
@@ -30,6 +32,8 @@ struct Media {
     /// Parts of the segment that is being made.
     open: Vec<Part>,
     hint: Option<String>,
+    hold_back: Option<String>,
+    has_ended: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,6 +64,15 @@ const DRIFT: f64 = 0.02;
 const DAY: f64 = 86_400.0;
 
 impl Watch {
+    /// For an encoder that may pause, or send key frames late. Then a segment need not begin with one.
+    #[must_use]
+    pub fn of_imperfect_encoder() -> Self {
+        Self {
+            is_imperfect: true,
+            ..Self::default()
+        }
+    }
+
     /// Takes the next playlist, which came at `now`.
     pub fn see(&mut self, text: &str, now: Instant) {
         let media = match Media::parse(text) {
@@ -67,6 +80,22 @@ impl Watch {
             Err(why) => return self.broken.push(format!("{why}\n{text}")),
         };
         let mut found = media.faults();
+        let segments = media
+            .segments
+            .iter()
+            .map(|it| &it.parts)
+            .chain([&media.open]);
+        for Part {
+            uri,
+            is_independent,
+            ..
+        } in segments.filter_map(|parts| parts.first())
+        {
+            // Players begin there.
+            must(&mut found, *is_independent || self.is_imperfect, || {
+                format!("{uri} begins a segment and is not independent")
+            });
+        }
         self.compare(&media, &mut found);
         self.remember(&media, &mut found);
         self.time(&media, now, &mut found);
@@ -120,6 +149,12 @@ impl Watch {
             let (before, now) = (last.part_target, media.part_target);
             format!("the target duration of parts changes: {before:?}, {now:?}")
         });
+        must(found, media.hold_back == last.hold_back, || {
+            "PART-HOLD-BACK changes (rfc8216bis, 6.2.1)".to_owned()
+        });
+        must(found, media.has_ended || !last.has_ended, || {
+            "the playlist goes on after #EXT-X-ENDLIST (RFC 8216, 6.2.1)".to_owned()
+        });
         must(found, media.sequence >= last.sequence, || {
             let (before, now) = (last.sequence, media.sequence);
             format!("the media sequence number decreases: {before}, {now} (RFC 8216, 6.2.2)")
@@ -141,13 +176,28 @@ impl Watch {
             let mut parts = parts.chain(&media.open);
             let is_kept = media.hint.as_ref() == Some(hint);
             // The part may have left the playlist since.
-            let is_old = media.sequence > end(last);
-            // A server may give up a hint if the segmentation changes: the last part of a publish has a longer name.
-            let shortened = format!("{}-", hint.split(".m4s").next().unwrap_or_default());
-            let is_hinted = |part: &Part| part.uri == *hint || part.uri.starts_with(&shortened);
-            must(found, is_kept || is_old || parts.any(is_hinted), || {
-                format!("{hint} was announced and never came (rfc8216bis, 6.2.6)")
-            });
+            let index = end(last)
+                .checked_sub(media.sequence)
+                .and_then(|it| usize::try_from(it).ok());
+            let is_old =
+                index.is_none_or(|it| media.segments.get(it).is_some_and(|it| it.parts.is_empty()));
+            // A server may give up a hint if the segmentation changes: the last part of a publish has a longer name, and
+            // so has an irregular one.
+            let stem = hint.split(".m4s").next().unwrap_or_default();
+            let is_hinted = |part: &Part| {
+                let rest = part.uri.strip_prefix(stem);
+                rest.is_some_and(|rest| rest.starts_with(['.', '-', 'r']))
+            };
+            let is_kept = is_kept
+                || media
+                    .hint
+                    .as_ref()
+                    .is_some_and(|it| it.starts_with(&format!("{stem}r")));
+            must(
+                found,
+                is_kept || is_old || media.has_ended || parts.any(is_hinted),
+                || format!("{hint} was announced and never came (rfc8216bis, 6.2.6)"),
+            );
         }
     }
 
@@ -205,8 +255,8 @@ impl Media {
         let (mut next, mut map) = (Segment::default(), String::new());
         let mut discontinuity = 0;
         for line in lines {
-            if media.hint.is_some() {
-                return Err(format!("{line} follows the hint"));
+            if media.hint.is_some() || media.has_ended {
+                return Err(format!("{line} follows the hint or the end"));
             }
             let Some(tag) = line.strip_prefix("#EXT") else {
                 if line.is_empty() || line.starts_with('#') {
@@ -254,7 +304,8 @@ impl Media {
                     is_independent: value.contains("INDEPENDENT=YES"),
                 }),
                 "-X-PRELOAD-HINT" => media.hint = Some(attribute(value, "URI")?),
-                "-X-INDEPENDENT-SEGMENTS" => {}
+                "-X-ENDLIST" => media.has_ended = true,
+                "-X-INDEPENDENT-SEGMENTS" | "-X-GAP" => {}
                 other => return Err(format!("#EXT{other} does not belong here")),
             }
         }
@@ -268,6 +319,7 @@ impl Media {
             return Err(format!("version {version} has no #EXT-X-MAP (RFC 8216, 7)"));
         }
         media.check_control(control.as_ref())?;
+        media.hold_back = control.and_then(|mut it| it.remove("PART-HOLD-BACK"));
         Ok(media)
     }
 
@@ -306,7 +358,8 @@ impl Media {
             });
             if let (Some(is), Some((expected, discontinuity))) = (segment.date, date) {
                 let apart = (is - expected).rem_euclid(DAY);
-                let is_near = apart.min(DAY - apart) <= DRIFT;
+                // Dates catch up with the clock after a publisher was silent for long.
+                let is_near = apart.min(DAY - apart) <= DRIFT || (10.0..DAY / 2.0).contains(&apart);
                 must(
                     &mut found,
                     is_near || segment.discontinuity != discontinuity,
@@ -351,10 +404,6 @@ impl Media {
             let may_be_short = part.is_independent || index + 1 == parts.len();
             must(found, may_be_short || *seconds >= 0.85 * target, || {
                 format!("{uri} lasts {seconds} s, less than 85 % of {target} s")
-            });
-            // Players begin there.
-            must(found, index > 0 || part.is_independent, || {
-                format!("{uri} begins a segment and is not independent")
             });
         }
     }

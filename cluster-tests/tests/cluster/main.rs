@@ -19,5 +19,6 @@ mod origins;
 mod recordings;
 mod rtmfp;
 mod streams;
+mod timeline;
 mod transports;
 mod web;

@@ -28,8 +28,8 @@ pub struct Writer {
     timeline: timeline::Reader,
     /// The newest cut, and its time.
     cut: Option<(Cut, MediaTime)>,
-    /// The first frame that no piece has begun with.
-    waits_since: Option<MediaTime>,
+    /// The last frame of one track, and its milliseconds so far, while no piece has begun.
+    waiting: Option<(Kind, MediaTime, u64)>,
     open: Option<Open>,
     /// All frames of the publish have come, and none has begun a piece.
     is_at_start: bool,
@@ -67,7 +67,7 @@ impl Writer {
             next: None,
             timeline: timeline::Reader::default(),
             cut: None,
-            waits_since: None,
+            waiting: None,
             open: None,
             is_at_start: false,
         }
@@ -112,7 +112,7 @@ impl Writer {
             if let Some(open) = self.open.as_mut().filter(|open| open.cut.is_none()) {
                 // The clock of the publisher's edge dates all pieces of a publish.
                 let length = frame.time.0.saturating_sub(open.time.0);
-                open.wall_ms = cut.wall_ms.saturating_sub(length.max(1));
+                open.wall_ms = cut.recorded_ms().saturating_sub(length.max(1));
             }
         }
         let begins = match (&self.open, cut) {
@@ -121,8 +121,15 @@ impl Writer {
             // A standby takes over at a key frame that it has kept, before which there is no cut.
             (None, None) if self.is_at_start && frame.class == Class::Key => true,
             (None, None) if is_media => {
-                let since = *self.waits_since.get_or_insert(frame.time);
-                frame.time.0.abs_diff(since.0) >= START_MS
+                let (kind, time, waited) = self.waiting.get_or_insert((frame.kind, frame.time, 0));
+                if *kind == frame.kind {
+                    let step = frame
+                        .time
+                        .0
+                        .saturating_sub(std::mem::replace(time, frame.time).0);
+                    *waited += step.min(LEAP_MS);
+                }
+                *waited >= START_MS
             }
             (Some(open), None) if is_media => {
                 let has_cuts = open.cut.is_some_and(|cut| cut.layout.is_some());
@@ -136,7 +143,7 @@ impl Writer {
             finished = self.finish(Some(frame.time)).or(finished);
             let wall_ms = self
                 .cut
-                .map(|(cut, time)| cut.wall_ms + frame.time.0.saturating_sub(time.0));
+                .map(|(cut, time)| cut.recorded_ms() + frame.time.0.saturating_sub(time.0));
             self.open = Some(Open {
                 at: *at,
                 time: frame.time,
@@ -160,7 +167,7 @@ impl Writer {
         let finished = self.finish(None);
         self.timeline = timeline::Reader::default();
         self.cut = None;
-        self.waits_since = None;
+        self.waiting = None;
         self.is_at_start = false;
         finished
     }

@@ -34,6 +34,8 @@ pub struct Layout {
     pub(crate) shown_until: MediaTime,
     /// The usual distance between video frames, or 0.
     pub(crate) step_ms: u64,
+    /// By how much the date is in the future, because the publisher is faster than real time.
+    pub(crate) early_ms: u64,
     pub(crate) mapping: Mapping,
     /// The tracks of its init segment.
     pub(crate) has: Both<bool>,
@@ -102,6 +104,14 @@ impl Cut {
         })
     }
 
+    /// The date of a recording segment that begins here. It is never far in the future: a recording counts as growing
+    /// until its date has passed.
+    #[must_use]
+    pub fn recorded_ms(&self) -> u64 {
+        self.wall_ms
+            .saturating_sub(self.layout.map_or(0, |layout| layout.early_ms))
+    }
+
     /// Whether a recording segment may begin here.
     #[must_use]
     pub fn is_major(&self) -> bool {
@@ -118,6 +128,11 @@ impl Cut {
     #[must_use]
     pub fn step_ms(&self) -> Option<u64> {
         self.layout.map(|it| it.step_ms).filter(|step| *step > 0)
+    }
+
+    /// Whether the segment begins with its earliest frame, which need not be the first: so it is when a publish begins.
+    pub(crate) fn may_begin_earlier(&self) -> bool {
+        self.is_major() && !self.is_settled()
     }
 
     pub(crate) fn slot(&self) -> Slot {
@@ -165,7 +180,13 @@ impl Layout {
             self.is_gap,
         ];
         let flags = flags.iter().rfold(0, |all, it| all << 1 | u64::from(*it));
-        let own = [flags, self.time.0, self.shown_until.0, self.step_ms];
+        let own = [
+            flags,
+            self.time.0,
+            self.shown_until.0,
+            self.step_ms,
+            self.early_ms,
+        ];
         let own = own.map(u64::cast_signed);
         own.into_iter().chain(self.mapping.numbers())
     }
@@ -177,6 +198,7 @@ impl Layout {
             time: MediaTime(numbers.unsigned()?),
             shown_until: MediaTime(numbers.unsigned()?),
             step_ms: numbers.unsigned()?,
+            early_ms: numbers.unsigned()?,
             mapping: Mapping::read(numbers)?,
             has: Both([flag(0), flag(1)]),
             is_audio_first: flag(2),

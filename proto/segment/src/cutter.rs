@@ -148,6 +148,15 @@ impl Cutter {
             mapping,
             now_ms: date(time.saturating_sub(began)),
         };
+        if let Some(open) = self
+            .open
+            .as_mut()
+            .filter(|open| open.cut.may_begin_earlier())
+        {
+            let earlier = open.layout.time.0.saturating_sub(time);
+            open.layout.time.0 -= earlier;
+            open.reached -= earlier;
+        }
         let cuts = self.cuts(&placed);
         if is_key {
             let before = self.key.replace(time).unwrap_or(time);
@@ -176,11 +185,13 @@ impl Cutter {
         }
     }
 
-    /// See [`Placed::position`]. Audio may be ahead of video or lag, so in a pause of video only its progress counts.
+    /// See [`Placed::position`]. Audio may be ahead of video or lag, so in a pause of video both its progress and its time limit the position.
     fn position(&self, medium: Medium, time: u64) -> u64 {
         let video = self.clock.track(Medium::Video);
         match video.filter(|_| medium == Medium::Audio && self.tracks.is_running(Medium::Video)) {
-            Some(video) if video.missed >= PAUSE_MS + self.run_ms => video.last + video.missed,
+            Some(video) if video.missed >= PAUSE_MS + self.run_ms => {
+                (video.last + video.missed).min(time.max(video.last))
+            }
             Some(video) => video.last,
             None => time,
         }
@@ -248,6 +259,7 @@ impl Cutter {
             Some(due_ms) => wall::date(due_ms, now_ms),
             None => now_ms,
         };
+        let wall_ms = wall_ms.max(self.least_wall_ms);
         let longest_ms = last.map_or(TARGET_MS, |last| last.cut.longest_ms);
         let is_settled = was_settled || last.is_some_and(|last| self.settles(&last, placed, time));
         let is_overdue = time >= self.major + MINOR_MS;
@@ -257,6 +269,7 @@ impl Cutter {
             time: MediaTime(time),
             shown_until: MediaTime(if is_video { placed.time } else { time }),
             step_ms: video.and_then(|video| video.step()).unwrap_or_default(),
+            early_ms: wall_ms.saturating_sub(placed.now_ms + PAUSE_MS),
             mapping: placed.mapping,
             has: match last {
                 Some(last) if is_gap && was_settled => last.layout.has,
@@ -274,7 +287,7 @@ impl Cutter {
         let cut = Cut {
             number: known.map_or(now_ms / 1_000, |known| known.number + 1),
             discontinuity: known.map_or(0, |it| it.discontinuity + u64::from(is_discontinuous)),
-            wall_ms: wall_ms.max(self.least_wall_ms),
+            wall_ms,
             longest_ms: longest_ms.max(if was_settled { 0 } else { passed }),
             layout: Some(layout),
         };

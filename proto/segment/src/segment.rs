@@ -72,6 +72,9 @@ impl Segment {
     }
 }
 
+/// The tracks of a regular stream end closer together than this many milliseconds.
+const OUTLASTS_MS: u64 = 100;
+
 /// What a segment is made for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -113,8 +116,6 @@ pub(crate) struct Open {
     described: Both<Option<Track>>,
     /// The times of the first frame and the newest one of each track.
     spans: Both<Option<(u64, u64)>>,
-    /// The time of the newest audio frame when the newest video frame came.
-    audio_then: Option<u64>,
     draft: Draft,
     cue_bytes: usize,
     /// The number of the last frame.
@@ -174,7 +175,6 @@ impl Open {
             wanted: layout.has,
             described: Both(described),
             spans: Both::default(),
-            audio_then: None,
             draft: Draft::new(seq),
             cue_bytes: 0,
             last: seq,
@@ -220,6 +220,11 @@ impl Open {
             Earlier::new(configs, frame)
         });
         let taken = self.take(frame, configs);
+        let is_main = Medium::of(frame.kind).is_some_and(|it| self.ids[it] == track::id(frame));
+        if self.segment.cut.may_begin_earlier() && is_main && timeline::is_media(frame) {
+            let earlier = self.time.saturating_sub(frame.time.0);
+            (self.time, self.began) = (self.time - earlier, self.began - earlier);
+        }
         let has_it = earlier.has(frame);
         if has_it || taken.is_some() {
             self.last = seq;
@@ -254,9 +259,6 @@ impl Open {
         };
         let time = frame.time.0;
         self.spans[medium] = Some((self.spans[medium].map_or(time, |(first, _)| first), time));
-        if medium == Medium::Video {
-            self.audio_then = self.spans[Medium::Audio].map(|(_, newest)| newest);
-        }
         self.draft.samples[medium].push(Sample {
             time,
             composition: content.composition_ms,
@@ -428,7 +430,7 @@ impl Open {
         let samples = &self.draft.samples[lead];
         let (Some(first), Some(last)) = (samples.first(), samples.last()) else {
             let (first, newest) = self.spans[lead.other()]?;
-            let end = self.time + newest.saturating_sub(first);
+            let end = newest.min(self.time + newest.saturating_sub(first));
             return Some((end, end));
         };
         let steps = (samples.len() as u64 - 1).max(1);
@@ -442,13 +444,12 @@ impl Open {
             None if samples.len() == 1 => last + step.unwrap_or(usual),
             Some(_) | None => last + usual,
         };
-        self.revise_if(end != last + usual);
-        let audio = self.spans[Medium::Audio].filter(|_| lead == Medium::Video);
-        let alone =
-            audio.map(|(first, newest)| newest.saturating_sub(self.audio_then.unwrap_or(first)));
-        let end = alone
-            .filter(|it| *it > PART_MS)
-            .map_or(end, |alone| end.max(last + alone));
+        // Audio may go on after the last video frame.
+        let audio = self.spans[Medium::Audio].filter(|_| self.purpose == Purpose::Live);
+        let outlasting = audio
+            .map(|(_, newest)| newest)
+            .filter(|it| *it > end + OUTLASTS_MS);
+        let end = outlasting.unwrap_or(end);
         self.revise_if(end != last + usual);
         Some((self.position(lead, end).unwrap_or(self.began), end))
     }

@@ -24,6 +24,8 @@ pub(super) struct Encoder {
     /// Changes of the audio configuration, and how many of them were sent.
     pub(super) changes: usize,
     announced: Option<usize>,
+    /// Video and audio send nothing before these simulated times.
+    pub(super) paused_until: [Duration; 2],
     /// Frames were sent up to this simulated time. While its edge is paused they wait in the socket.
     pub(super) sent_until: Duration,
 }
@@ -37,6 +39,7 @@ impl Encoder {
             time: MediaTime::default(),
             changes: 0,
             announced: None,
+            paused_until: [Duration::ZERO; 2],
             sent_until: Duration::ZERO,
         }
     }
@@ -56,8 +59,17 @@ impl Encoder {
                 0 => (Class::Key, 0x17),
                 _ => (Class::Delta, 0x27),
             };
-            frames.push(self.frame(Kind::Video, class, self.payload(&[head, 1, 0, 0, 0])));
-            frames.push(self.frame(Kind::Audio, Class::Audio, self.payload(&[0xaf, 1])));
+            let [has_video, has_audio] = self.paused_until.map(|until| until <= self.sent_until);
+            if has_video {
+                frames.push(self.frame(
+                    Kind::Video,
+                    class,
+                    self.payload(&[head, 1, 0, 0, 0, 0, 0, 0, 9, 0x41]),
+                ));
+            }
+            if has_audio {
+                frames.push(self.frame(Kind::Audio, Class::Audio, self.payload(&[0xaf, 1])));
+            }
             self.count += 1;
             self.time.0 += TICK.as_millis() as u64;
         }

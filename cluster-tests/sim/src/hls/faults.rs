@@ -62,7 +62,7 @@ impl World {
         let Some((&number, ingest)) = ingests.find(|(_, ingest)| ingest.ends_at.is_none()) else {
             return;
         };
-        let what = match self.dice.below(7) {
+        let what = match self.dice.below(9) {
             0 => return self.restart(number),
             1 => {
                 (ingest.preferred, ingest.link) = (origin, None);
@@ -75,6 +75,14 @@ impl World {
             4 => {
                 ingest.encoder.time.0 = [0, 50_000, 1 << 33][self.dice.below(3)];
                 "sets its timestamps"
+            }
+            6 => {
+                ingest.encoder.paused_until[0] = until;
+                "pauses its video"
+            }
+            7 => {
+                ingest.encoder.paused_until[1] = until;
+                "pauses its audio"
             }
             5 => {
                 ingest.ends_at = Some(until);
@@ -115,6 +123,9 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.note(format_args!("all faults are repaired"));
         self.cuts.clear();
+        for ingest in self.ingests.values_mut() {
+            ingest.encoder.paused_until = [Duration::ZERO; 2];
+        }
         let edges = self.edges.iter_mut().map(|edge| &mut edge.paused_until);
         let origins = self.origins.iter_mut().map(|it| &mut it.paused_until);
         let ends = self

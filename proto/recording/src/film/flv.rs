@@ -4,7 +4,8 @@ use ::flv::file::{Piece as Part, Repairer, Tag};
 use ::flv::frame;
 use bytes::BytesMut;
 use media::limits::FRAME_PAYLOAD_MAX;
-use model::{Class, Epoch, Kind, Unwrapper};
+use model::{Class, Epoch, Kind, MediaTime, Unwrapper};
+use segment::limits::APART_MS;
 use segment::{Cut, Cutter, timeline};
 
 use super::{Editor, Film, Form, Sample, Shot, Unplayable};
@@ -22,6 +23,8 @@ pub struct Scan {
     clock: Unwrapper,
     cutter: Cutter,
     timeline: timeline::Reader,
+    /// What is taken from its times, so that they fit into 32 bits.
+    zero: Option<u64>,
 }
 
 const KINDS: [Kind; 3] = [Kind::Audio, Kind::Video, Kind::Data];
@@ -40,6 +43,7 @@ impl Default for Scan {
         Self {
             clock: Unwrapper::default(),
             cutter,
+            zero: None,
             timeline: timeline::Reader::default(),
             reader: Repairer::new(),
             input: BytesMut::new(),
@@ -90,11 +94,15 @@ impl Scan {
                 .into_iter()
                 .for_each(|it| self.editor.handle_cut(it));
         }
+        let time = self.timeline.place(&frame).0;
+        if timeline::is_media(&frame) {
+            self.zero.get_or_insert(time.saturating_sub(APART_MS));
+        }
         let form = KINDS.iter().position(|it| *it == kind);
         let sample = Sample {
             at,
             len: bytes,
-            time: self.timeline.place(&frame).wire(),
+            time: MediaTime(time.saturating_sub(self.zero.unwrap_or(time))).wire(),
             composition: 0,
             form: u8::try_from(form.unwrap_or_default()).unwrap_or_default(),
         };

@@ -84,7 +84,13 @@ impl Clock {
         let before = self.mapping.offsets[medium];
         let shared = self.mapping.offsets[medium.other()];
         let distance = |offset: i64| (time + offset).abs_diff(due);
+        // The other track may have jumped while this one lags, and has yet to get there.
+        let is_steady = own.is_some_and(|own| {
+            let step = time + before - own.stamped.cast_signed();
+            (-JITTER_MS.cast_signed()..=PAUSE_MS.cast_signed()).contains(&step)
+        });
         let is_shared = other.is_some()
+            && !is_steady
             && distance(shared) < distance(before)
             && (own.is_none() || distance(shared) < APART_MS);
         let offset = if is_shared { shared } else { before };

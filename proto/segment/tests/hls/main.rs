@@ -9,3 +9,4 @@
 mod corpus;
 mod faults;
 mod packing;
+mod requests;

@@ -1,0 +1,9 @@
+//! Imperfect encoders: gaps, jumps, and tracks that start, stop and drift apart.
+
+mod cases;
+mod encoder;
+mod matrix;
+mod needs_system;
+mod probe;
+mod properties;
+mod releases;

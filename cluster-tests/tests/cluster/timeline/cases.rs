@@ -1,0 +1,161 @@
+//! The inputs of the matrix, and a cluster that records them and has them as VOD files.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::raw::amf::Amf;
+use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
+use tempfile::TempDir;
+
+use super::encoder::{Encoder, Sent};
+
+pub(super) struct Case {
+    pub(super) name: &'static str,
+    pub(super) encoder: Encoder,
+}
+
+const FILES: [&str; 12] = [
+    "annex-b",
+    "audio-300ms-ahead",
+    "audio-only",
+    "audio-starts-300ms-late",
+    "frame-every-4s",
+    "g711-audio",
+    "mp3-audio",
+    "republished-at-48khz",
+    "two-video-tracks",
+    "video-pauses-1s",
+    "video-pauses-8s",
+    "video-starts-2s-late",
+];
+
+fn file(name: &str) -> Encoder {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("media");
+    Encoder::of(&std::fs::read(folder.join(format!("{name}.flv"))).unwrap())
+}
+
+/// H.264 at 10 frames a second with a key frame every 2 s, and AAC: up to 24 s.
+pub(super) fn regular(end: i64) -> Encoder {
+    let mut encoder = file("audio-300ms-ahead").change(None, |it| {
+        it.due -= if it.kind == AUDIO { 300 } else { 0 };
+        (it.stamped, it.sent) = (it.due, it.due);
+    });
+    encoder.all.retain(|it| it.due < end);
+    encoder
+}
+
+/// All cases, or those that `SELVAGE_CASES` lists.
+pub(super) fn all() -> Vec<Case> {
+    const END: i64 = i64::MAX;
+    let (short, long) = (|| regular(12_000), || regular(24_000));
+    let only = |kind| short().without(kind, 0..END).unannounced(kind);
+    let made = [
+        ("jump-forwards", short().jump(4_900, 3_600_000)),
+        ("jump-back", short().jump(0, 50_000).jump(6_500, -56_500)),
+        (
+            "jumps-of-seconds",
+            short().jump(3_300, 5_000).jump(8_023, -2_000),
+        ),
+        ("clock-wraps", short().jump(0, (1 << 32) - 5_000)),
+        ("radio-jumps", only(VIDEO).jump(5_000, 600_000)),
+        (
+            "steps-back",
+            short()
+                .step_back(AUDIO, 3_000, 15)
+                .step_back(VIDEO, 5_000, 5),
+        ),
+        ("audio-3s-ahead", short().ahead(AUDIO, 3_000)),
+        ("video-3s-ahead", short().ahead(VIDEO, 3_000)),
+        ("runs-of-2s", short().in_runs(2_000)),
+        ("audio-4s-late", short().without(AUDIO, 0..4_000)),
+        (
+            "audio-2s-late-unannounced",
+            short().without(AUDIO, 0..2_500).unannounced(AUDIO),
+        ),
+        (
+            "video-2s-late-unannounced",
+            short().without(VIDEO, 0..2_000).unannounced(VIDEO),
+        ),
+        ("audio-never-comes", short().without(AUDIO, 0..END)),
+        ("video-never-comes", short().without(VIDEO, 0..END)),
+        ("audio-pauses", short().without(AUDIO, 4_500..7_500)),
+        ("audio-ends", short().without(AUDIO, 5_000..END)),
+        ("video-ends", short().without(VIDEO, 5_000..END)),
+        ("audio-ends-for-good", long().without(AUDIO, 3_000..END)),
+        ("video-ends-for-good", long().without(VIDEO, 3_000..END)),
+        ("slides-with-audio", long().slides(2)),
+        ("still-screen", only(AUDIO).without(VIDEO, 4_500..10_000)),
+        ("voice-message", only(VIDEO).without(AUDIO, 2_500..END)),
+    ];
+    let files = FILES.map(|name| (name, file(name)));
+    let wanted = std::env::var("SELVAGE_CASES").ok();
+    let is_wanted = |name| {
+        wanted
+            .as_ref()
+            .is_none_or(|it| it.split(',').any(|it| it == name))
+    };
+    let all = files
+        .into_iter()
+        .chain(made)
+        .filter(|(name, _)| is_wanted(*name));
+    all.map(|(name, encoder)| Case { name, encoder }).collect()
+}
+
+pub(super) struct Stage {
+    pub(super) origin: SocketAddr,
+    pub(super) edge: SocketAddr,
+    pub(super) folder: TempDir,
+    _cluster: Cluster,
+}
+
+impl Stage {
+    /// Records `live/*`, and has each case as `vod/NAME`.
+    pub(super) fn start(cases: &[Case], edge_settings: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, content: &[u8]| -> PathBuf {
+            std::fs::write(folder.path().join(name), content).unwrap();
+            folder.path().join(name)
+        };
+        for Case { name, encoder } in cases {
+            write(&format!("{name}.flv"), &encoder.file());
+        }
+        let origin = format!(
+            "vod.folder = {:?}\nrecord.streams = ['live/*']",
+            folder.path()
+        );
+        let origin = write("origin.toml", origin.as_bytes());
+        let edge = format!("play.republish_wait = '1s'\n{edge_settings}");
+        let edge = write("edge.toml", edge.as_bytes());
+        let [origin, edge] = [&origin, &edge].map(|it| ["--config", it.to_str().unwrap()]);
+        let cluster = Cluster::start_configured(1, &origin, 1, &edge);
+        Self {
+            origin: cluster.origins[0].addr,
+            edge: cluster.edges[0].addr,
+            folder,
+            _cluster: cluster,
+        }
+    }
+}
+
+/// Publishes a case. `before` is called before each message.
+pub(super) fn publish(edge: SocketAddr, case: &Case, mut before: impl FnMut(&Sent)) {
+    let mut raw = Raw::connect(edge, "live").unwrap();
+    let stream = raw.create_stream().unwrap();
+    assert_eq!(
+        raw.publish(stream, case.name).unwrap(),
+        "NetStream.Publish.Start"
+    );
+    raw.set_chunk_size(60_000).unwrap();
+    for sent in &case.encoder.all {
+        before(sent);
+        raw.send(sent.kind, stream, sent.wire_time(), &sent.body)
+            .unwrap();
+    }
+    let id = Amf::Number(stream.into());
+    raw.command(0, "deleteStream", 0.0, &[Amf::Null, id])
+        .unwrap();
+    // The response says that the edge has read everything.
+    raw.create_stream().unwrap();
+}

@@ -1,0 +1,225 @@
+//! Every case in every output, judged by FFmpeg against the source. The cases are published faster than they play.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use selvage_cluster_tests::judge::playlist::Watch;
+use selvage_cluster_tests::lab::{PLAYER, http, until_some};
+
+use super::cases::{self, Case, Stage, publish};
+use super::probe::{Track, probe};
+
+/// Cases that are judged at a time.
+const THREADS: usize = 4;
+
+/// A player that keeps all segments of a playlist in a folder.
+struct Download {
+    edge: SocketAddr,
+    /// The path of the playlist's folder, and its name.
+    path: (String, &'static str),
+    folder: PathBuf,
+    /// The lines of each segment, by its media sequence number.
+    segments: BTreeMap<u64, String>,
+    duration_ms: f64,
+}
+
+impl Download {
+    fn new(edge: SocketAddr, path: (String, &'static str), folder: PathBuf) -> Self {
+        std::fs::create_dir_all(&folder).unwrap();
+        Self {
+            edge,
+            path,
+            folder,
+            segments: BTreeMap::new(),
+            duration_ms: 0.0,
+        }
+    }
+
+    fn playlist(&self, name: &str) -> Option<String> {
+        let (status, text) = http::get(self.edge, &format!("{}/{name}", self.path.0)).unwrap();
+        (status == 200).then_some(text)
+    }
+
+    /// Downloads what is new. Returns the playlist.
+    fn reload(&mut self) -> Option<String> {
+        let text = self.playlist(self.path.1)?;
+        let save = |name: &str| {
+            if !self.folder.join(name).exists() {
+                let file = http::get_bytes(self.edge, &format!("{}/{name}", self.path.0));
+                std::fs::write(self.folder.join(name), file.unwrap()).unwrap();
+            }
+        };
+        let (mut number, mut seconds, mut lines) = (0, 0.0, String::new());
+        for line in text.lines() {
+            match line.split_once(':').unwrap_or((line, "")) {
+                ("#EXT-X-MEDIA-SEQUENCE", value) => number = value.parse().unwrap(),
+                ("#EXT-X-MAP", value) => {
+                    save(value.split('"').nth(1).unwrap());
+                    if !self.segments.values().any(|it| it.contains(line)) {
+                        writeln!(lines, "{line}").unwrap();
+                    }
+                }
+                ("#EXTINF", value) => seconds = value.trim_end_matches(',').parse().unwrap(),
+                (name, _) if !name.starts_with('#') => {
+                    save(name);
+                    writeln!(lines, "#EXTINF:{seconds},\n{name}").unwrap();
+                    if !self.segments.contains_key(&number) {
+                        self.duration_ms += seconds * 1_000.0;
+                        self.segments.insert(number, lines.clone());
+                    }
+                    (number, lines) = (number + 1, String::new());
+                }
+                _ => {}
+            }
+        }
+        Some(text)
+    }
+
+    /// Writes one playlist with everything.
+    fn finish(self) -> PathBuf {
+        let segments: String = self.segments.into_values().collect();
+        let text = format!(
+            "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:30\n{segments}#EXT-X-ENDLIST\n"
+        );
+        std::fs::write(self.folder.join("all.m3u8"), text).unwrap();
+        self.folder.join("all.m3u8")
+    }
+}
+
+/// Publishes a case while a player follows its playlists. Returns the rules that playlists broke.
+fn live(edge: SocketAddr, case: &Case, folder: &Path) -> Vec<String> {
+    let path = (format!("/live/{}", case.name), "live.m3u8");
+    let mut download = Download::new(edge, path, folder.join("live"));
+    let mut watches = [(); 2].map(|()| Watch::of_imperfect_encoder());
+    let mut reload = |download: &mut Download| {
+        let lists = [download.reload()?, download.playlist("low.m3u8")?];
+        for (watch, list) in watches.iter_mut().zip(&lists) {
+            watch.see(list, Instant::now());
+            watch.rest();
+        }
+        Some(lists.iter().all(|list| list.ends_with("#EXT-X-ENDLIST\n")))
+    };
+    let mut reached = 0;
+    publish(edge, case, |sent| {
+        // No segment may leave the playlist unseen. The first playlist waits for announced tracks.
+        until_some("the playlist follows the publisher", PLAYER, || {
+            let lag_ms = if download.segments.is_empty() {
+                11_000.0
+            } else {
+                7_000.0
+            };
+            let is_near = download.duration_ms + lag_ms >= reached as f64;
+            is_near
+                .then_some(())
+                .or_else(|| reload(&mut download).and(None))
+        });
+        reached = sent.sent;
+    });
+    until_some("the playlist ends", PLAYER, || {
+        reload(&mut download).filter(|ended| *ended)
+    });
+    let broken = watches.iter().flat_map(|it| it.broken().first().cloned());
+    download.finish();
+    broken.collect()
+}
+
+/// The HLS, MP4 and FLV of a recording or a VOD file.
+fn stored(edge: SocketAddr, stream: &str, folder: &Path) -> [PathBuf; 3] {
+    let path = (format!("/recordings/{stream}"), "index.m3u8");
+    let mut download = Download::new(edge, path, folder.to_owned());
+    until_some("the recording is complete", PLAYER, || {
+        download
+            .playlist("index.m3u8")
+            .filter(|list| list.contains("#EXT-X-ENDLIST"))
+    });
+    download.reload().unwrap();
+    let [mp4, flv] = ["mp4", "flv"].map(|ending| {
+        let path = folder.join(format!("file.{ending}"));
+        let file = http::get_bytes(edge, &format!("/recordings/{stream}.{ending}"));
+        std::fs::write(&path, file.unwrap()).unwrap();
+        path
+    });
+    [download.finish(), mp4, flv]
+}
+
+fn folder(stage: &Stage, case: &Case) -> PathBuf {
+    stage.folder.path().join(".outputs").join(case.name)
+}
+
+/// Publishes a case. Returns the rules that playlists broke.
+fn follow(stage: &Stage, case: &Case) -> Vec<String> {
+    std::thread::scope(|scope| {
+        // An edge subscribes at the first request, and has no playlist of a stream that ended before.
+        scope.spawn(|| http::get(stage.edge, &format!("/live/{}/live.m3u8", case.name)));
+        live(stage.edge, case, &folder(stage, case))
+    })
+}
+
+fn judge(stage: &Stage, case: &Case) -> Vec<String> {
+    let (edge, name, folder) = (stage.edge, case.name, folder(stage, case));
+    let (live, mut faults) = (folder.join("live/all.m3u8"), Vec::new());
+    let recorded = stored(edge, &format!("live/{name}"), &folder.join("recorded"));
+    let vod = stored(edge, &format!("vod/{name}"), &folder.join("vod"));
+    let source = folder.join("source.flv");
+    std::fs::write(&source, case.encoder.clone().corrected().file()).unwrap();
+    let (whole, mut carried) = (probe(&source), probe(&source));
+    assert!(whole.tracks.iter().any(Track::has_frames), "{name}");
+    if name == "g711-audio" {
+        carried.tracks[1] = Track::default();
+    }
+    for output in [live].into_iter().chain(recorded).chain(vod) {
+        let is_flv = output.extension().is_some_and(|it| it == "flv");
+        let source = if is_flv { &whole } else { &carried };
+        let is_converted = name == "annex-b" && !is_flv;
+        let mut probed = probe(&output);
+        if name == "audio-pauses" && output.ends_with("file.mp4") {
+            // An MP4 file fills a pause of audio, because Chromium would close it.
+            probed.remove_silence(source);
+        }
+        if let Err(fault) = probed.matches(source, &case.encoder.steps, is_converted) {
+            faults.push(format!(
+                "{}: {fault}",
+                output.strip_prefix(&folder).unwrap().display()
+            ));
+        }
+    }
+    faults
+}
+
+#[test]
+fn every_case_has_all_its_frames_at_their_times_in_every_output() {
+    let cases = cases::all();
+    let stage = Stage::start(&cases, "");
+    let mut faults = Vec::new();
+    for (step, threads) in [
+        (follow as fn(&Stage, &Case) -> _, 3 * THREADS),
+        (judge, THREADS),
+    ] {
+        let run = |cases: &[Case]| -> Vec<String> {
+            let named = |case: &Case| {
+                let name = case.name;
+                step(&stage, case)
+                    .into_iter()
+                    .map(move |fault| format!("{name}: {fault}"))
+            };
+            cases.iter().flat_map(named).collect()
+        };
+        std::thread::scope(|scope| {
+            let shares = cases.chunks(cases.len().div_ceil(threads));
+            let threads: Vec<_> = shares.map(|cases| scope.spawn(|| run(cases))).collect();
+            faults.extend(threads.into_iter().flat_map(|it| it.join().unwrap()));
+        });
+    }
+    if std::env::var_os("KEEP").is_some() {
+        std::process::Command::new("cp")
+            .arg("-rT")
+            .arg(stage.folder.path())
+            .arg("/tmp/w/keep")
+            .status()
+            .unwrap();
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
