@@ -131,8 +131,8 @@ fn parse(path: &str) -> Option<(StreamKey, What)> {
         }
     }
     let (stream, format) = match path.rsplit_once('.')? {
-        (stream, "flv") => (stream, Format::Flv),
-        (stream, "mp4") => (stream, Format::Mp4),
+        (stream, ending) if ending.eq_ignore_ascii_case("flv") => (stream, Format::Flv),
+        (stream, ending) if ending.eq_ignore_ascii_case("mp4") => (stream, Format::Mp4),
         _ => return None,
     };
     Some((at(stream)?, What::File(format)))

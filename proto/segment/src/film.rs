@@ -169,7 +169,7 @@ impl Draft {
             is_key: sample.is_key,
             is_next: self.newest.replace(lane) == Some(lane),
         };
-        let data = &sample.content.data;
+        let mut data = &sample.content.data[..];
         if lane == AUDIO
             && table.clock().has_gap_before(begins)
             && let Some(bytes) = codecs::silence(track, data)
@@ -196,6 +196,17 @@ impl Draft {
                     count: usize::try_from(count).unwrap_or_default(),
                 });
             }
+        }
+        while let Some((frame, rest)) = track.split_frame(data) {
+            let length = track.length(frame);
+            table.push(Added {
+                len: frame.len(),
+                length: Some(length),
+                ..added
+            });
+            added.at += frame.len() as u64;
+            added.begins += i64::from(length);
+            (added.is_next, data) = (true, rest);
         }
         if lane == AUDIO {
             added.length = Some(track.length(data));

@@ -1,7 +1,7 @@
 //! Boxes of fragmented MP4: the init segment, and the header of each part.
 
 use shiguredo_mp4::boxes::{
-    FtypBox, MfhdBox, MoofBox, MoovBox, TfdtBox, TfhdBox, TrafBox, TrunBox, TrunSample,
+    FtypBox, MfhdBox, MoofBox, MoovBox, SampleEntry, TfdtBox, TfhdBox, TrafBox, TrunBox, TrunSample,
 };
 use shiguredo_mp4::mux::{Fmp4SegmentMuxer, Sample};
 use shiguredo_mp4::{Decode as _, Encode as _, SampleFlags, TrackKind};
@@ -43,7 +43,7 @@ pub(crate) fn init(tracks: &[(u32, TrackKind, &Track)]) -> Option<Vec<u8>> {
         .zip(0..)
         .map(|((_, kind, track), data_offset)| Sample {
             track_kind: *kind,
-            sample_entry: Some(track.entry.clone()),
+            sample_entry: Some(readable(&track.entry)),
             keyframe: true,
             timescale: track.timescale,
             duration: 1,
@@ -63,6 +63,7 @@ pub(crate) fn init(tracks: &[(u32, TrackKind, &Track)]) -> Option<Vec<u8>> {
     {
         (trak.tkhd_box.track_id, trex.track_id) = (*number, *number);
         track.present(&mut trak.tkhd_box);
+        trak.mdia_box.minf_box.stbl_box.stsd_box.entries = vec![track.entry.clone()];
         moov.mvhd_box.next_track_id = number + 1;
     }
     if moov != made {
@@ -70,6 +71,15 @@ pub(crate) fn init(tracks: &[(u32, TrackKind, &Track)]) -> Option<Vec<u8>> {
         init.extend(moov.encode_to_vec().ok()?);
     }
     Some(init)
+}
+
+/// A stand-in for an entry that the library would refuse to read back, such as that of surround Opus.
+fn readable(entry: &SampleEntry) -> SampleEntry {
+    let mut entry = entry.clone();
+    if let SampleEntry::Unknown(unknown) = &mut entry {
+        unknown.box_type = shiguredo_mp4::BoxType::Normal(*b"free");
+    }
+    entry
 }
 
 /// `moof`, and the header of `mdat`. The frames follow in the order of the runs.

@@ -84,7 +84,7 @@ pub fn is_media(frame: &Frame) -> bool {
         Class::Key => true,
         Class::Delta | Class::Audio => {
             frame.slot.0 & flv::slot::BUNDLE != 0
-                || flv::content(frame.kind, &frame.payload).is_some()
+                || flv::content(frame.kind, &frame.payload).is_some_and(|it| !it.data.is_empty())
         }
         Class::Config | Class::Clear | Class::Data | Class::Cut => false,
     }

@@ -122,11 +122,6 @@ impl Track {
                 && codec.is_none_or(|codec| codec == it.codec)
         };
         let mut configs: Vec<&Frame> = in_force.iter().filter(is_own).collect();
-        // Stereo is the guess for Opus without a header, not for one whose header is of no use.
-        let is_refused = configs.iter().any(|config| {
-            let content = flv::first_content(kind, &config.payload);
-            content.is_some_and(|it| it.data.starts_with(audio::OPUS_HEAD))
-        });
         configs.sort_by_key(|config| config.slot);
         let configured = configs.into_iter().find_map(|config| {
             let data = flv::first_content(kind, &config.payload)?.data;
@@ -134,8 +129,7 @@ impl Track {
             track.is_revised |= flv::content(kind, &config.payload).is_none();
             Some(track)
         });
-        let mut track = configured
-            .or_else(|| Some(describe(codec.filter(|_| !is_refused)?, &[])?.revised()))?;
+        let mut track = configured.or_else(|| Some(describe(codec?, &[])?.revised()))?;
         if kind == Kind::Video {
             track.set_presentation(Presentation::in_force(in_force));
         } else if track.codec == "ac-3" {
@@ -160,6 +154,12 @@ impl Track {
     /// The length of an audio [`sample`], in units of the track.
     pub(crate) fn length(&self, frame: &[u8]) -> u32 {
         self.frame.of(frame)
+    }
+
+    /// Splits the first frame from a sample with several MP3 frames, which Chromium decodes only one by one.
+    pub(crate) fn split_frame<'a>(&self, sample: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+        let len = matches!(self.frame, FrameLength::Mp3(_)).then(|| mp3::first_of_several(sample));
+        Some(sample.split_at(len??))
     }
 
     const fn revised(mut self) -> Self {

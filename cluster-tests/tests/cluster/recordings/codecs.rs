@@ -227,6 +227,14 @@ fn publish(served: &Served, name: &str) -> Live {
         let list = http::get(edge, &format!("/recordings/live/{name}/index.m3u8"));
         list.unwrap().1.contains("#EXT-X-ENDLIST")
     });
+    // FFmpeg skips a segment that is missing, but hls.js stops there.
+    let playlist = format!("/recordings/live/{name}/index.m3u8");
+    let listed = http::get(edge, &playlist)
+        .unwrap()
+        .1
+        .matches("#EXTINF")
+        .count();
+    first_segments(edge, &playlist, listed);
     Live {
         rtmp,
         http_flv: tags(&flv),
@@ -420,13 +428,19 @@ fn unusual_streams(served: &Served) -> Vec<&'static str> {
     let both: Change = |tags| start_codes(no_configs(tags));
     let h264 = format!("{H264} -x264-params repeat-headers=1");
     let hevc = format!("{HEVC}:repeat-headers=1");
-    let streams: [(&str, &str, &str, Change); 11] = [
+    let streams: [(&str, &str, &str, Change); 12] = [
         ("h264-bare-ac3", &h264, "-c:a ac3 -ac 6", no_configs),
         ("h264-annex-b", &h264, AAC, both),
         ("hevc-annex-b-eac3", &hevc, "-c:a eac3 -ar 44100", both),
         ("av1-bare", AV1, "-c:a libopus -ac 2", no_configs),
         ("vp9-bare", VP9, AAC, no_configs),
         ("adts", H264, AAC, adts),
+        (
+            "opus-surround",
+            H264,
+            "-c:a libopus -ac 6 -mapping_family 1",
+            same,
+        ),
         ("flac-24", H264, "-c:a flac -sample_fmt s32", same),
         (
             "mp3-vbr",
@@ -497,9 +511,9 @@ mod needs_system {
     fn chromium_plays_unusual_framing_and_missing_configurations() {
         let served = Served::start();
         let names = unusual_streams(&served).into_iter();
-        // Chromium decodes neither AC-3 nor a sample with several MP3 frames.
+        // Chromium decodes no AC-3.
         let urls = names
-            .filter(|name| !name.ends_with("ac3") && *name != "mp3-joined")
+            .filter(|name| !name.ends_with("ac3"))
             .flat_map(|name| {
                 // Media Source Extensions refuse MP3 in MP4.
                 served

@@ -355,6 +355,7 @@ fn names_of_cameras_and_of_macos_are_found_and_files_may_exceed_4_gib() {
     let rtmp = rtmp.map(|name| format!("rtmp://{}/vod/{name}", served.edge()));
     let http = [
         "GOPR0001.mp4",
+        "GOPR0001.MP4",
         "GOPR0001.MP4/index.m3u8",
         "Zo%C3%AB.flv",
         "Zoe%CC%88.MOV.mp4",

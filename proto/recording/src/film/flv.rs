@@ -83,11 +83,6 @@ impl Scan {
         let Some(frame) = frame.filter(|_| len <= FRAME_PAYLOAD_MAX) else {
             return Ok(());
         };
-        // FFmpeg ends FLAC with a changed configuration and a frame without data, which must not begin a segment.
-        let content = ::flv::content(kind, &frame.payload).filter(|_| frame.class == Class::Audio);
-        if content.is_some_and(|content| content.data.is_empty()) {
-            return Ok(());
-        }
         for stamp in self.cutter.note_stored(&frame, 0) {
             self.timeline.place(&stamp);
             Cut::read(&stamp.payload)

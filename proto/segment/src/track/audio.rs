@@ -165,11 +165,15 @@ const OPUS_STEREO: &[u8] = b"OpusHead\x01\x02\0\0\0\0\0\0\0\0\0";
 /// The configuration is the identification header of RFC 7845, 5.1.
 fn opus(config: &[u8]) -> Option<Track> {
     let head = config.strip_prefix(OPUS_HEAD)?;
-    let (&[_, channels, a, b, _, _, _, _, g, h, family], _) = head.split_first_chunk::<11>()?;
+    let (&[_, channels, a, b, _, _, _, _, g, h, family], rest) = head.split_first_chunk::<11>()?;
     let audio = audible(channels.into(), OPUS_RATE);
     if family != 0 {
-        // The MP4 library cannot read the channel mapping of surround, and init segments pass through it.
-        return None;
+        // Surround: the library has no place for the numbers of streams and the channel mapping.
+        let mapping = rest.get(..2 + usize::from(channels))?;
+        let rate = OPUS_RATE.to_be_bytes();
+        let dops = [&[0, channels, b, a], &rate[..], &[h, g, family], mapping].concat();
+        let entry = raw_entry(b"Opus", &audio, (b"dOps", dops))?;
+        return track(entry, OPUS_RATE, FrameLength::Opus).map(Track::revised);
     }
     let entry = OpusBox {
         audio,

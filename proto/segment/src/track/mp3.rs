@@ -68,6 +68,12 @@ pub(super) fn format(data: &[u8]) -> Option<Format> {
     Some(header(synchronized(data)?)?.0)
 }
 
+/// The bytes of the first frame, if another one follows it.
+pub(super) fn first_of_several(data: &[u8]) -> Option<usize> {
+    let len = header(data)?.1?;
+    header(data.get(len..)?).map(|_| len)
+}
+
 /// The number of frames that begin in a message, at least one. Flash Media Live Encoder sends several.
 pub(super) fn frames(data: &[u8]) -> u32 {
     let mut rest = synchronized(data).unwrap_or_default();

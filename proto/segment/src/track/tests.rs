@@ -168,21 +168,6 @@ fn adts_headers_are_removed_and_stand_for_the_configuration() {
 }
 
 #[test]
-fn surround_opus_is_not_taken_for_stereo() {
-    let head = b"\x90OpusOpusHead\x01\x03\0\0\x80\xbb\0\0\0\0\x01\x02\x01\0\x02\x01";
-    let first = frame(Kind::Audio, &[b"\x91Opus\xfc"]);
-    assert_eq!(
-        Track::of(
-            &[frame(Kind::Audio, &[head])],
-            (Kind::Audio, 0),
-            Some(&first)
-        ),
-        None
-    );
-    assert_eq!(described(&[], &first).entry.audio_channel_count(), Some(2));
-}
-
-#[test]
 fn ac3_keeps_the_entry_of_the_earlier_release() {
     // 48 kHz, 192 kbit/s, 5.1.
     let ac3 = padded(b"\x0b\x77\0\0\x14\x40\xeb\xf8", 768);
