@@ -174,7 +174,6 @@ impl Watch {
         if let Some(hint) = &last.hint {
             let parts = media.segments.iter().flat_map(|it| &it.parts);
             let mut parts = parts.chain(&media.open);
-            let is_kept = media.hint.as_ref() == Some(hint);
             // The part may have left the playlist since.
             let index = end(last)
                 .checked_sub(media.sequence)
@@ -182,17 +181,14 @@ impl Watch {
             let is_old =
                 index.is_none_or(|it| media.segments.get(it).is_some_and(|it| it.parts.is_empty()));
             // A server may give up a hint if the segmentation changes: the last part of a publish has a longer name, and
-            // so has an irregular one.
-            let stem = hint.split(".m4s").next().unwrap_or_default();
-            let is_hinted = |part: &Part| {
-                let rest = part.uri.strip_prefix(stem);
-                rest.is_some_and(|rest| rest.starts_with(['.', '-', 'r']))
+            // an irregular part has a letter before its name.
+            let stem = |uri: &str| {
+                let name = uri.split('?').next().unwrap_or_default();
+                let stem = name.trim_end_matches(".m4s").trim_end_matches(".ts");
+                format!("{}-", stem.trim_start_matches(char::is_alphabetic))
             };
-            let is_kept = is_kept
-                || media
-                    .hint
-                    .as_ref()
-                    .is_some_and(|it| it.starts_with(&format!("{stem}r")));
+            let is_hinted = |part: &Part| stem(&part.uri).starts_with(&stem(hint));
+            let is_kept = media.hint.as_deref().map(stem) == Some(stem(hint));
             must(
                 found,
                 is_kept || is_old || media.has_ended || parts.any(is_hinted),

@@ -28,7 +28,23 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// the playlist, so one that came just before the next segment would stay 2 s further behind.
 const LAST_PART_TIMEOUT: Duration = Duration::from_millis(600);
 
-const MEDIA: &str = "video/mp4";
+/// The content type of a segment.
+pub(super) const fn content_type(is_transport: bool) -> &'static str {
+    if is_transport {
+        "video/mp2t"
+    } else {
+        "video/mp4"
+    }
+}
+
+/// Whether a file is a transport stream. Other names that end in `.ts` are those of streams.
+fn is_transport(file: &str) -> bool {
+    let numbers = file
+        .strip_prefix(['a', 'v'])
+        .and_then(|it| it.split_once('-'));
+    let is_segment = numbers.is_some_and(|(epoch, _)| epoch.parse::<u64>().is_ok());
+    file.strip_suffix(".ts").is_some() && (is_segment || file.starts_with("init-"))
+}
 
 /// Playlists change with every part; caches in front of many players may keep them for a moment.
 const CHANGES: &str = "max-age=1";
@@ -40,7 +56,7 @@ pub(super) fn parse(path: &str) -> Option<(StreamKey, String)> {
     let (stream, file) = path.rsplit_once('/')?;
     let is_playlist = matches!(file, "index.m3u8" | "live.m3u8" | "low.m3u8");
     let is_init = file.starts_with("init-") && file.ends_with(".mp4");
-    if !is_playlist && !is_init && !file.ends_with(".m4s") {
+    if !is_playlist && !is_init && !file.ends_with(".m4s") && !is_transport(file) {
         return None;
     }
     let key = StreamKey::at_path(VhostName::default_vhost(), stream).ok()?;
@@ -89,7 +105,7 @@ async fn find(lives: &Lives, grant: &Grant<Play>, sender: &Sender, file: &str) -
             CHANGES,
             &sender.headers,
         ),
-        Ok(segment::Response::Media(data)) => media(data),
+        Ok(segment::Response::Media(data)) => media(data, content_type(is_transport(file))),
         Err(Refusal::NotPublished) => absent(lives.is_cut_off()),
         Err(refusal) => {
             let status = match refusal {
@@ -118,14 +134,11 @@ async fn answer(live: &Live, query: &str, file: &str) -> Result<segment::Respons
     found.await.unwrap_or_else(late)
 }
 
-fn media(data: Vec<Bytes>) -> Response {
+fn media(data: Vec<Bytes>, kind: &'static str) -> Response {
     let len: usize = data.iter().map(Bytes::len).sum();
     let pieces = data.into_iter().map(Ok::<_, std::convert::Infallible>);
     let body = Body::from_stream(futures_util::stream::iter(pieces));
-    let headers = [
-        (header::CONTENT_TYPE, MEDIA),
-        (header::CACHE_CONTROL, STAYS),
-    ];
+    let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, STAYS)];
     let mut response = (headers, body).into_response();
     response
         .headers_mut()

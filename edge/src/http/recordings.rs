@@ -68,8 +68,6 @@ enum What {
     File(Format),
 }
 
-const SEGMENT: &str = "video/mp4";
-
 pub(super) fn routes(web: &Web) -> Router<Senders> {
     let options = quick_cache::OptionsBuilder::new()
         .shards(1)
@@ -240,7 +238,10 @@ impl Recordings {
             return refuse(StatusCode::NOT_FOUND, why);
         }
         // The name of a piece never has another content.
-        let kind = (SEGMENT, "max-age=86400, immutable");
+        let kind = (
+            super::hls::content_type(whole.is_transport),
+            "max-age=86400, immutable",
+        );
         match is_init {
             true => respond(kind, Body::from(whole.init)),
             false => {

@@ -53,11 +53,14 @@ pub(super) async fn serve(
         return share(absent(readers.is_cut_off()), &guest.grant, sender);
     }
     let describe = |track: &Track| {
+        // HLS has the first track of each kind.
+        let is_preferred =
+            |other: &Track| other.kind_name() == track.kind_name() && other.id < track.id;
         json!({
             "kind": track.kind_name(),
             "track": track.id,
             "codec": flv::codec_name(track.codec),
-            "in_hls": segment::is_carried(track.codec),
+            "in_hls": segment::is_carried(track.codec) && !list.tracks().iter().any(is_preferred),
         })
     };
     let tracks: Vec<_> = list.tracks().iter().map(describe).collect();

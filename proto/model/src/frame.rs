@@ -91,7 +91,7 @@ pub struct Slot(pub u32);
 
 /// The slots of [`Class::Cut`].
 impl Slot {
-    /// A segment boundary at which a recording segment may begin.
+    /// A segment boundary at which decoders and a recording segment may begin.
     pub const MAJOR_CUT: Self = Self(0);
     /// Another segment boundary.
     pub const MINOR_CUT: Self = Self(1);

@@ -23,6 +23,7 @@ use bytes::{Bytes, BytesMut};
 use media::{Configs, Limits};
 use model::{Class, Epoch, Frame, Kind, MediaTime, RecordMode};
 use segment::Cut;
+use segment::limits::PAUSE_MS;
 
 use self::samples::{Before, Sample, Samples};
 use crate::limits::{FILM_BYTES_MAX, FILM_PIECE_MS, PIECE_BYTES_MAX, PIECE_MS_MAX};
@@ -212,7 +213,8 @@ struct Editor {
     video: Option<MediaTime>,
     /// Its distance from the one before.
     step_ms: Option<u64>,
-    has_audio: bool,
+    /// The time of the last audio frame.
+    audio: Option<MediaTime>,
     /// A configuration has changed with this frame.
     is_changed: bool,
     /// The last cut, if the file has the stamps of a publish, and whether a piece begins with the next frame.
@@ -259,11 +261,13 @@ impl Editor {
             new.kind != Kind::Data && same.is_some_and(|old| old.payload != new.payload)
         });
         let passed = |since: MediaTime| time.0.saturating_sub(since.0);
-        // A pause of video stays within a piece: browsers need the duration of the frame before it.
+        // A pause of one track stays within a piece if it can: browsers stall at a segment that lacks a track.
         let began = self.open.as_ref().map(|open| open.time);
         let video = self.video.or(began.filter(|_| self.has_pictures));
         let can_begin = match shot.class {
-            Class::Key => true,
+            Class::Key => self.audio.is_none_or(|audio| {
+                passed(audio) < PAUSE_MS || began.is_some_and(|it| passed(it) >= PIECE_MS_MAX)
+            }),
             Class::Audio => video.is_none_or(|video| passed(video) >= PIECE_MS_MAX),
             Class::Config | Class::Clear | Class::Delta | Class::Data | Class::Cut => false,
         };
@@ -289,7 +293,7 @@ impl Editor {
                     .map(|it| time.0.saturating_sub(it.0));
                 self.step_ms = step.filter(|step| *step > 0).or(self.step_ms);
             }
-            Class::Audio => self.has_audio = true,
+            Class::Audio => self.audio = Some(time),
             Class::Config | Class::Clear | Class::Data | Class::Cut => {}
         }
         let begins = self.open.as_ref().is_none_or(|open| {
@@ -363,7 +367,7 @@ impl Editor {
             return Err(Unplayable::Empty);
         }
         let began = changed_ms.saturating_sub(self.duration_ms).max(1);
-        let (video, audio) = (self.video.map(|_| 0), self.has_audio.then_some(0));
+        let (video, audio) = (self.video.map(|_| 0), self.audio.map(|_| 0));
         for part in &mut self.film.parts {
             let cut = part
                 .cut

@@ -3,8 +3,8 @@
 use model::{Frame, MediaTime, Slot};
 
 use crate::limits::FIRST_TARGET_MS;
+use crate::mapping::{Both, Mapping, Medium};
 use crate::stamp::{self, Numbers};
-use crate::timeline::{Both, Mapping, Medium};
 use crate::track;
 
 /// What an edge must know of a segment that its frames do not say. The publisher's edge sends it before the segment's
@@ -49,6 +49,10 @@ pub struct Layout {
     pub(crate) is_major: bool,
     /// The segment has no frames: it fills a gap in all tracks.
     pub(crate) is_gap: bool,
+    /// It begins with a key frame, or there is no video.
+    pub(crate) is_start: bool,
+    /// The audio track is MP3, which has no configuration that would say so during a pause.
+    pub(crate) has_mp3: bool,
 }
 
 /// Edges of earlier releases pass it to players as a data message, which they ignore.
@@ -136,7 +140,7 @@ impl Cut {
     }
 
     pub(crate) fn slot(&self) -> Slot {
-        match self.is_major() {
+        match self.layout.is_none_or(|it| it.is_major && it.is_start) {
             true => Slot::MAJOR_CUT,
             false => Slot::MINOR_CUT,
         }
@@ -178,6 +182,8 @@ impl Layout {
             self.is_settled,
             self.is_major,
             self.is_gap,
+            self.has_mp3,
+            self.is_start,
         ];
         let flags = flags.iter().rfold(0, |all, it| all << 1 | u64::from(*it));
         let own = [
@@ -206,6 +212,8 @@ impl Layout {
             is_settled: flag(4),
             is_major: flag(5),
             is_gap: flag(6),
+            has_mp3: flag(7),
+            is_start: flag(8),
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Decides the timeline and the segments of a publish. The publisher's edge has one [`Cutter`] for each publish.
 
+mod clock;
 #[cfg(test)]
 mod tests;
 mod tracks;
@@ -7,13 +8,14 @@ mod wall;
 
 use model::{Class, Epoch, Frame, MediaTime};
 
+use self::clock::Clock;
 use self::tracks::Tracks;
 use self::wall::Wall;
 use crate::cut::{Cut, Layout, target};
 use crate::limits::{
     CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS, TARGET_MS,
 };
-use crate::timeline::{Clock, Mapping, Medium};
+use crate::mapping::{Mapping, Medium};
 
 /// Makes the stamps of a publish.
 ///
@@ -263,6 +265,13 @@ impl Cutter {
         let longest_ms = last.map_or(TARGET_MS, |last| last.cut.longest_ms);
         let is_settled = was_settled || last.is_some_and(|last| self.settles(&last, placed, time));
         let is_overdue = time >= self.major + MINOR_MS;
+        // Browsers get over a pause best if it is within one segment.
+        let other = placed.medium.other();
+        let is_paused = self
+            .clock
+            .track(other)
+            .is_some_and(|it| it.missed >= PAUSE_MS);
+        let is_fit = placed.is_start && !(is_paused && self.tracks.is_running(other));
         let is_video = placed.medium == Medium::Video && !is_gap;
         let video = self.clock.track(Medium::Video);
         let layout = Layout {
@@ -281,8 +290,10 @@ impl Cutter {
             ),
             is_led_by_video: self.tracks.is_running(Medium::Video),
             is_settled,
-            is_major: is_discontinuous || is_settled && !is_gap && (placed.is_start || is_overdue),
+            is_major: is_discontinuous || is_settled && !is_gap && (is_fit || is_overdue),
             is_gap,
+            is_start: placed.is_start && !is_gap,
+            has_mp3: self.tracks.has_mp3(),
         };
         let cut = Cut {
             number: known.map_or(now_ms / 1_000, |known| known.number + 1),
@@ -315,7 +326,11 @@ impl Cutter {
             false => true,
         };
         // The track of this frame may be new. It must begin before the tracks are final.
-        let is_overdue = elapsed >= FIRST_TARGET_MS && !self.tracks.differs(placed.medium, false);
+        let is_known = self
+            .clock
+            .track(placed.medium)
+            .is_some_and(|it| it.step().is_some());
+        let is_overdue = elapsed >= FIRST_TARGET_MS && is_known;
         is_interval && elapsed >= self.tracks.wait_ms() || is_overdue
     }
 }

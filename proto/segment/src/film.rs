@@ -21,7 +21,7 @@ use self::router::{Outline, Routed, Router, Taken};
 use self::sources::{AUDIO, VIDEO};
 pub use self::sources::{Omission, Omitted};
 use self::table::{Added, Table};
-pub use crate::recorded::{fragment, whole};
+pub use crate::recorded::whole;
 use crate::track;
 
 /// Frames of a recording in a row.

@@ -19,12 +19,14 @@
 mod cue;
 mod cut;
 mod cutter;
+mod draft;
 pub mod film;
 mod fragment;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
+mod mapping;
 mod name;
 mod packager;
 mod part;
@@ -37,6 +39,7 @@ mod stamp;
 pub mod timeline;
 mod track;
 mod tracks;
+mod transport;
 
 pub use cut::{Cut, Layout};
 pub use cutter::Cutter;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use model::Epoch;
 
-/// `EPOCH-NUMBER[.PART][-LAST][r].m4s`. A name determines the frames in its file.
+/// `EPOCH-NUMBER[.PART][-LAST]` between the prefix and the ending of its [`Form`]. A name determines the bytes of its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) epoch: Epoch,
@@ -13,16 +13,45 @@ pub(crate) struct Name {
     pub(crate) part: Option<usize>,
     /// The number of the last frame, if the file ends there because the edge received no more.
     pub(crate) last: Option<u64>,
-    /// Release e8653ef3 makes other bytes of these frames.
-    pub(crate) is_revised: bool,
+    pub(crate) form: Form,
+}
+
+/// How frames are packed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// As MP4.
+    Plain,
+    /// As MP4, with other bytes than release e8653ef3 makes.
+    Revised,
+    /// As a transport stream whose tables name only audio, or video, too.
+    Transport,
+    TransportWithVideo,
+}
+
+impl Form {
+    const fn affixes(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Plain => ("", ".m4s"),
+            Self::Revised => ("r", ".m4s"),
+            Self::Transport => ("a", ".ts"),
+            Self::TransportWithVideo => ("v", ".ts"),
+        }
+    }
 }
 
 impl Name {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (epoch, rest) = text.strip_suffix(".m4s")?.split_once('-')?;
-        let (rest, is_revised) = rest
-            .strip_suffix('r')
-            .map_or((rest, false), |it| (it, true));
+        let forms = [
+            Form::Revised,
+            Form::Plain,
+            Form::Transport,
+            Form::TransportWithVideo,
+        ];
+        let (form, stem) = forms.into_iter().find_map(|form| {
+            let (prefix, ending) = form.affixes();
+            Some((form, text.strip_prefix(prefix)?.strip_suffix(ending)?))
+        })?;
+        let (epoch, rest) = stem.split_once('-')?;
         let (rest, last) = match rest.split_once('-') {
             Some((rest, last)) => (rest, Some(last.parse().ok()?)),
             None => (rest, None),
@@ -36,20 +65,21 @@ impl Name {
             number: number.parse().ok()?,
             part,
             last,
-            is_revised,
+            form,
         })
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.epoch.0, self.number)?;
+        let (prefix, ending) = self.form.affixes();
+        write!(f, "{prefix}{}-{}", self.epoch.0, self.number)?;
         if let Some(part) = self.part {
             write!(f, ".{part}")?;
         }
         if let Some(last) = self.last {
             write!(f, "-{last}")?;
         }
-        f.write_str(if self.is_revised { "r.m4s" } else { ".m4s" })
+        f.write_str(ending)
     }
 }

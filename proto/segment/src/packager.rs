@@ -383,7 +383,7 @@ impl Packager {
         let count = self.unsettled(open);
         for segment in self.segments.iter_mut().rev().take(count) {
             if let Some(joined) = segment.tracks.as_ref().and_then(|it| it.joined(later)) {
-                segment.tracks = Some(Arc::new(joined));
+                segment.set_tracks(Arc::new(joined));
             }
         }
     }

@@ -2,9 +2,13 @@
 
 use bytes::Bytes;
 
+use crate::cue::Cue;
+use crate::draft::{Draft, Sample};
 use crate::fragment::{self, Run, RunFrame};
-use crate::timeline::{Both, Medium};
+use crate::mapping::{Both, Medium};
 use crate::track::Track;
+use crate::tracks::Tracks;
+use crate::transport;
 
 /// A finished part.
 #[derive(Clone, Debug)]
@@ -18,48 +22,21 @@ pub(crate) struct Part {
     pub(crate) bytes: usize,
     /// Audio frames overlapped, and were shortened.
     pub(crate) is_squeezed: bool,
+    /// Its content, as long as it may have to be packed again.
+    pub(crate) draft: Option<Draft>,
 }
 
-/// The content of a part that goes on.
-#[derive(Debug, Default)]
-pub(crate) struct Draft {
-    /// The number of its first frame in the publish.
-    pub(crate) number: u64,
-    pub(crate) samples: Both<Vec<Sample>>,
-    /// `emsg` boxes.
-    pub(crate) cues: Vec<u8>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Sample {
-    pub(crate) time: u64,
-    pub(crate) composition: i32,
-    pub(crate) is_key: bool,
-    pub(crate) data: Bytes,
+impl Part {
+    /// Packs the part again if these tracks need a transport stream.
+    pub(crate) fn convert(&mut self, tracks: &Tracks) {
+        if let Some(draft) = self.draft.as_ref().filter(|_| tracks.is_transport) {
+            let data = transport::pack(draft, &tracks.each);
+            (self.bytes, self.data) = (data.len(), vec![data.into()]);
+        }
+    }
 }
 
 impl Draft {
-    pub(crate) fn new(number: u64) -> Self {
-        Self {
-            number,
-            ..Self::default()
-        }
-    }
-
-    /// Takes out all video and the first `ms` of audio.
-    pub(crate) fn take_first(&mut self, ms: u64) -> Self {
-        let audio = &mut self.samples[Medium::Audio];
-        let end = audio.first().map_or(0, |first| first.time + ms);
-        let count = audio.iter().take_while(|it| it.time < end).count();
-        let audio = audio.drain(..count).collect();
-        let video = std::mem::take(&mut self.samples[Medium::Video]);
-        Self {
-            number: self.number,
-            samples: Both([video, audio]),
-            cues: std::mem::take(&mut self.cues),
-        }
-    }
-
     /// Packs the part. Its last video frame is shown until `shown_until`.
     pub(crate) fn finish(
         self,
@@ -67,22 +44,22 @@ impl Draft {
         numbers: Both<u32>,
         audio_track: Option<&Track>,
     ) -> Option<Part> {
-        let Both([video, audio]) = self.samples;
+        let Both([video, audio]) = &self.samples;
         let (mut runs, mut is_squeezed) = (Vec::new(), false);
         if !video.is_empty() {
-            runs.push(video_run(&video, shown_until, numbers[Medium::Video]));
+            runs.push(video_run(video, shown_until, numbers[Medium::Video]));
         }
         if let Some(track) = audio_track.filter(|_| !audio.is_empty()) {
             let run;
-            (run, is_squeezed) = audio_run(&audio, track, numbers[Medium::Audio]);
+            (run, is_squeezed) = audio_run(audio, track, numbers[Medium::Audio]);
             runs.push(run);
         }
         let number = u32::try_from(self.number & 0xffff_ffff).unwrap_or_default();
-        let mut header = self.cues;
+        let mut header: Vec<u8> = self.cues.iter().flat_map(Cue::emsg).collect();
         header.extend(fragment::header(number.wrapping_add(1), &runs)?);
         let is_independent = video.first().is_none_or(|first| first.is_key);
         let video_frames = video.len();
-        let data = join(header, video.into_iter().chain(audio).map(|it| it.data));
+        let data = join(header, video.iter().chain(audio).map(|it| &it.data));
         Some(Part {
             duration_ms,
             is_independent,
@@ -90,6 +67,7 @@ impl Draft {
             bytes: data.iter().map(Bytes::len).sum(),
             data,
             is_squeezed,
+            draft: Some(self),
         })
     }
 }
@@ -98,17 +76,17 @@ impl Draft {
 /// cost more.
 const COPIED_MAX: usize = 2048;
 
-fn join(header: Vec<u8>, frames: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
+fn join<'a>(header: Vec<u8>, frames: impl Iterator<Item = &'a Bytes>) -> Vec<Bytes> {
     let (mut joined, mut small) = (Vec::new(), header);
     for frame in frames {
         if frame.len() < COPIED_MAX {
-            small.extend_from_slice(&frame);
+            small.extend_from_slice(frame);
             continue;
         }
         if !small.is_empty() {
             joined.push(std::mem::take(&mut small).into());
         }
-        joined.push(frame);
+        joined.push(frame.clone());
     }
     if !small.is_empty() {
         joined.push(small.into());
@@ -151,7 +129,8 @@ fn audio_run(samples: &[Sample], track: &Track, number: u32) -> (Run, bool) {
     let mut frames = Vec::with_capacity(samples.len());
     for (sample, (mut at, length)) in samples.iter().zip(places).rev() {
         lasting = lasting.min(at.saturating_sub(units(sample)));
-        if lasting > length / 2 {
+        // FFmpeg overlaps one frame where it repeats a file.
+        if lasting > length + rate / 1_000 {
             (at, is_squeezed) = (at - lasting, true);
         }
         let duration = next.map_or(length, |next: u64| next.saturating_sub(at).max(1));

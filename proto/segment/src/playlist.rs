@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use crate::Packager;
 use crate::cut::target;
 use crate::limits::PART_MAX_MS;
+use crate::mapping::Medium;
 use crate::segment::Segment;
-use crate::timeline::Medium;
 
 /// Which players a media playlist is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,8 @@ impl Packager {
         let mut left: u64 = all.map(Segment::duration_ms).sum();
         for segment in finished.iter().copied() {
             begin(&mut text, segment, before, suffix);
-            if latency == Latency::Low && left <= WITH_PARTS * target * 1_000 {
+            // hls.js loads no more parts once a playlist has ended, and would wait for the last one.
+            if latency == Latency::Low && !self.has_ended && left <= WITH_PARTS * target * 1_000 {
                 parts(&mut text, segment, suffix);
             }
             left = left.saturating_sub(segment.duration_ms());

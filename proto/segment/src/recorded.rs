@@ -1,7 +1,5 @@
 //! A recording segment as one segment of HLS. Its frames have the times of the timeline already.
 
-mod fragment;
-
 use bytes::Bytes;
 use media::{Configs, Limits};
 use model::{Class, Epoch, Frame, Kind, MediaTime};
@@ -19,6 +17,8 @@ pub struct Whole {
     pub media: Vec<Bytes>,
     /// Release e8653ef3 makes other bytes of these frames.
     pub is_revised: bool,
+    /// Both are MPEG-2 transport streams, and not MP4.
+    pub is_transport: bool,
 }
 
 /// Packs frames into one segment that lasts until `end`. A stamp among `in_force`, or before the frames, names the tracks.
@@ -31,26 +31,12 @@ pub fn whole<'a>(
 ) -> Option<Whole> {
     let segment = pack(in_force, frames, end)?;
     let media = segment.parts.into_iter().flat_map(|part| part.data);
+    let tracks = segment.tracks?;
     Some(Whole {
-        init: segment.tracks?.init.clone(),
+        init: tracks.init.clone(),
+        is_transport: tracks.is_transport,
         media: media.collect(),
-        is_revised: segment.revised_from.is_some(),
-    })
-}
-
-/// The same with a single `moof` and no timed metadata: in files with an index, some players see only one at each place.
-#[must_use]
-pub fn fragment<'a>(
-    in_force: &[Frame],
-    frames: impl IntoIterator<Item = &'a Frame>,
-) -> Option<Whole> {
-    let frames = frames.into_iter();
-    let frames = frames.filter(|it| it.kind != Kind::Data || it.class == Class::Cut);
-    let segment = pack(in_force, frames, None)?;
-    Some(Whole {
-        init: segment.tracks?.init.clone(),
-        media: fragment::join(segment.parts)?,
-        is_revised: segment.revised_from.is_some(),
+        is_revised: segment.revised_from.is_some() || tracks.is_transport,
     })
 }
 

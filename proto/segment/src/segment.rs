@@ -7,16 +7,18 @@ use std::sync::Arc;
 use model::{Class, Epoch, Frame, MediaTime};
 
 use self::earlier::Earlier;
+use crate::cue::Cue;
 use crate::cut::{Cut, Layout};
+use crate::draft::{Draft, Sample};
 use crate::limits::{
     CUES_BYTES_MAX, EARLY_MS, LEAP_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, TARGET_MS,
 };
-use crate::name::Name;
-use crate::part::{Draft, Part, Sample};
-use crate::timeline::{Both, Medium};
+use crate::mapping::{Both, Medium};
+use crate::name::{Form, Name};
+use crate::part::Part;
+use crate::timeline;
 use crate::track::{self, Track};
 use crate::tracks::Tracks;
-use crate::{cue, timeline};
 
 /// A finished segment, or the finished parts of one.
 #[derive(Clone, Debug)]
@@ -54,6 +56,12 @@ impl Segment {
         self.parts.iter().map(|part| part.video_frames).sum()
     }
 
+    /// The segment has these tracks from now on.
+    pub(crate) fn set_tracks(&mut self, tracks: Arc<Tracks>) {
+        self.parts.iter_mut().for_each(|part| part.convert(&tracks));
+        self.tracks = Some(tracks);
+    }
+
     pub(crate) fn is_gap(&self) -> bool {
         self.cut.layout.is_some_and(|layout| layout.is_gap)
     }
@@ -67,7 +75,12 @@ impl Segment {
             number: self.cut.number,
             part,
             last: truncated.map(|truncated| truncated.last),
-            is_revised: self.revised_from.is_some_and(is_from),
+            form: match self.tracks.as_ref().filter(|tracks| tracks.is_transport) {
+                Some(tracks) if tracks.each[Medium::Video].is_some() => Form::TransportWithVideo,
+                Some(_) => Form::Transport,
+                None if self.revised_from.is_some_and(is_from) => Form::Revised,
+                None => Form::Plain,
+            },
         }
     }
 }
@@ -198,10 +211,10 @@ impl Open {
     /// Adds timed metadata.
     pub(crate) fn push_data(&mut self, seq: u64, frame: &Frame) {
         if self.cue_bytes < CUES_BYTES_MAX
-            && let Some(emsg) = cue::emsg(frame, u32::try_from(seq & 0xffff_ffff).unwrap_or(0))
+            && let Some(cue) = Cue::of(frame, u32::try_from(seq & 0xffff_ffff).unwrap_or(0))
         {
-            self.cue_bytes += emsg.len();
-            self.draft.cues.extend(emsg);
+            self.cue_bytes += cue.tag.len();
+            self.draft.cues.push(cue);
             self.last = seq;
             self.revise_if(true);
         }
@@ -297,8 +310,11 @@ impl Open {
         let known = self.segment.tracks.take();
         if Medium::BOTH.into_iter().all(is_described) {
             let known = known.filter(|it| it.each == self.described && it.numbers == self.numbers);
-            let new = || Tracks::new(self.described.clone(), self.numbers).map(Arc::new);
-            self.segment.tracks = known.or_else(new);
+            let has_mp3 = self.segment.cut.layout.is_some_and(|layout| layout.has_mp3);
+            let new = || Tracks::new(self.described.clone(), self.numbers, has_mp3).map(Arc::new);
+            if let Some(tracks) = known.or_else(new) {
+                self.segment.set_tracks(tracks);
+            }
         }
     }
 
@@ -377,7 +393,15 @@ impl Open {
         let audio = self.described[Medium::Audio].as_ref();
         let part = draft.finish((end - self.began, shown_until), self.numbers, audio);
         self.revise_if(part.as_ref().is_none_or(|part| part.is_squeezed));
-        self.segment.parts.extend(part);
+        if let Some(mut part) = part {
+            if let Some(tracks) = &self.segment.tracks {
+                part.convert(tracks);
+                // Its tracks are final.
+                part.draft
+                    .take_if(|_| self.purpose == Purpose::Live && self.segment.cut.is_settled());
+            }
+            self.segment.parts.push(part);
+        }
         self.began = end;
     }
 

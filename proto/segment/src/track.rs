@@ -144,6 +144,10 @@ impl Track {
         self.is_revised
     }
 
+    pub(crate) fn is_mp3(&self) -> bool {
+        self.codec == audio::MP3_CODEC
+    }
+
     /// Sets rotation and display size in the header of the track.
     pub(crate) fn present(&self, header: &mut TkhdBox) {
         if let Some(size) = self.size {

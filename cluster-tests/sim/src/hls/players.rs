@@ -75,14 +75,14 @@ impl World {
         let Some((cut, _)) = last.filter(|(_, at)| self.now - *at <= BOUNDARIES_APART) else {
             return Err(format!("no segment has begun since {last:?}"));
         };
-        let newest = format!("{}-{}", self.epoch.0, cut.number - 1);
+        let newest = format!("{}-{}.m4s", self.epoch.0, cut.number - 1);
         for request in [Request::Playlist, Request::LowLatency(None)] {
             let of =
                 |edge: usize| playlist(&self.edges[edge].packager(), request).unwrap_or_default();
             let first = of(0);
             if !first
                 .lines()
-                .any(|line| line.trim_end_matches(".m4s").trim_end_matches('r') == newest)
+                .any(|line| line.trim_start_matches('r') == newest)
             {
                 return Err(format!("the playlist of e0 lacks {newest}:\n{first}"));
             }

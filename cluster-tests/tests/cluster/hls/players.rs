@@ -206,7 +206,8 @@ fn codecs_and_clocks_may_change_in_the_middle() {
         discontinuities,
         ..
     } = check(&films, 13);
-    assert!(discontinuities >= 3, "{discontinuities}");
+    // The changes of the codec are discontinuities, and the jumps are not.
+    assert_eq!(discontinuities, 2);
     for video in ["h264", "hevc"] {
         assert!(
             found.iter().any(|(codecs, _)| codecs == &[video, "aac"]),

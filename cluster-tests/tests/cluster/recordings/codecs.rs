@@ -514,13 +514,7 @@ mod needs_system {
         // Chromium decodes no AC-3.
         let urls = names
             .filter(|name| !name.ends_with("ac3"))
-            .flat_map(|name| {
-                // Media Source Extensions refuse MP3 in MP4.
-                served
-                    .packed(name)
-                    .into_iter()
-                    .take(if name.starts_with("mp3") { 1 } else { 2 })
-            });
+            .flat_map(|name| served.packed(name).into_iter().take(2));
         let urls: Vec<_> = urls.collect();
         for (played, url) in in_chromium(&urls).iter().zip(&urls) {
             assert_eq!(played, PLAYED, "{url}");

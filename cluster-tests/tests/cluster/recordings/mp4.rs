@@ -334,40 +334,44 @@ const PAGE: &str = r"<body><script>
 })().catch((error) => `failed-${error}`).then((report) => fetch(`/report?${report}`));
 </script>";
 
-#[test]
-fn chromium_plays_changes_and_gaps_to_the_end_with_audio_in_time() {
-    let (mut files, mut expected) = (String::new(), Vec::new());
-    for (codec, change, layout) in [
-        ("", "-s 320x240 -profile:v baseline -ac 2", LAYOUTS[0]),
-        ("-ac 2", "-s 320x240", LAYOUTS[0]),
-        ("", "", LAYOUTS[0]),
-        ("-ac 2", "-ac 2", LAYOUTS[0]),
-        ("-c:a libmp3lame", "-c:a libmp3lame", LAYOUTS[0]),
-        ("", "-s 320x240 -profile:v baseline", LAYOUTS[1]),
-    ] {
-        let both = joined(&clip(2, 440, codec), &clip(2, 880, change), 3_500);
-        let exported = export(&[&both], layout);
-        let [path] = &exported.paths[..] else {
-            panic!("{change}: {:?}", exported.paths)
-        };
-        files.push('"');
-        for byte in std::fs::read(path).unwrap() {
-            write!(files, "{byte:02x}").unwrap();
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn chromium_plays_changes_and_gaps_to_the_end_with_audio_in_time() {
+        let (mut files, mut expected) = (String::new(), Vec::new());
+        for (codec, change, layout) in [
+            ("", "-s 320x240 -profile:v baseline -ac 2", LAYOUTS[0]),
+            ("-ac 2", "-s 320x240", LAYOUTS[0]),
+            ("", "", LAYOUTS[0]),
+            ("-ac 2", "-ac 2", LAYOUTS[0]),
+            ("-c:a libmp3lame", "-c:a libmp3lame", LAYOUTS[0]),
+            ("", "-s 320x240 -profile:v baseline", LAYOUTS[1]),
+        ] {
+            let both = joined(&clip(2, 440, codec), &clip(2, 880, change), 3_500);
+            let exported = export(&[&both], layout);
+            let [path] = &exported.paths[..] else {
+                panic!("{change}: {:?}", exported.paths)
+            };
+            files.push('"');
+            for byte in std::fs::read(path).unwrap() {
+                write!(files, "{byte:02x}").unwrap();
+            }
+            files.push_str("\",");
+            let [_, audio] = times(path);
+            let rises = audio.last().unwrap() - audio[0] - 2.0;
+            // Planned files have no silence. `decodeAudioData`, unlike playback, ends at a change of channels.
+            let is_measured = !layout.1 && codec.contains("-ac 2") == change.contains("-ac 2");
+            expected.push(is_measured.then_some(rises));
         }
-        files.push_str("\",");
-        let [_, audio] = times(path);
-        let rises = audio.last().unwrap() - audio[0] - 2.0;
-        // Planned files have no silence. `decodeAudioData`, unlike playback, ends at a change of channels.
-        let is_measured = !layout.1 && codec.contains("-ac 2") == change.contains("-ac 2");
-        expected.push(is_measured.then_some(rises));
-    }
-    let browser = Browser::open(&PAGE.replace("FILES", &format!("[{files}]")));
-    let report = until_some("the page reports", PLAYER * 2, || browser.reports().pop());
-    assert!(!report.starts_with("failed"), "{report}");
-    for (file, rises) in report.split(',').zip(expected) {
-        let (frames, seen) = file.split_once(':').unwrap();
-        assert_eq!(frames, "40", "{report}");
-        let is_in_time = |rises: f64| (seen.parse::<f64>().unwrap() - rises).abs() < 0.1;
-        assert!(rises.is_none_or(is_in_time), "{report}: {rises:?}");
+        let browser = Browser::open(&PAGE.replace("FILES", &format!("[{files}]")));
+        let report = until_some("the page reports", PLAYER * 2, || browser.reports().pop());
+        assert!(!report.starts_with("failed"), "{report}");
+        for (file, rises) in report.split(',').zip(expected) {
+            let (frames, seen) = file.split_once(':').unwrap();
+            assert_eq!(frames, "40", "{report}");
+            let is_in_time = |rises: f64| (seen.parse::<f64>().unwrap() - rises).abs() < 0.1;
+            assert!(rises.is_none_or(is_in_time), "{report}: {rises:?}");
+        }
     }
 }

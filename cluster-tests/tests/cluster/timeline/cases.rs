@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
+use selvage_cluster_tests::lab::{Cadence, Cluster};
 use tempfile::TempDir;
 
 use super::encoder::{Encoder, Sent};
@@ -31,7 +32,7 @@ const FILES: [&str; 12] = [
     "video-starts-2s-late",
 ];
 
-fn file(name: &str) -> Encoder {
+pub(super) fn file(name: &str) -> Encoder {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("media");
     Encoder::of(&std::fs::read(folder.join(format!("{name}.flv"))).unwrap())
 }
@@ -68,6 +69,14 @@ pub(super) fn all() -> Vec<Case> {
         ),
         ("audio-3s-ahead", short().ahead(AUDIO, 3_000)),
         ("video-3s-ahead", short().ahead(VIDEO, 3_000)),
+        (
+            "audio-stamped-3s-ahead",
+            short().stamped_ahead(AUDIO, 3_000),
+        ),
+        (
+            "video-stamped-3s-ahead",
+            short().stamped_ahead(VIDEO, 3_000),
+        ),
         ("runs-of-2s", short().in_runs(2_000)),
         ("audio-4s-late", short().without(AUDIO, 0..4_000)),
         (
@@ -135,6 +144,16 @@ impl Stage {
             edge: cluster.edges[0].addr,
             folder,
             _cluster: cluster,
+        }
+    }
+}
+
+/// Waits until each message is due.
+pub(super) fn in_real_time() -> impl FnMut(&Sent) {
+    let (mut cadence, began) = (Cadence::every(Duration::from_millis(50)), Instant::now());
+    move |sent| {
+        while began.elapsed().as_millis() < sent.sent.try_into().unwrap_or_default() {
+            cadence.tick();
         }
     }
 }

@@ -135,6 +135,13 @@ impl Encoder {
         self.change(Some(kind), |it| it.sent -= ms)
     }
 
+    /// A track has times that are this much greater than those of the other one.
+    pub(super) fn stamped_ahead(self, kind: u8, ms: i64) -> Self {
+        self.change(Some(kind), |it| {
+            (it.due, it.stamped) = (it.due + ms, it.stamped + ms);
+        })
+    }
+
     /// The tracks alternate in runs of this length.
     pub(super) fn in_runs(self, ms: i64) -> Self {
         self.change(None, |it| {

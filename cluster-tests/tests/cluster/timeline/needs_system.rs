@@ -1,141 +1,143 @@
-//! hls.js in Chromium plays every case to its end: live, recorded, and as a VOD file.
+//! hls.js in Chromium plays the cases to their ends.
 
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::browser::{Libraries, browse, until_said};
 use selvage_cluster_tests::lab::raw::kind::DATA;
-use selvage_cluster_tests::lab::{Cadence, PLAYER};
+use selvage_cluster_tests::lab::{PLAYER, Process};
 
 use super::cases::{self, Case, Stage, publish, regular};
 use super::encoder::Sent;
+use super::matrix::{self, folder};
 
-/// `play(url, rate)` plays a playlist with hls.js as it is configured by default, and prints how that ended. Each player has
-/// connections of its own.
+/// `play(url, rate, folder)` plays a playlist with hls.js, and prints how and where that ended, and the cues. With a folder,
+/// the files are taken from there.
 const SCRIPT: &str = r#"
-const play = async (url, rate) => {
+const play = async (url, rate, folder) => {
     const page = await browser.newPage();
-    if (process.env.HLS_DEBUG) page.on("console", (it) => console.error(it.text()));
     await page.goto(`http://${edge}/selvage/hls.js`);
     await page.addScriptTag({ url: "/selvage/hls.js" });
-    return async () => {
-        const result = await page.evaluate(([url, rate, debug]) => new Promise((resolve) => {
-            const video = document.body.appendChild(document.createElement("video"));
-            const [hls, notes] = [new Hls({ startPosition: 0, debug }), new Set()];
-            const end = (how) => resolve(`${how} ${video.currentTime.toFixed(2)} ${[...notes]}`);
-            hls.on(Hls.Events.ERROR, (_, it) => { notes.add(it.details); if (it.fatal) end("failed"); });
-            hls.on(Hls.Events.MEDIA_ENDED, () => end("ended"));
-            video.oncanplay = () => video.play();
-            video.muted = true;
-            video.defaultPlaybackRate = video.playbackRate = rate;
-            hls.loadSource(url);
-            hls.attachMedia(video);
-            let [before, still] = [0, 0];
-            setInterval(() => {
-                [before, still] = [video.currentTime, video.currentTime === before ? still + 1 : 0];
-                if (still > 45) end("stalled");
-            }, 1000);
-        }), [url, rate, !!process.env.HLS_DEBUG]);
-        console.log(url, result);
-        await page.close();
-    };
+    if (folder) await page.route("**", (it) => it.fulfill({ path: `${folder}/${it.request().url().split("/").pop()}` }));
+    page.once("request", () => console.log("ready"));
+    console.log(url, await page.evaluate(([url, rate]) => new Promise((resolve) => {
+        const [video, hls] = [document.body.appendChild(document.createElement("video")), new Hls({ startPosition: 0 })];
+        const end = (how) => {
+            const cues = [...video.textTracks].flatMap((track) => [...track.cues ?? []]);
+            const texts = cues.map((it) => `${it.startTime.toFixed(1)} ${it.value.info} ${it.value.data}`);
+            resolve(`${how} ${video.currentTime.toFixed(2)} ${texts.join("|")}`);
+        };
+        hls.on(Hls.Events.ERROR, (_, it) => it.fatal && end(it.details));
+        hls.on(Hls.Events.MEDIA_ENDED, () => end("ended"));
+        video.oncanplay = () => video.play();
+        video.muted = true;
+        video.defaultPlaybackRate = video.playbackRate = rate;
+        hls.loadSource(url);
+        hls.attachMedia(video);
+        let before = -1;
+        setInterval(() => {
+            if (before === video.currentTime) end("stalled");
+            before = video.currentTime;
+        }, 20000);
+    }), [url, rate]));
+    await page.close();
 };
-const live = await Promise.all(names.flatMap((name) => lists.map((list) => play(`/live/${name}/${list}`, 1))));
-console.log("ready");
-await Promise.all(live.map((it) => it()));
-const stored = names.flatMap((name) => ["live", "vod"].map((app) => `/recordings/${app}/${name}/index.m3u8`));
-await Promise.all(names.slice(0, 4).map(async () => {
-    for (let url; (url = stored.pop()); ) await (await play(url, 8))();
+const queue = [...lists];
+await Promise.all([1, 2, 3].map(async () => {
+    for (let next; (next = queue.shift()); ) await play(...next);
 }));
 "#;
 
-fn in_real_time(stage: &Stage, case: &Case) {
-    let (mut cadence, began) = (Cadence::every(Duration::from_millis(50)), Instant::now());
-    publish(stage.edge, case, |sent| {
-        while began.elapsed() < Duration::from_millis(sent.sent.try_into().unwrap_or_default()) {
-            cadence.tick();
-        }
-    });
+/// A playlist, the speed at which it is played, and the folder with its files.
+type List = (String, u32, Option<String>);
+
+fn browser(edge: SocketAddr, lists: &[List]) -> Process {
+    let lists = serde_json::to_string(lists).unwrap();
+    browse(&format!(
+        "const [edge, lists] = ['{edge}', {lists}];{SCRIPT}"
+    ))
 }
 
-/// Plays every fourth case.
-fn play(share: usize) {
-    let cases: Vec<Case> = cases::all().into_iter().skip(share).step_by(4).collect();
+fn stage(cases: &[Case]) -> Stage {
     let libraries = Libraries::Installed.setting();
-    let stage = Stage::start(&cases, &format!("http.player_libraries = {libraries:?}"));
-    let names: Vec<&str> = cases.iter().map(|case| case.name).collect();
-    let lists = ["index.m3u8", "live.m3u8"];
-    let given = format!(
-        "const [edge, names, lists] = ['{}', {names:?}, {lists:?}];",
-        stage.edge
-    );
-    let mut browser = browse(&format!("{given}{SCRIPT}"));
-    until_said(&mut browser, "ready");
-    std::thread::scope(|scope| {
-        for case in &cases {
-            scope.spawn(|| in_real_time(&stage, case));
-        }
-    });
-    let done = browser.wait(PLAYER * 3).well("the browser");
-    println!("{}{}", done.stdout, done.stderr);
-    let mut faults = Vec::new();
-    for Case { name, encoder } in &cases {
-        let own = done
-            .stdout
-            .lines()
-            .filter(|line| line.contains(&format!("/{name}/")));
-        assert_eq!(own.clone().count(), lists.len() + 2, "{}", done.stdout);
-        let last_ms = encoder.all.iter().map(|it| it.due).max().unwrap();
-        faults.extend(own.filter(|line| {
-            let words: Vec<&str> = line.split(' ').collect();
-            words[1] != "ended"
-                || words[2].parse::<f64>().unwrap() * 1_000.0 + 500.0 < last_ms as f64
-        }));
+    Stage::start(
+        cases,
+        &format!("http.player_libraries = '{}'", libraries.display()),
+    )
+}
+
+/// The cues of a playlist that was played to the end of its case.
+fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, String> {
+    let line = printed
+        .lines()
+        .find_map(|line| line.strip_prefix(url))
+        .unwrap();
+    let words: Vec<&str> = line.splitn(4, ' ').collect();
+    let last_ms = case.encoder.all.iter().map(|it| it.due).max().unwrap();
+    // Chromium counts the audio frames that it has played.
+    let missing_ms = if case.name == "audio-pauses" {
+        3_500.0
+    } else {
+        500.0
+    };
+    let is_late_enough = words[2].parse::<f64>().unwrap() * 1_000.0 + missing_ms >= last_ms as f64;
+    (words[1] == "ended" && is_late_enough)
+        .then_some(words[3])
+        .ok_or(format!("{url}{line}"))
+}
+
+/// hls.js ends a stream only if its last segment has both tracks at the same times, and it cannot change the number of
+/// tracks. `docs/timeline.md` states these limits.
+fn is_beyond_hls_js(name: &str, output: &str) -> bool {
+    match name {
+        "audio-ends-for-good" | "video-ends-for-good" => true,
+        "audio-ends" | "video-ends" | "audio-3s-ahead" => output == "live",
+        "runs-of-2s" => output != "recorded",
+        _ => false,
     }
+}
+
+#[test]
+fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() {
+    let cases = cases::all();
+    let stage = stage(&cases);
+    assert_eq!(matrix::for_all(&stage, &cases, matrix::follow), [""; 0]);
+    let lists = cases.iter().flat_map(|case| {
+        let (name, live) = (case.name, folder(&stage, case).join("live"));
+        matrix::until_complete(stage.edge, &format!("live/{name}"));
+        let lists = [
+            (
+                "live",
+                format!("/{name}/all.m3u8"),
+                Some(live.display().to_string()),
+            ),
+            (
+                "recorded",
+                format!("/recordings/live/{name}/index.m3u8"),
+                None,
+            ),
+            ("vod", format!("/recordings/vod/{name}/index.m3u8"), None),
+        ];
+        let lists = lists
+            .into_iter()
+            .filter(|(output, ..)| !is_beyond_hls_js(name, output));
+        lists
+            .map(move |(_, url, folder)| (case, (url, 8, folder)))
+            .collect::<Vec<_>>()
+    });
+    let (cases, lists): (Vec<&Case>, Vec<List>) = lists.unzip();
+    let done = browser(stage.edge, &lists)
+        .wait(PLAYER * 4)
+        .well("the browser");
+    let results = cases
+        .iter()
+        .zip(&lists)
+        .map(|(case, (url, ..))| played(&done.stdout, url, case));
+    let faults: Vec<String> = results.filter_map(Result::err).collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-#[test]
-fn hls_js_plays_the_first_quarter_of_the_cases() {
-    play(0);
-}
-
-#[test]
-fn hls_js_plays_the_second_quarter_of_the_cases() {
-    play(1);
-}
-
-#[test]
-fn hls_js_plays_the_third_quarter_of_the_cases() {
-    play(2);
-}
-
-#[test]
-fn hls_js_plays_the_last_quarter_of_the_cases() {
-    play(3);
-}
-
-/// Prints the cues of a live stream and of its recording.
-const CUES: &str = r#"
-for (const url of ["/live/cues/index.m3u8", "/recordings/live/cues/index.m3u8"]) {
-    const page = await browser.newPage();
-    await page.goto(`http://${edge}/selvage/hls.js`);
-    await page.addScriptTag({ url: "/selvage/hls.js" });
-    console.log("ready");
-    console.log(await page.evaluate((url) => new Promise((resolve) => {
-        const [video, hls] = [document.body.appendChild(document.createElement("video")), new Hls({ startPosition: 0 })];
-        hls.on(Hls.Events.BUFFERED_TO_END, () => {
-            const cues = [...video.textTracks].flatMap((track) => [...track.cues ?? []]);
-            resolve(cues.map((it) => `${it.startTime.toFixed(1)} ${it.value.info} ${it.value.data}`).join("|"));
-        });
-        hls.loadSource(url);
-        hls.attachMedia(video);
-    }), url));
-}
-"#;
-
-#[test]
-fn hls_js_gets_cue_points_and_texts_at_their_times() {
-    let mut encoder = regular(6_000);
+/// A stream with a jump, a cue point and a text.
+fn with_cues(name: &'static str, mut encoder: super::encoder::Encoder) -> Case {
     for (time, name, text) in [
         (1_500, "onCuePoint", "goal"),
         (4_200, "onTextData", "Zoë \"says\""),
@@ -145,13 +147,29 @@ fn hls_js_gets_cue_points_and_texts_at_their_times() {
         let at = encoder.all.partition_point(|it| it.sent < time);
         encoder.all.insert(at, Sent::new(DATA, time, body.into()));
     }
-    let (name, encoder) = ("cues", encoder.jump(3_000, 90_000));
-    let libraries = Libraries::Installed.setting();
-    let stage = Stage::start(&[], &format!("http.player_libraries = {libraries:?}"));
-    let mut browser = browse(&format!("const edge = '{}';{CUES}", stage.edge));
-    until_said(&mut browser, "ready");
-    in_real_time(&stage, &Case { name, encoder });
-    let done = browser.wait(PLAYER).well("the browser");
-    let cues = r#"1.5 onCuePoint {"text":"goal"}|4.2 onTextData {"text":"Zoë \"says\""}"#;
-    assert_eq!(done.stdout, format!("ready\n{cues}\n").repeat(2));
+    let encoder = encoder.jump(3_000, 90_000);
+    Case { name, encoder }
+}
+
+#[test]
+fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times() {
+    let cases = [
+        with_cues("aac", regular(8_000)),
+        with_cues("mp3", cases::file("mp3-audio")),
+    ];
+    let stage = stage(&[]);
+    for case in &cases {
+        let live = format!("/live/{}/index.m3u8", case.name);
+        let mut browser_of_live = browser(stage.edge, &[(live.clone(), 1, None)]);
+        until_said(&mut browser_of_live, "ready");
+        publish(stage.edge, case, cases::in_real_time());
+        matrix::until_complete(stage.edge, &format!("live/{}", case.name));
+        let recorded = format!("/recordings{live}");
+        let browser_of_recording = browser(stage.edge, &[(recorded.clone(), 8, None)]);
+        for (url, browser) in [(live, browser_of_live), (recorded, browser_of_recording)] {
+            let done = browser.wait(PLAYER).well("the browser");
+            let cues = r#"1.5 onCuePoint {"text":"goal"}|4.2 onTextData {"text":"Zoë \"says\""}"#;
+            assert_eq!(played(&done.stdout, &url, case), Ok(cues), "{url}");
+        }
+    }
 }

@@ -16,7 +16,7 @@ const FRAME_MS: f64 = 100.0;
 #[derive(Debug)]
 pub(super) struct Probed {
     pub(super) tracks: [Track; 2],
-    duration_ms: f64,
+    pub(super) duration_ms: f64,
     complaints: String,
 }
 

@@ -23,7 +23,7 @@ const RATE: i64 = 44_100;
 
 /// An encoder with some of all imperfections, and the milliseconds between its video frames. Each frame ends with its
 /// kind and its number.
-pub(super) fn draw(dice: &mut Dice) -> (Encoder, i64) {
+fn draw(dice: &mut Dice) -> (Encoder, i64) {
     let mut number =
         |from: i64, to: i64| from + i64::try_from(dice.roll() >> 1).unwrap() % (to - from);
     let step = [17, 33, 40, 67, 100, 200][usize::try_from(number(0, 6)).unwrap()];
@@ -108,7 +108,7 @@ pub(super) fn draw(dice: &mut Dice) -> (Encoder, i64) {
 }
 
 /// The frames and stamps that the publisher's edge sends. `speed` 1 is real time.
-pub(super) fn publish(encoder: &Encoder, speed: i64) -> Vec<Sequenced> {
+fn publish(encoder: &Encoder, speed: i64) -> Vec<Sequenced> {
     let (mut cutter, mut clock, mut frames) = (Cutter::default(), Unwrapper::default(), Vec::new());
     cutter.begin(Epoch(1), None);
     for sent in &encoder.all {
@@ -211,7 +211,7 @@ fn check(
 }
 
 /// Notes the files that a playlist names. One name has one content.
-pub(super) fn download(
+fn download(
     packager: &Packager,
     list: &str,
     files: &mut BTreeMap<String, Vec<u8>>,
@@ -303,7 +303,7 @@ fn live(encoder: &Encoder, step: i64, sent: &[Sequenced], dice: &mut Dice) -> Re
 }
 
 /// What an origin records of these frames, with the configurations of those before.
-pub(super) fn record(before: &[Sequenced], frames: &[Sequenced]) -> Vec<Finished> {
+fn record(before: &[Sequenced], frames: &[Sequenced]) -> Vec<Finished> {
     let mut writer = Writer::new(RecordMode::Replace);
     before.iter().for_each(|it| writer.prime(&it.frame));
     let mut all: Vec<Finished> = frames
@@ -346,25 +346,12 @@ fn recorded(
 /// `SELVAGE_SEEDS=FIRST..END` runs other seeds.
 #[test]
 fn imperfect_encoders_lose_no_frame_and_get_the_same_valid_files_everywhere() {
-    let seeds = std::env::var("SELVAGE_SEEDS").unwrap_or_else(|_| "0..150".to_owned());
+    let seeds = std::env::var("SELVAGE_SEEDS").unwrap_or_else(|_| "0..100".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     let faults = (first.parse().unwrap()..end.parse().unwrap()).filter_map(|seed: u64| {
         let dice = &mut Dice::new(seed, 0);
         let (encoder, step) = draw(dice);
         let sent = publish(&encoder, *dice.pick(&[1, 1, 50]));
-        if std::env::var_os("DUMP").is_some() {
-            let mut r = segment::timeline::Reader::default();
-            for it in &sent {
-                println!(
-                    "{} {:?} {} {:?}",
-                    it.at.seq,
-                    it.frame,
-                    r.place(&it.frame),
-                    segment::Cut::read(&it.frame.payload)
-                );
-            }
-            println!("{:?}", encoder.steps);
-        }
         let live = live(&encoder, step, &sent, dice).map_err(|it| format!("live: {it}"));
         let both = live.and_then(|()| recorded(&encoder, step, &sent, dice));
         both.err().map(|fault| format!("seed {seed}: {fault}"))

@@ -60,7 +60,12 @@ fn compare(edges: [SocketAddr; 2], at: usize, case: &Case) -> [Vec<Vec<u8>>; 2] 
     let folder = format!("/live/{}", case.name);
     let mut live = Vec::new();
     let last = case.encoder.all.last().unwrap();
+    let mut wait = cases::in_real_time();
     publish(edges[at], case, |sent| {
+        if at == 0 {
+            // The earlier release begins at most one segment a second.
+            wait(sent);
+        }
         if std::ptr::eq(sent, last) {
             let segments = if case.name.starts_with("regular") {
                 4

@@ -20,6 +20,7 @@ fn a_subscriber_that_makes_segments_gets_all_frames_of_a_minute_that_comes_at_on
         let (mut stream, publisher, watcher) = (stream(), at(1, 1), at(2, 1));
         let request = SubscribeRequest {
             past_ms,
+            join: Cursor::from_tail(),
             ..request(None, PLENTY)
         };
         stream.subscribe(watcher.into(), &request, Arc::new(Rings::default()));

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use media::{Backlog, Credit, Cursor, Marks, Read};
-use model::{Class, Epoch, Frame, MediaTime, Position};
+use model::{Class, Epoch, Frame, MediaTime, Position, Slot};
 
 use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
@@ -307,7 +307,9 @@ impl<U: Uplink> Feed<U> {
     /// Whether a new epoch waits, and may begin with this frame.
     pub(super) fn is_boundary(&self, frame: &Frame) -> bool {
         self.successor.as_ref().is_some_and(|successor| {
-            frame.is_boundary() || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
+            // Viewers join a new epoch at a key frame.
+            frame.class == Class::Cut && frame.slot == Slot::MAJOR_CUT
+                || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
         })
     }
 

@@ -211,3 +211,34 @@ fn only_a_changed_configuration_is_a_discontinuity() {
     publish.send(AUDIO, 2_600, NOW + 2_600);
     assert_eq!((publish.cuts.len(), publish.last().discontinuity), (3, 1));
 }
+
+#[test]
+fn a_step_back_near_the_threshold_moves_both_tracks_or_none() {
+    for back in (200..500).step_by(10) {
+        let mut publish = Publish::regular(4_500);
+        let mut apart = 0;
+        for time in (4_500..6_000).step_by(20) {
+            let now = NOW + time;
+            let video = (time % 100 == 0).then(|| publish.send(DELTA, time - back, now));
+            let audio = publish.send(AUDIO, time - back, now);
+            apart = video.map_or(apart, |video| video.abs_diff(audio));
+        }
+        assert_eq!(apart, 0, "{back}");
+    }
+}
+
+#[test]
+fn a_track_that_returns_does_not_end_the_other_one() {
+    let mut publish = Publish::regular(4_000);
+    for time in (4_000..30_000).step_by(100) {
+        publish.send(
+            if time % 2_000 == 0 { KEY } else { DELTA },
+            time,
+            NOW + time,
+        );
+        if time > 25_000 {
+            publish.send(AUDIO, time, NOW + time);
+        }
+    }
+    assert_eq!(publish.last().discontinuity, 2, "audio ends and returns");
+}

@@ -4,7 +4,7 @@ use media::{Configs, Limits};
 use model::{Class, Frame, Kind};
 
 use crate::limits::{ANNOUNCED_WAIT_MS, UNANNOUNCED_WAIT_MS};
-use crate::timeline::{Both, Medium, is_media};
+use crate::mapping::{Both, Medium, is_media};
 use crate::track::{self, Track};
 
 /// The main video track and the main audio track of a publish: those with the lowest IDs.
@@ -94,6 +94,11 @@ impl Tracks {
     /// The tracks of an init segment.
     pub(super) fn listed(&self) -> Both<bool> {
         Both(self.main.0.each_ref().map(Main::is_listed))
+    }
+
+    pub(super) fn has_mp3(&self) -> bool {
+        let audio = &self.main[Medium::Audio];
+        audio.description.as_ref().is_some_and(Track::is_mp3)
     }
 
     pub(super) fn is_running(&self, medium: Medium) -> bool {

@@ -6,7 +6,7 @@
 use model::{Frame, Kind, Slot};
 
 use crate::limits::{LEAP_MS, PART_MAX_MS, PART_MS};
-use crate::timeline::{Both, Medium};
+use crate::mapping::{Both, Medium};
 use crate::track::Track;
 
 #[derive(Debug)]

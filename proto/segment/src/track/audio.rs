@@ -143,7 +143,7 @@ fn mp3(frame: &[u8]) -> Option<Track> {
     let entry = mp4a(audible(format.channels, format.rate), object_type, None);
     let mut track = track(entry, format.rate, FrameLength::Mp3(format.samples))?;
     // The name that Apple and hls.js know.
-    "mp4a.40.34".clone_into(&mut track.codec);
+    MP3_CODEC.clone_into(&mut track.codec);
     Some(track)
 }
 
@@ -156,6 +156,8 @@ fn dolby(frame: &[u8]) -> Option<Track> {
 }
 
 const OPUS_RATE: u32 = 48_000;
+
+pub(super) const MP3_CODEC: &str = "mp4a.40.34";
 
 pub(super) const OPUS_HEAD: &[u8] = b"OpusHead";
 

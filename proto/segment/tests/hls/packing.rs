@@ -206,7 +206,7 @@ fn the_last_segment_is_finished_when_the_next_publish_begins() {
     packager.end();
     let away = packager.playlist(Latency::Low, "").unwrap();
     let last = sent.len() - 1;
-    let part = format!("URI=\"1-1766000005.0-{last}.m4s\",INDEPENDENT=YES\n");
+    let part = format!("\n1-1766000005-{last}.m4s\n");
     assert!(
         away.contains(&part) && away.ends_with("#EXT-X-ENDLIST\n"),
         "{away}"
@@ -231,7 +231,7 @@ fn numbers_and_old_segments_survive_the_next_publish() {
     let names: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let numbers: Vec<u64> = names
         .iter()
-        .map(|name| name.split(['-', '.', 'r']).nth(1).unwrap().parse().unwrap())
+        .map(|name| name.split(['-', '.']).nth(1).unwrap().parse().unwrap())
         .collect();
     assert!(
         numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]),

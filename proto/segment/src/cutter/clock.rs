@@ -2,10 +2,10 @@
 
 use model::MediaTime;
 
-use super::{Both, Mapping, Medium};
 use crate::limits::{
     APART_MS, GAP_MS, JITTER_MS, LEAP_MS, PAUSE_MS, SPARSE_GAP_MS, WITNESSED_GAP_MS,
 };
+use crate::mapping::{Both, Mapping, Medium};
 
 /// Decides the times of the frames of one video track and one audio track.
 ///
@@ -83,14 +83,14 @@ impl Clock {
         let (time, due) = (time.0.cast_signed(), due.cast_signed());
         let before = self.mapping.offsets[medium];
         let shared = self.mapping.offsets[medium.other()];
-        let distance = |offset: i64| (time + offset).abs_diff(due);
-        // The other track may have jumped while this one lags, and has yet to get there.
-        let is_steady = own.is_some_and(|own| {
-            let step = time + before - own.stamped.cast_signed();
-            (-JITTER_MS.cast_signed()..=PAUSE_MS.cast_signed()).contains(&step)
+        // A track that goes on without a pause has missed nothing: the other one is only sent ahead.
+        let steady =
+            own.filter(|own| (time + before).abs_diff(own.stamped.cast_signed()) <= PAUSE_MS);
+        let due = steady.map_or(due, |own| {
+            (own.last + own.step().unwrap_or(STEP_MS)).cast_signed()
         });
+        let distance = |offset: i64| (time + offset).abs_diff(due);
         let is_shared = other.is_some()
-            && !is_steady
             && distance(shared) < distance(before)
             && (own.is_none() || distance(shared) < APART_MS);
         let offset = if is_shared { shared } else { before };
@@ -117,7 +117,11 @@ impl Clock {
         let before = self.tracks[medium];
         let step = before.map(|before| last - before.last);
         if let Some(other) = &mut self.tracks[medium.other()] {
-            other.missed += step.unwrap_or_default();
+            // The other track was there during a pause of this one.
+            let covered = before.map(|it| it.missed).filter(|it| *it >= PAUSE_MS);
+            other.missed += step
+                .unwrap_or_default()
+                .saturating_sub(covered.unwrap_or_default());
         }
         let pace = now_ms.map(|now| {
             let lead = last.cast_signed() - now.cast_signed();
