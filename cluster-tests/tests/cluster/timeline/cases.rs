@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{Cadence, Cluster};
+use selvage_cluster_tests::lab::{Cadence, Cluster, http};
 use tempfile::TempDir;
 
 use super::encoder::{Encoder, Sent};
@@ -154,6 +154,17 @@ pub(super) fn in_real_time() -> impl FnMut(&Sent) {
     move |sent| {
         while began.elapsed().as_millis() < sent.sent.try_into().unwrap_or_default() {
             cadence.tick();
+        }
+    }
+}
+
+/// Makes edges receive a stream for HLS from its beginning: they subscribe at the first request. Call it before each message.
+pub(super) fn subscriber<'a>(edges: &'a [SocketAddr], case: &'a Case) -> impl FnMut(&Sent) + 'a {
+    let mut after = case.encoder.all.iter().skip_while(|it| !it.is_frame());
+    let due = after.nth(2).unwrap();
+    move |sent| {
+        for edge in edges.iter().filter(|_| std::ptr::eq(sent, due)) {
+            http::get(*edge, &format!("/live/{}/init-0.mp4", case.name)).unwrap();
         }
     }
 }

@@ -103,12 +103,10 @@ fn live(edge: SocketAddr, case: &Case, folder: &Path) -> Vec<String> {
         }
         Some(lists.iter().all(|list| list.ends_with("#EXT-X-ENDLIST\n")))
     };
-    let (mut reached, last) = (0, case.encoder.all.last().unwrap());
+    let (mut reached, edges) = (0, [edge]);
+    let mut subscribe = cases::subscriber(&edges, case);
     publish(edge, case, |sent| {
-        if std::ptr::eq(sent, last) && download.segments.is_empty() {
-            // An edge subscribes at the first request, and has no playlist of a stream that has ended before.
-            let _known = http::get(edge, &format!("/live/{}/init-0.mp4", case.name));
-        }
+        subscribe(sent);
         // No segment may leave the playlist unseen. The first playlist waits for announced tracks.
         until_some("the playlist follows the publisher", PLAYER, || {
             let lag_ms = if download.segments.is_empty() {

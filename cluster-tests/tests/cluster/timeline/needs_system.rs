@@ -21,11 +21,13 @@ const play = async (url, rate, folder) => {
     page.once("request", () => console.log("ready"));
     console.log(url, await page.evaluate(([url, rate]) => new Promise((resolve) => {
         const [video, hls] = [document.body.appendChild(document.createElement("video")), new Hls({ startPosition: 0 })];
-        const end = (how) => {
-            const cues = [...video.textTracks].flatMap((track) => [...track.cues ?? []]);
-            const texts = cues.map((it) => `${it.startTime.toFixed(1)} ${it.value.info} ${it.value.data}`);
-            resolve(`${how} ${video.currentTime.toFixed(2)} ${texts.join("|")}`);
-        };
+        const cues = new Set();
+        hls.on(Hls.Events.FRAG_PARSING_METADATA, (_, { samples }) => {
+            for (const { pts, data } of samples) {
+                cues.add(`${Math.round(pts)} ${new TextDecoder().decode(data.subarray(21)).replace("\0", " ")}`);
+            }
+        });
+        const end = (how) => resolve(`${how} ${video.currentTime.toFixed(2)} ${[...cues].join("|")}`);
         hls.on(Hls.Events.ERROR, (_, it) => it.fatal && end(it.details));
         hls.on(Hls.Events.MEDIA_ENDED, () => end("ended"));
         video.oncanplay = () => video.play();
@@ -85,12 +87,14 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
         .ok_or(format!("{url}{line}"))
 }
 
-/// hls.js ends a stream only if its last segment has both tracks at the same times, and it cannot change the number of
+/// hls.js needs a first and a last segment that have both tracks at the same times, and it cannot change the number of
 /// tracks. `docs/timeline.md` states these limits.
 fn is_beyond_hls_js(name: &str, output: &str) -> bool {
     match name {
         "audio-ends-for-good" | "video-ends-for-good" => true,
-        "audio-ends" | "video-ends" | "audio-3s-ahead" => output == "live",
+        "audio-ends" | "video-ends" | "audio-3s-ahead" | "video-stamped-3s-ahead" => {
+            output == "live"
+        }
         "runs-of-2s" => output != "recorded",
         _ => false,
     }
@@ -139,8 +143,8 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
 /// A stream with a jump, a cue point and a text.
 fn with_cues(name: &'static str, mut encoder: super::encoder::Encoder) -> Case {
     for (time, name, text) in [
-        (1_500, "onCuePoint", "goal"),
-        (4_200, "onTextData", "Zoë \"says\""),
+        (1_000, "onCuePoint", "goal"),
+        (4_000, "onTextData", "Zoë \"says\""),
     ] {
         let fields = amf::Value::object([("text", text.into())]);
         let body = amf::amf0::write_all(&[name.into(), fields]).unwrap();
@@ -163,13 +167,21 @@ fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times(
         let mut browser_of_live = browser(stage.edge, &[(live.clone(), 1, None)]);
         until_said(&mut browser_of_live, "ready");
         publish(stage.edge, case, cases::in_real_time());
+        let usual = live.replace("index", "live");
+        let browser_of_segments = browser(stage.edge, &[(usual.clone(), 8, None)]);
         matrix::until_complete(stage.edge, &format!("live/{}", case.name));
         let recorded = format!("/recordings{live}");
         let browser_of_recording = browser(stage.edge, &[(recorded.clone(), 8, None)]);
-        for (url, browser) in [(live, browser_of_live), (recorded, browser_of_recording)] {
+        for (url, browser) in [
+            (usual, browser_of_segments),
+            (recorded, browser_of_recording),
+        ] {
             let done = browser.wait(PLAYER).well("the browser");
-            let cues = r#"1.5 onCuePoint {"text":"goal"}|4.2 onTextData {"text":"Zoë \"says\""}"#;
+            let cues = r#"1 onCuePoint {"text":"goal"}|4 onTextData {"text":"Zoë \"says\""}"#;
             assert_eq!(played(&done.stdout, &url, case), Ok(cues), "{url}");
         }
+        // It began near the newest part, so it may have missed cues.
+        let done = browser_of_live.wait(PLAYER).well("the browser");
+        assert_eq!(played(&done.stdout, &live, case).err(), None);
     }
 }

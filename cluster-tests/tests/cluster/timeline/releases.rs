@@ -61,16 +61,18 @@ fn compare(edges: [SocketAddr; 2], at: usize, case: &Case) -> [Vec<Vec<u8>>; 2] 
     let mut live = Vec::new();
     let last = case.encoder.all.last().unwrap();
     let mut wait = cases::in_real_time();
+    let mut subscribe = cases::subscriber(&edges, case);
     publish(edges[at], case, |sent| {
+        subscribe(sent);
         if at == 0 {
             // The earlier release begins at most one segment a second.
             wait(sent);
         }
         if std::ptr::eq(sent, last) {
-            let segments = if case.name.starts_with("regular") {
-                4
-            } else {
-                1
+            let segments = match case.name {
+                "regular" => 4,
+                "regular-at-old-edge" => 3,
+                _ => 1,
             };
             let lists = edges.map(|edge| playlist(edge, &format!("{folder}/low.m3u8"), segments));
             live = common(edges, &folder, &lists);
