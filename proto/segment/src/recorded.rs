@@ -59,7 +59,8 @@ fn pack<'a>(
             .iter()
             .any(|it| it.kind == kind && is_carried(it.codec))
     };
-    let frames_at = frames.iter().filter(|it| it.class != Class::Cut).zip(1..);
+    // Parts have these numbers. Release e8653ef3 takes the stamp of a jump for data, and counts it.
+    let frames_at = frames.iter().filter(|it| !it.is_boundary()).zip(1..);
     for (frame, seq) in frames_at {
         configs.note(frame, &Limits::DEFAULT);
         let configs = configs.frames();
