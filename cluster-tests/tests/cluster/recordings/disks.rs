@@ -119,7 +119,9 @@ impl Studio {
         // It has room for three minutes.
         let disk = Disk::image(200 + ((180 * count as u64 * BITS / 8) >> 20));
         let config = disk.path().join("origin.toml");
-        std::fs::write(&config, "[record]\nkeep_free = '64MiB'\n").unwrap();
+        // Backlogs keep what the disk has not taken, up to their size.
+        let settings = "record.keep_free = '64MiB'\nlimits.backlog_bytes = '2MiB'\n";
+        std::fs::write(&config, settings).unwrap();
         let data = disk.path().join("data");
         let any = ports::any();
         let mut command = selvage();

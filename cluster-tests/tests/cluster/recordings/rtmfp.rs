@@ -47,35 +47,36 @@ async fn a_player_over_rtmfp_changes_from_a_recording_to_live_without_a_missing_
     });
     let addr = cluster.edges[0].process.listening("edge-0", "rtmfp");
     let target: Target = format!("rtmfp://{addr}/live/a").parse().unwrap();
-    let connection = Connection::open(&target, &Options::player()).await.unwrap();
-    assert_eq!(connection.scheme(), Scheme::Rtmfp);
-    // Behind the end: the newest key frame.
+    // After the end: the newest key frame. If that is only a moment old, the player does not begin in the recording.
     let request = PlayRequest {
         start: PlayStart::Recorded(1_000.0),
         ..PlayRequest::default()
     };
-    let mut player = connection.play("a", request).await.unwrap();
     let began = Instant::now();
-    let mut last: Option<u32> = None;
-    let (mut close, mut farthest) = (0, Duration::ZERO);
+    let (mut player, mut last) = loop {
+        let connection = Connection::open(&target, &Options::player()).await.unwrap();
+        assert_eq!(connection.scheme(), Scheme::Rtmfp);
+        let mut player = connection.play("a", request.clone()).await.unwrap();
+        let first = picture(&mut player).await;
+        if live.behind(&first, Instant::now()) > Duration::from_millis(300) {
+            break (player, first.time);
+        }
+        assert!(began.elapsed() < PLAYER, "it was never recorded");
+    };
+    let mut close = 0;
     // Four seconds in a row of less than 300 ms behind live: recordings are read twice a second.
     while close < 100 {
         let picture = picture(&mut player).await;
-        let step = last.map(|last| picture.time.wrapping_sub(last));
+        let step = picture.time.wrapping_sub(last);
         // The last picture of the file, which is repeated, lasts a little longer.
-        let is_next = step.is_none_or(|step| (39..50).contains(&step));
+        let is_next = (39..50).contains(&step);
         assert!(is_next, "{last:?} {}", picture.time);
-        last = Some(picture.time);
+        last = picture.time;
         let behind = live.behind(&picture, Instant::now());
-        farthest = farthest.max(behind);
         close = match behind < Duration::from_millis(300) {
             true => close + 1,
             false => 0,
         };
         assert!(began.elapsed() < PLAYER, "{behind:?} behind live");
     }
-    assert!(
-        farthest > Duration::from_millis(300),
-        "it was never recorded"
-    );
 }

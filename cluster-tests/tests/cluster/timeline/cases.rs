@@ -17,7 +17,7 @@ pub(super) struct Case {
     pub(super) encoder: Encoder,
 }
 
-const FILES: [&str; 12] = [
+pub(super) const FILES: [&str; 12] = [
     "annex-b",
     "audio-300ms-ahead",
     "audio-only",
@@ -99,7 +99,7 @@ pub(super) fn all() -> Vec<Case> {
         ("voice-message", only(VIDEO).without(AUDIO, 2_500..END)),
     ];
     let files = FILES.map(|name| (name, file(name)));
-    let wanted = std::env::var("SELVAGE_CASES").ok();
+    let wanted = std::env::var("SELVAGE_CASES").ok().filter(|it| it != "all");
     let is_wanted = |name| {
         wanted
             .as_ref()
