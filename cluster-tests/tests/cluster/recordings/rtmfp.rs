@@ -56,7 +56,7 @@ async fn a_player_over_rtmfp_changes_from_a_recording_to_live_without_a_missing_
     let (mut player, mut last) = loop {
         let connection = Connection::open(&target, &Options::player()).await.unwrap();
         assert_eq!(connection.scheme(), Scheme::Rtmfp);
-        let mut player = connection.play("a", request.clone()).await.unwrap();
+        let mut player = connection.play("a", request).await.unwrap();
         let first = picture(&mut player).await;
         if live.behind(&first, Instant::now()) > Duration::from_millis(300) {
             break (player, first.time);
