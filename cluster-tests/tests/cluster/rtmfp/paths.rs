@@ -308,7 +308,8 @@ mod timed {
 
     #[test]
     fn most_frames_are_decodable_on_long_paths() {
-        for (shown, percent) in shown_on_long_paths(125).into_iter().zip([90, 85, 70]) {
+        // A loss during slow start costs up to three groups of frames. The shares apply to 20 s.
+        for (shown, percent) in shown_on_long_paths(500).into_iter().zip([90, 85, 70]) {
             assert!(
                 shown.decodable * 100 >= shown.published * percent,
                 "{shown:?}"
