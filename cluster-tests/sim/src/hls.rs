@@ -39,8 +39,8 @@ use crate::dice::Dice;
 /// One step of the simulation, and the time between two video frames.
 const TICK: Duration = Duration::from_millis(100);
 
-/// After the last fault, playlists have only new segments within this time.
-const RECOVERY: Duration = Duration::from_secs(26);
+/// After the last fault, all edges receive the stream again within this time.
+const RECOVERY: Duration = Duration::from_secs(14);
 
 /// A link that carries nothing in one direction for this time is closed.
 const LINK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -122,11 +122,19 @@ impl World {
             self.step()?;
         }
         self.heal();
-        let end = self.now + RECOVERY;
-        while self.now < end {
+        let healed = self.now;
+        while self.now < healed + RECOVERY + self.window() {
             self.step()?;
         }
         self.check_recovery()
+    }
+
+    /// The time that a playlist spans. It grows with the target duration.
+    fn window(&self) -> Duration {
+        let last = self.ingests.values().next_back().and_then(|it| it.last_cut);
+        Duration::from_millis(segment::window_ms(
+            last.map_or(0, |(cut, _)| cut.longest_ms),
+        ))
     }
 
     fn step(&mut self) -> Outcome {

@@ -2,7 +2,7 @@
 
 use model::{Frame, MediaTime, Slot};
 
-use crate::limits::FIRST_TARGET_MS;
+use crate::limits::{FIRST_TARGET_MS, SEGMENTS_MIN, WINDOW_MS};
 use crate::mapping::{Both, Mapping, Medium};
 use crate::stamp::{self, Numbers};
 use crate::track;
@@ -221,6 +221,12 @@ impl Layout {
 /// Players are told the length of the longest segment in seconds.
 pub(crate) const fn target(longest_ms: u64) -> u64 {
     (longest_ms + 500) / 1_000
+}
+
+/// Milliseconds of finished segments in a playlist, at least.
+#[must_use]
+pub fn window_ms(longest_ms: u64) -> u64 {
+    WINDOW_MS.max(SEGMENTS_MIN as u64 * 1_000 * target(longest_ms))
 }
 
 #[cfg(test)]

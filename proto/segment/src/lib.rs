@@ -41,7 +41,7 @@ mod track;
 mod tracks;
 mod transport;
 
-pub use cut::{Cut, Layout};
+pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
 pub use packager::{File, Packager, Problem};
 pub use picture::picture;

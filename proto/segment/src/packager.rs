@@ -8,8 +8,8 @@ use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
 use model::{Class, FourCc, Frame, MediaTime, Position};
 
-use crate::cut::{Cut, target};
-use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN, WINDOW_MS};
+use crate::cut::{Cut, window_ms};
+use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN};
 use crate::name::Name;
 use crate::segment::{Beginning, End, Open, Purpose, Segment};
 use crate::timeline::Reader;
@@ -421,9 +421,4 @@ impl Packager {
             self.segments.pop_front();
         }
     }
-}
-
-/// Milliseconds of finished segments in a playlist, at least.
-fn window_ms(longest_ms: u64) -> u64 {
-    WINDOW_MS.max(SEGMENTS_MIN as u64 * 1_000 * target(longest_ms))
 }
