@@ -99,7 +99,7 @@ pub(crate) fn header(number: u32, runs: &[Run]) -> Option<Vec<u8>> {
 }
 
 fn moof(number: u32, runs: &[Run], offsets: &[i32]) -> MoofBox {
-    let traf = |(run, offset): (&Run, &i32)| {
+    let of_run = |(run, offset): (&Run, &i32)| {
         let has_composition = run.frames.iter().any(|frame| frame.composition != 0);
         let samples = run.frames.iter().map(|frame| TrunSample {
             duration: Some(frame.duration),
@@ -107,34 +107,41 @@ fn moof(number: u32, runs: &[Run], offsets: &[i32]) -> MoofBox {
             flags: Some(if frame.is_key { KEY } else { DELTA }),
             composition_time_offset: has_composition.then(|| frame.composition.into()),
         });
-        TrafBox {
-            tfhd_box: TfhdBox {
-                track_id: run.track,
-                base_data_offset: None,
-                sample_description_index: None,
-                default_sample_duration: None,
-                default_sample_size: None,
-                default_sample_flags: None,
-                duration_is_empty: false,
-                default_base_is_moof: true,
-            },
-            tfdt_box: Some(TfdtBox {
-                version: 1,
-                base_media_decode_time: run.time,
-            }),
-            trun_boxes: vec![TrunBox {
-                data_offset: Some(*offset),
-                first_sample_flags: None,
-                samples: samples.collect(),
-            }],
-            unknown_boxes: Vec::new(),
-        }
+        let mut traf = traf(run.track, None, run.time);
+        traf.trun_boxes.push(TrunBox {
+            data_offset: Some(*offset),
+            first_sample_flags: None,
+            samples: samples.collect(),
+        });
+        traf
     };
     MoofBox {
         mfhd_box: MfhdBox {
             sequence_number: number,
         },
-        traf_boxes: runs.iter().zip(offsets).map(traf).collect(),
+        traf_boxes: runs.iter().zip(offsets).map(of_run).collect(),
+        unknown_boxes: Vec::new(),
+    }
+}
+
+/// A track fragment without runs. Without an `entry` its samples have the track's first sample description.
+pub(crate) const fn traf(track_id: u32, entry: Option<u32>, time: u64) -> TrafBox {
+    TrafBox {
+        tfhd_box: TfhdBox {
+            track_id,
+            base_data_offset: None,
+            sample_description_index: entry,
+            default_sample_duration: None,
+            default_sample_size: None,
+            default_sample_flags: None,
+            duration_is_empty: false,
+            default_base_is_moof: true,
+        },
+        tfdt_box: Some(TfdtBox {
+            version: 1,
+            base_media_decode_time: time,
+        }),
+        trun_boxes: Vec::new(),
         unknown_boxes: Vec::new(),
     }
 }

@@ -1,7 +1,7 @@
 //! MP4 files with one fragment for each excerpt, whose tracks are known from only some of the excerpts.
 
 use bytes::Bytes;
-use shiguredo_mp4::boxes::{MfhdBox, MoofBox, TfdtBox, TfhdBox, TrafBox, TrunBox, TrunSample};
+use shiguredo_mp4::boxes::{MfhdBox, MoofBox, TrafBox, TrunBox, TrunSample};
 use shiguredo_mp4::{Encode as _, SampleFlags};
 
 use super::boxes::{self, Timing};
@@ -9,6 +9,7 @@ use super::clock::{Clock, millis, units};
 use super::router::{Outline, Router};
 use super::sources::{AUDIO, Omitted, Sample, Sources, VIDEO};
 use super::{Excerpt, codecs};
+use crate::fragment::traf;
 
 /// Audio and video alternate after so many milliseconds, so that players read the file in order.
 const CHUNK_MS: i64 = 500;
@@ -199,7 +200,7 @@ impl Fragmented {
             let is_same = |it: &TrafBox| it.tfhd_box.sample_description_index == Some(entry);
             if !trafs.last().is_some_and(is_same) {
                 let id = 1 + u32::from(lane == AUDIO && has_video);
-                trafs.push(traf(id, entry, run[0].begins.unsigned_abs()));
+                trafs.push(traf(id, Some(entry), run[0].begins.unsigned_abs()));
             }
             trafs.last_mut()?.trun_boxes.push(TrunBox {
                 data_offset: Some(i32::try_from(len).ok()?),
@@ -243,26 +244,5 @@ impl Placed {
             flags: (*lane == VIDEO).then_some(flags),
             composition_time_offset: (*lane == VIDEO).then_some(content.composition_ms.into()),
         }
-    }
-}
-
-const fn traf(track_id: u32, entry: u32, base_media_decode_time: u64) -> TrafBox {
-    TrafBox {
-        tfhd_box: TfhdBox {
-            track_id,
-            base_data_offset: None,
-            sample_description_index: Some(entry),
-            default_sample_duration: None,
-            default_sample_size: None,
-            default_sample_flags: None,
-            duration_is_empty: false,
-            default_base_is_moof: true,
-        },
-        tfdt_box: Some(TfdtBox {
-            version: 1,
-            base_media_decode_time,
-        }),
-        trun_boxes: Vec::new(),
-        unknown_boxes: Vec::new(),
     }
 }
