@@ -88,7 +88,8 @@ impl Timeline {
             Kind::Audio => self.audio,
             Kind::Video | Kind::Data => self.video,
         };
-        let at = match self.follow(&track, wire) {
+        let own = self.follow(&track, wire);
+        let at = match own.filter(|own| !self.has_missed_step(&track, wire, *own)) {
             Some(at) => at,
             None => {
                 let at = self.join(&track, wire);
@@ -152,6 +153,13 @@ impl Timeline {
         let at = before + step;
         let on = step <= GAP_MAX.saturating_add(self.quiet) || at <= self.now + APART_MAX;
         (step >= -BACK_MAX && on).then_some(at)
+    }
+
+    /// Whether the clock was set during a pause of the track, so that the track's own times do not show it.
+    fn has_missed_step(&self, track: &Track, wire: u32, own: i64) -> bool {
+        let is_steady = |(_, before): (u32, i64)| (0..=2 * track.step).contains(&(own - before));
+        let is_nearer = |at: i64| (at - self.now).abs() < (own - self.now).abs();
+        !track.last.is_some_and(is_steady) && self.join(track, wire).is_some_and(is_nearer)
     }
 
     /// Changes to the clock that the other track has begun since.
@@ -287,6 +295,16 @@ mod tests {
         let sound: Vec<_> = (1..100_u32).map(|at| (AUDIO, at * 5000)).collect();
         place(&mut line, &sound);
         assert_eq!(place(&mut line, &[(VIDEO, 495_010)]), [495_010]);
+    }
+
+    #[test]
+    fn a_track_that_pauses_while_the_clock_steps_back_stays_in_sync() {
+        let mut line = Timeline::from_zero();
+        place(&mut line, &[(VIDEO, 0), (AUDIO, 0), (VIDEO, 100)]);
+        let before = (100..=4000).step_by(100);
+        let times = before.chain((2100..=4000).step_by(100));
+        place(&mut line, &times.map(|at| (AUDIO, at)).collect::<Vec<_>>());
+        assert_eq!(place(&mut line, &[(VIDEO, 4000)]), [6000]);
     }
 
     #[test]
