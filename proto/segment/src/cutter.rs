@@ -13,7 +13,7 @@ use self::tracks::Tracks;
 use self::wall::Wall;
 use crate::cut::{Cut, Layout, target};
 use crate::limits::{
-    CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS, TARGET_MS,
+    CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, HELD_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS, TARGET_MS,
 };
 use crate::mapping::{Mapping, Medium};
 
@@ -272,11 +272,18 @@ impl Cutter {
             .track(other)
             .is_some_and(|it| it.missed >= PAUSE_MS);
         let is_fit = placed.is_start && !(is_paused && self.tracks.is_running(other));
-        let is_video = placed.medium == Medium::Video && !is_gap;
         let video = self.clock.track(Medium::Video);
+        let shown_until = match (placed.medium, video) {
+            _ if is_gap => time,
+            (Medium::Video, _) => placed.time,
+            (Medium::Audio, Some(video)) if is_paused && !is_discontinuous => {
+                time.max(video.last + HELD_MS)
+            }
+            (Medium::Audio, _) => time,
+        };
         let layout = Layout {
             time: MediaTime(time),
-            shown_until: MediaTime(if is_video { placed.time } else { time }),
+            shown_until: MediaTime(shown_until),
             step_ms: video.and_then(|video| video.step()).unwrap_or_default(),
             early_ms: wall_ms.saturating_sub(placed.now_ms + PAUSE_MS),
             mapping: placed.mapping,

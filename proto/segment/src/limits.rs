@@ -57,6 +57,10 @@ pub const UNANNOUNCED_WAIT_MS: u64 = 3_000;
 /// A track has ended when the other one has gone on alone for this long.
 pub const ENDED_MS: u64 = 15_000;
 
+/// The duration of the last video frame of a segment that ends in a pause of video. Browsers play only where both tracks
+/// have media, and the length of the pause is not known yet. FFmpeg takes a greater error for a jump of the clock.
+pub const HELD_MS: u64 = 10_000;
+
 /// Frames this far apart have a pause between them.
 pub const PAUSE_MS: u64 = 1_000;
 

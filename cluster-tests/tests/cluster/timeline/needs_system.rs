@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::browser::{Libraries, browse, until_said};
-use selvage_cluster_tests::lab::raw::kind::DATA;
+use selvage_cluster_tests::lab::raw::kind::{DATA, VIDEO};
 use selvage_cluster_tests::lab::{PLAYER, Process};
 
 use super::cases::{self, Case, Stage, publish, regular};
 use super::encoder::Sent;
 use super::matrix::{self, folder};
 
-/// `play(url, rate, folder)` plays a playlist with hls.js, and prints how and where that ended, and the cues. With a folder,
-/// the files are taken from there.
+/// `play(url, rate, folder)` plays a playlist with hls.js, and prints how and where that ended, the seconds that were skipped,
+/// and the cues. With a folder, the files are taken from there.
 const SCRIPT: &str = r#"
 const play = async (url, rate, folder) => {
     const page = await browser.newPage();
@@ -27,7 +27,11 @@ const play = async (url, rate, folder) => {
                 cues.add(`${Math.round(pts)} ${new TextDecoder().decode(data.subarray(21)).replace("\0", " ")}`);
             }
         });
-        const end = (how) => resolve(`${how} ${video.currentTime.toFixed(2)} ${[...cues].join("|")}`);
+        let skipped = 0;
+        const end = (how) => {
+            for (let at = 1; at < video.played.length; at++) skipped += video.played.start(at) - video.played.end(at - 1);
+            resolve(`${how} ${video.currentTime.toFixed(2)} ${skipped.toFixed(2)} ${[...cues].join("|")}`);
+        };
         hls.on(Hls.Events.ERROR, (_, it) => it.fatal && end(it.details));
         hls.on(Hls.Events.MEDIA_ENDED, () => end("ended"));
         video.oncanplay = () => video.play();
@@ -73,7 +77,7 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
         .lines()
         .find_map(|line| line.strip_prefix(url))
         .unwrap();
-    let words: Vec<&str> = line.splitn(4, ' ').collect();
+    let words: Vec<&str> = line.splitn(5, ' ').collect();
     let last_ms = case.encoder.all.iter().map(|it| it.due).max().unwrap();
     // Chromium counts the audio frames that it has played.
     let missing_ms = if case.name == "audio-pauses" {
@@ -82,8 +86,9 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
         500.0
     };
     let is_late_enough = words[2].parse::<f64>().unwrap() * 1_000.0 + missing_ms >= last_ms as f64;
-    (words[1] == "ended" && is_late_enough)
-        .then_some(words[3])
+    let is_whole = words[3].parse::<f64>().unwrap() * 1_000.0 <= missing_ms;
+    (words[1] == "ended" && is_late_enough && is_whole)
+        .then_some(words[4])
         .ok_or(format!("{url}{line}"))
 }
 
@@ -92,7 +97,7 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
 fn is_beyond_hls_js(name: &str, output: &str) -> bool {
     match name {
         "audio-ends-for-good" | "video-ends-for-good" | "runs-of-2s" => true,
-        "audio-ends" | "video-ends" | "audio-3s-ahead" | "video-stamped-3s-ahead" => {
+        "audio-ends" | "audio-3s-ahead" | "video-stamped-3s-ahead" => {
             output == "live"
         }
         _ => false,
@@ -104,7 +109,8 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
     let mut cases = cases::all();
     if std::env::var_os("SELVAGE_CASES").is_none() {
         // All of them take minutes.
-        cases.retain(|it| cases::FILES.contains(&it.name) || it.name == "jump-back");
+        let more = ["jump-back", "video-ends"];
+        cases.retain(|it| cases::FILES.contains(&it.name) || more.contains(&it.name));
     }
     let stage = stage(&cases);
     assert_eq!(matrix::for_all(&stage, &cases, matrix::follow), [""; 0]);
@@ -187,4 +193,18 @@ fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times(
         let done = browser_of_live.wait(PLAYER).well("the browser");
         assert_eq!(played(&done.stdout, &live, case).err(), None);
     }
+}
+
+#[test]
+fn hls_js_follows_parts_through_a_pause_of_video() {
+    let case = Case {
+        name: "still",
+        encoder: regular(15_000).without(VIDEO, 5_000..12_000),
+    };
+    let (stage, live) = (stage(&[]), "/live/still/index.m3u8");
+    let mut browser = browser(stage.edge, &[(live.into(), 1, None)]);
+    until_said(&mut browser, "ready");
+    publish(stage.edge, &case, cases::in_real_time());
+    let done = browser.wait(PLAYER).well("the browser");
+    assert_eq!(played(&done.stdout, live, &case).err(), None);
 }

@@ -242,3 +242,13 @@ fn a_track_that_returns_does_not_end_the_other_one() {
     }
     assert_eq!(publish.last().discontinuity, 2, "audio ends and returns");
 }
+
+#[test]
+fn the_last_video_frame_before_a_pause_outlasts_its_segment() {
+    let mut publish = Publish::regular(5_000);
+    for time in (5_000..7_000).step_by(100) {
+        publish.send(AUDIO, time, NOW + time);
+    }
+    let layout = publish.last().layout.unwrap();
+    assert_eq!((layout.time.0, layout.shown_until.0), (6_499, 14_900));
+}
