@@ -23,7 +23,7 @@ use access::{Network, Policy, Verb};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub(crate) use self::admission::{Details, Progress};
+pub(crate) use self::admission::{AtScript, Details, Progress};
 use self::back_end::BackEnd;
 pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use fabric::v1::recorded::State as Recorded;
 use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
 use node::telemetry::frames::wall_micros;
-use node::telemetry::{Kind, Phase, SpanPlace};
 use relay::publisher::{Action, Cause, Input, Notice, Publisher};
 use relay::{Parting, PublicationId, Reason, ToPublisher};
 use segment::{Cut, Cutter};
@@ -30,7 +29,7 @@ pub(crate) use self::uncarried::UncarriedTracks;
 use crate::access::{Grant, Publish};
 use crate::cluster::link::{PublishEvent, Uplink, reason_name};
 use crate::cluster::streams;
-use crate::observe::trace::{self, PublishedFrame, Sampler};
+use crate::observe::trace::{self, Fault, PublishedFrame, Sampler};
 
 /// What all ingests of an edge have in common.
 #[derive(Clone, Debug)]
@@ -57,9 +56,8 @@ pub(crate) struct Ingest {
     grant: Grant<Publish>,
     streams: streams::Handle,
     publisher: Publisher<Uplink>,
-    /// The span of the request, until it is answered.
-    request: Option<Phase>,
-    span: Option<SpanPlace>,
+    /// The request has no answer yet.
+    is_requested: bool,
     /// What origins have said about the recording, and the source does not know yet.
     recorded: VecDeque<Recorded>,
     sampler: Sampler,
@@ -93,17 +91,15 @@ pub(crate) enum Event {
 const KEY_FRAMES_APART_MS: u64 = 5_000;
 
 impl Ingest {
-    /// Claims the stream of a grant. The [`PublishEvent`]s of `id` must be passed to [`Self::handle`]. `request` is the
-    /// span of the source's request.
+    /// Claims the stream of a grant. The [`PublishEvent`]s of `id` must be passed to [`Self::handle`].
     pub(crate) fn open(
         setup: &Setup,
         id: PublicationId,
         grant: Grant<Publish>,
         options: Options,
-        request: Phase,
         now: Instant,
     ) -> Self {
-        let (stream, span) = (grant.stream().clone(), request.place());
+        let (stream, span) = (grant.stream().clone(), grant.trace().place());
         let source = (grant.address(), options.record);
         setup
             .streams
@@ -112,8 +108,7 @@ impl Ingest {
             id,
             streams: setup.streams.clone(),
             publisher: Publisher::new(setup.publisher, now),
-            request: Some(request),
-            span,
+            is_requested: true,
             recorded: VecDeque::new(),
             sampler: Sampler::new(setup.trace.clone(), id.0),
             time: MediaTime::default(),
@@ -186,13 +181,14 @@ impl Ingest {
                 self.streams.tell(self.id, message);
             }
         }
-        match self.request.take() {
-            Some(mut phase) => {
-                phase.set("error.type", "cancelled");
-                phase.fail("the client left before the response");
-            }
-            None => self.end_span(word),
+        if self.is_requested {
+            let why = "the client left before the response";
+            return self.grant.trace().close(Fault::new("cancelled", why));
         }
+        let why =
+            "the publisher's connection has ended, but the publisher has not ended the stream";
+        let is_lost = matches!(how, Parting::Lost);
+        self.end_span(word, is_lost.then(|| Fault::new("publisher_lost", why)));
     }
 
     // ----- from the cluster, the clock and operators
@@ -253,11 +249,12 @@ impl Ingest {
                 Action::Accept => return Some(self.accept()),
                 Action::Refuse(cause) => return Some(self.refuse(cause)),
                 Action::End(cause) => {
-                    self.end_span(match cause {
-                        Cause::Decided(reason) => reason_name(reason),
-                        Cause::NoOrigin => "lost",
-                        Cause::Silent => "silent",
-                    });
+                    let (word, kind) = match cause {
+                        Cause::Decided(reason) => (reason_name(reason), reason_name(reason)),
+                        Cause::NoOrigin => ("lost", Fault::CUT_OFF.kind),
+                        Cause::Silent => ("silent", "publisher_lost"),
+                    };
+                    self.end_span(word, Some(Fault::new(kind, why_ended(cause))));
                     return Some(Event::Ended(cause));
                 }
                 Action::Ping => return Some(Event::Challenged),
@@ -299,7 +296,7 @@ impl Ingest {
 
     /// Whether the request has no answer yet.
     pub(crate) const fn is_requested(&self) -> bool {
-        self.request.is_some()
+        self.is_requested
     }
 
     /// Whether more frames may be pushed.
@@ -323,30 +320,31 @@ impl Ingest {
     }
 
     fn accept(&mut self) -> Event {
-        if let Some(mut phase) = self.request.take() {
-            match self.is_standing_by() {
+        self.is_requested = false;
+        self.grant
+            .trace()
+            .answer(|phase| match self.is_standing_by() {
                 true => phase.set("selvage.standby", true),
                 false => phase.count("selvage.epoch", self.epoch().0),
-            }
-        }
+            });
         Event::Accepted
     }
 
     fn refuse(&mut self, cause: Cause) -> Event {
-        if let Some(mut phase) = self.request.take() {
-            let (kind, why) = match cause {
-                Cause::Decided(reason) => (reason_name(reason), "the publish was refused"),
-                Cause::NoOrigin | Cause::Silent => ("timeout", why_refused(cause)),
-            };
-            phase.set("error.type", kind);
-            phase.fail(why);
-        }
+        self.is_requested = false;
+        self.grant.trace().close(match cause {
+            Cause::Decided(reason) => Fault::new(reason_name(reason), explain(reason)),
+            Cause::NoOrigin if self.streams.is_cut_off() => {
+                Fault::new("timeout", Fault::CUT_OFF.text)
+            }
+            Cause::NoOrigin | Cause::Silent => Fault::new("timeout", why_refused(cause)),
+        });
         Event::Refused(cause)
     }
 
     /// Begins the trace of a frame, if it is sampled.
     fn trace_frame(&mut self, at: Position, bytes: usize, read_micros: u64) {
-        if !self.sampler.sample() {
+        if !self.sampler.sample() || self.grant.trace().is_concealed() {
             return;
         }
         let accepted_micros = wall_micros();
@@ -361,7 +359,7 @@ impl Ingest {
             },
             accepted_micros,
         };
-        if let Some(sample) = self.sampler.begin(&frame, self.span) {
+        if let Some(sample) = self.sampler.begin(&frame, self.grant.trace().place()) {
             self.publisher.trace(at, Arc::new(sample));
         }
     }
@@ -378,16 +376,20 @@ impl Ingest {
         }
     }
 
-    /// The span of the whole publish.
-    fn end_span(&self, word: &'static str) {
+    /// The span of the whole publish. `fault` says why it has ended, unless its source wanted that.
+    fn end_span(&self, word: &'static str, fault: Option<Fault>) {
         let totals = self.publisher.totals();
-        let mut phase = Phase::child("unpublish", Kind::Server, self.span);
-        phase.show("selvage.stream.key", self.stream());
-        phase.count("selvage.epoch", self.epoch().0);
-        phase.count("selvage.frames", totals.frames);
-        phase.count("selvage.bytes", totals.bytes);
-        phase.set("selvage.duration", totals.since.elapsed().as_secs_f64());
-        phase.set("selvage.reason", word);
+        self.grant.trace().event("unpublish", |phase| {
+            phase.count("selvage.epoch", self.epoch().0);
+            phase.count("selvage.frames", totals.frames);
+            phase.count("selvage.bytes", totals.bytes);
+            phase.set("selvage.duration", totals.since.elapsed().as_secs_f64());
+            phase.set("selvage.reason", word);
+            if let Some(fault) = fault {
+                phase.set("error.type", fault.kind);
+                phase.fail(fault.text);
+            }
+        });
     }
 }
 

@@ -78,6 +78,21 @@ pub const TRACED_MESSAGES_MAX: usize = 16;
 /// client nothing, and would push other spans out of the queue.
 pub const UNKNOWN_CALLS_TRACED: u32 = 64;
 
+/// Plays of one address that are traced per second, and as many of its failures. A player retries about once a second.
+pub const TRACED_PER_ADDRESS: u32 = 10;
+
+/// The same for all addresses together. A play has a few spans, and the exporter's queue has room for 16,384.
+pub const TRACED_PER_EDGE: u32 = 200;
+
+/// The time whose spans may come at once, as at the start of a webcast.
+pub const TRACED_BURST: Duration = Duration::from_secs(10);
+
+/// Addresses whose spans are counted at a time: more than the whole budget serves.
+pub const TRACED_ADDRESSES_MAX: usize = 10_000;
+
+/// Bytes of a text in a span that a client or a script has chosen.
+pub const TRACED_TEXT_MAX: usize = 256;
+
 /// Connections whose PROXY header has not arrived. Load balancers send it at once, so this many
 /// wait only if a peer sends none. Each costs a socket and a header buffer.
 pub const PROXY_HEADERS_MAX: usize = 1024;

@@ -33,6 +33,7 @@ mod export;
 pub mod frames;
 mod phase;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use opentelemetry::trace::TracerProvider as _;
@@ -57,6 +58,9 @@ pub const UNTRACED: &str = "selvage::untraced";
 
 /// Timeout for exporting the last spans when the process ends.
 const FLUSH: Duration = Duration::from_secs(3);
+
+/// See [`has_client_addresses`].
+static CLIENT_ADDRESSES: AtomicBool = AtomicBool::new(false);
 
 /// The table `log` of a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +120,8 @@ pub struct Trace {
     /// An edge traces one in this many key frames of each published stream, up to the viewers,
     /// regardless of `sample`. 0 traces only frames that an operator requests. Origins ignore it.
     pub frames: u32,
+    /// Whether spans have the IP address and the port of a client.
+    pub client_address: bool,
 }
 
 impl Default for Trace {
@@ -125,6 +131,7 @@ impl Default for Trace {
             sample: 1.0,
             clients: false,
             frames: 0,
+            client_address: true,
         }
     }
 }
@@ -205,6 +212,7 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
         tracing::warn!("{what}");
     }
     if exports {
+        CLIENT_ADDRESSES.store(trace.client_address, Ordering::Relaxed);
         phase::trace_with(provider.tracer("selvage"));
     }
     Ok(Guard {
@@ -219,6 +227,12 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
 /// None: invalid settings are ignored, and [`init`] logs them.
 pub fn exports(trace: &Trace) -> Result<bool, Error> {
     Ok(export::Export::decide(trace, &variable, &mut Vec::new()) != export::Export::Off)
+}
+
+/// Whether the spans of this process may have the addresses of clients.
+#[must_use]
+pub fn has_client_addresses() -> bool {
+    CLIENT_ADDRESSES.load(Ordering::Relaxed)
 }
 
 impl Guard {

@@ -24,6 +24,7 @@ mod repair;
 mod stores;
 mod storing;
 mod teller;
+mod traces;
 mod uploading;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, btree_map};

@@ -313,6 +313,10 @@ impl Stream {
             join: request.join.clone(),
             past_ms: request.past_ms,
             has_past: false,
+            // The viewers of a subscriber that resumes have waited for the frames that it lacks.
+            joined_after: live
+                .filter(|_| request.resume.is_none())
+                .and_then(|live| live.backlog.head()),
         };
         let replaced = self.subscribers.insert(by, subscriber);
         debug_assert!(

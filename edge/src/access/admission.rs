@@ -1,6 +1,6 @@
-//! Takes a request through the steps of the gate.
+//! Takes a request through the steps of the gate, and begins its trace.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use access::AtOnce;
 use access::ask::Question;
@@ -12,7 +12,8 @@ use model::{AppInstance, StreamKey};
 use super::back_end::Allowance;
 use super::grant::{Held, Slot};
 use super::{Caller, Cause, Connect, Gate, Grant, Play, Refusal, Request};
-use crate::cluster::apps::{Entering, Verdict, Visitor};
+use crate::cluster::apps::{Entering, Verdict, Visitor, script_code};
+use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::runtime::timer::sleep_until;
 
 /// How far a request has come. Most are decided at once, without a task.
@@ -22,7 +23,14 @@ pub(crate) enum Progress<A> {
 }
 
 /// A request that waits for something.
-pub(crate) struct Undecided<A>(Waits<A>);
+pub(crate) struct Undecided<A>(Waits<A>, RequestTrace);
+
+/// A connection that waits for the script of its application.
+pub(crate) struct AtScript {
+    pending: Pending<Connect>,
+    trace: RequestTrace,
+    since: SystemTime,
+}
 
 enum Waits<A> {
     /// A token names a key that the signer may have published since the last fetch.
@@ -48,11 +56,12 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Gate {
     /// Decides about a request, as far as that needs nobody else.
-    pub(crate) fn admit<A>(&self, mut request: Request<A>) -> Progress<A> {
+    pub(crate) fn admit<A>(&self, mut request: Request<A>, source: Source) -> Progress<A> {
+        let trace = RequestTrace::begin(source, || self.machine().disclose(&request));
         if self.lacks_signing_key(request.caller_mut()) {
-            return Progress::Undecided(Undecided(Waits::SigningKeys(Box::new(request))));
+            return Progress::Undecided(Undecided(Waits::SigningKeys(Box::new(request)), trace));
         }
-        self.begin(request)
+        self.begin(request, &trace)
     }
 
     /// Waits until a request is decided, or until the webhook, the script or a quota must be asked.
@@ -60,25 +69,25 @@ impl Gate {
         // Before the gate is asked, so that no change is missed.
         let mut changes = self.changes();
         changes.mark_changed();
-        let Undecided(mut waits) = undecided;
+        let Undecided(mut waits, trace) = undecided;
         loop {
             let progress = match waits {
                 Waits::SigningKeys(request) => {
                     self.in_force().refresh_keys().await;
-                    self.begin(*request)
+                    self.begin(*request, &trace)
                 }
                 Waits::Time(pending, at) => {
                     tokio::select! {
                         () = sleep_until(self.instant(at)) => {}
                         _ = changes.changed() => {}
                     }
-                    self.resume(pending, &mut Held::default())
+                    self.resume(pending, &mut Held::default(), &trace)
                 }
                 Waits::Webhook(_) | Waits::Script(_) | Waits::Slot(..) => {
-                    return Progress::Undecided(Undecided(waits));
+                    return Progress::Undecided(Undecided(waits, trace));
                 }
             };
-            let Progress::Undecided(Undecided(next)) = progress else {
+            let Progress::Undecided(Undecided(next, _)) = progress else {
                 return progress;
             };
             waits = next;
@@ -95,13 +104,15 @@ impl Gate {
         let mut held = Held::default();
         let mut progress = self.wait(undecided).await;
         loop {
-            let waits = match progress {
+            let Undecided(waits, trace) = match progress {
                 Progress::Decided(decided) => return decided,
-                Progress::Undecided(Undecided(waits)) => waits,
+                Progress::Undecided(undecided) => undecided,
             };
+            let since = SystemTime::now();
             let pending = match waits {
                 Waits::Webhook(mut pending) => {
                     let answer = self.ask_webhook(stream_of(&pending)?, &details).await;
+                    trace.note_step("gate.webhook", since);
                     pending.handle_webhook(answer.map(|(stream, allowance)| {
                         held.allowance = Some(allowance);
                         stream
@@ -110,6 +121,7 @@ impl Gate {
                 }
                 Waits::Script(mut pending) => {
                     let answer = self.ask_script(stream_of(&pending)?.at, &details).await;
+                    trace.note_step("gate.script", since);
                     pending.handle_script(answer.map(|(access, visitor)| {
                         held.visitor = Some(visitor);
                         access
@@ -118,6 +130,7 @@ impl Gate {
                 }
                 Waits::Slot(mut pending, wanted) => {
                     let answer = self.take_slot(&wanted, &details).await;
+                    trace.note_step("gate.quota", since);
                     pending.handle_slot(answer.map(|slot| {
                         held.slot = Some(slot);
                         wanted
@@ -125,17 +138,23 @@ impl Gate {
                     pending
                 }
                 waits @ (Waits::SigningKeys(_) | Waits::Time(..)) => {
-                    progress = self.wait(Undecided(waits)).await;
+                    progress = self.wait(Undecided(waits, trace)).await;
                     continue;
                 }
             };
-            progress = self.resume(pending, &mut held);
+            progress = self.resume(pending, &mut held, &trace);
         }
     }
 
-    /// Goes on with a connection after the script of its application has answered.
-    pub(crate) fn resume_connection(&self, pending: Pending<Connect>) -> Progress<Connect> {
-        self.resume(pending, &mut Held::default())
+    /// Goes on with a connection after the script of its application has accepted it.
+    pub(crate) fn resume_connection(
+        &self,
+        mut asked: AtScript,
+        access: ScriptAccess,
+    ) -> Progress<Connect> {
+        asked.trace.note_step("gate.script", asked.since);
+        asked.pending.handle_script(Ok(access));
+        self.resume(asked.pending, &mut Held::default(), &asked.trace)
     }
 
     /// See [`access::gate::Gate::playable`].
@@ -156,31 +175,52 @@ impl Gate {
             .any(|token| self.in_force().lacks_key_for(token))
     }
 
-    fn begin<A>(&self, mut request: Request<A>) -> Progress<A> {
+    fn begin<A>(&self, mut request: Request<A>, trace: &RequestTrace) -> Progress<A> {
         self.verify_tokens(request.caller_mut());
         let now = self.now();
         let step = self.machine().admit(request, now);
-        self.progress(step, &mut Held::default())
+        self.progress(step, &mut Held::default(), trace)
     }
 
-    fn resume<A>(&self, mut pending: Pending<A>, held: &mut Held) -> Progress<A> {
+    fn resume<A>(
+        &self,
+        mut pending: Pending<A>,
+        held: &mut Held,
+        trace: &RequestTrace,
+    ) -> Progress<A> {
         self.verify_tokens(pending.caller_mut());
         let now = self.now();
         let step = self.machine().resume(pending, now);
-        self.progress(step, held)
+        self.progress(step, held, trace)
     }
 
-    fn progress<A>(&self, step: Step<A>, held: &mut Held) -> Progress<A> {
-        Progress::Undecided(Undecided(match step {
+    fn progress<A>(&self, step: Step<A>, held: &mut Held, trace: &RequestTrace) -> Progress<A> {
+        let waits = match step {
             Step::Granted(grant) => {
-                return Progress::Decided(Ok(Grant::new(self, grant, std::mem::take(held))));
+                match grant.resource() {
+                    Some(stream) if trace.is_on() => {
+                        let has_key = self.machine().has_key_in(stream);
+                        trace.grant((!has_key).then_some(stream));
+                    }
+                    Some(_) => {}
+                    None => trace.connect(),
+                }
+                let grant = Grant::new(self, grant, std::mem::take(held), trace.clone());
+                return Progress::Decided(Ok(grant));
             }
-            Step::Refused(refusal) => return Progress::Decided(Err(refusal)),
+            Step::Refused(refusal) => {
+                // A challenge is a step of every login.
+                if trace.is_on() && refusal.cause != Cause::Challenge {
+                    trace.close(Fault::from(&refusal));
+                }
+                return Progress::Decided(Err(refusal));
+            }
             Step::Wait(pending, at) => Waits::Time(pending, at),
             Step::Webhook(pending) => Waits::Webhook(pending),
             Step::Script(pending) => Waits::Script(pending),
             Step::Slot(pending, wanted) => Waits::Slot(pending, wanted),
-        }))
+        };
+        Progress::Undecided(Undecided(waits, trace.clone()))
     }
 
     async fn ask_webhook(
@@ -192,6 +232,7 @@ impl Gate {
             Some(back_end) => back_end.ask(stream, details.question.clone()).await,
             None => Err(Refusal::new(
                 Cause::Unavailable,
+                "unavailable",
                 "The access rules have changed. Try again.",
             )),
         }
@@ -234,11 +275,13 @@ impl Gate {
                 let (read, write) = (folders.read, folders.write);
                 Ok((ScriptAccess { at, read, write }, visitor))
             }
-            Ok(Verdict::Dismissed(why)) => Err(Refusal::new(Cause::Denied, why)),
-            Ok(Verdict::Unreachable(why)) => Err(Refusal::new(Cause::Unavailable, why)),
+            Ok(Verdict::Dismissed(why)) => Err(Refusal::new(Cause::Denied, script_code(&why), why)),
+            Ok(Verdict::Unreachable(why)) => {
+                Err(Refusal::new(Cause::Unavailable, script_code(&why), why))
+            }
             Err(_) => {
                 let why = "The application has neither accepted nor rejected this client.";
-                Err(Refusal::new(Cause::Unavailable, why))
+                Err(Refusal::new(Cause::Unavailable, "script_timeout", why))
             }
         }
     }
@@ -248,8 +291,24 @@ impl Gate {
             return Ok(slot.clone());
         }
         let place = self.0.places.take_in_time(wanted).await;
-        let place = place.map_err(|why| Refusal::new(Cause::Quota, why))?;
+        let place = place.map_err(|why| Refusal::new(Cause::Quota, "quota", why))?;
         Ok(Slot::new(wanted.clone(), place))
+    }
+}
+
+impl<A> Undecided<A> {
+    /// Refuses the request without asking anybody.
+    pub(crate) fn refuse(self, refusal: Refusal) -> Refusal {
+        self.1.close(Fault::from(&refusal));
+        refusal
+    }
+}
+
+impl AtScript {
+    /// The script has rejected the client, or cannot be asked.
+    pub(crate) fn reject(&self, fault: Fault) {
+        self.trace.note_step("gate.script", self.since);
+        self.trace.close(fault);
     }
 }
 
@@ -258,15 +317,25 @@ impl Undecided<Connect> {
     ///
     /// # Errors
     /// It waits for something else: see [`Gate::wait`].
-    pub(crate) fn into_script(self) -> Result<Pending<Connect>, Self> {
+    pub(crate) fn into_script(self) -> Result<AtScript, Self> {
         let Waits::Script(pending) = self.0 else {
             return Err(self);
         };
-        Ok(pending)
+        Ok(AtScript {
+            pending,
+            trace: self.1,
+            since: SystemTime::now(),
+        })
     }
 }
 
 fn stream_of<A>(pending: &Pending<A>) -> Result<StreamKey, Refusal> {
     let stream = pending.media().map(|(_, stream)| stream.clone());
-    stream.ok_or_else(|| Refusal::new(Cause::Denied, "This request is about no stream."))
+    stream.ok_or_else(|| {
+        Refusal::new(
+            Cause::Denied,
+            "not_allowed",
+            "This request is about no stream.",
+        )
+    })
 }

@@ -95,8 +95,8 @@ enum Said {
         lasts: Option<Duration>,
     },
     No(String),
-    /// Nothing that can be understood. Newcomers are told this.
-    Nothing(&'static str),
+    /// Nothing that can be understood. The code of the refusal, and what newcomers are told.
+    Nothing(&'static str, &'static str),
 }
 
 /// Questions at a time. Others wait, so that a slow back end is not flooded when many clients return.
@@ -202,7 +202,7 @@ impl BackEnd {
                 let public = match &path {
                     Some(path) => StreamKey::at_path(key.at.vhost, path).map_err(|_| {
                         inner.complain("it gives a stream a name that cannot be used");
-                        Refusal::new(Cause::Unavailable, UNCLEAR)
+                        Refusal::new(Cause::Unavailable, "webhook_invalid", UNCLEAR)
                     })?,
                     None => key,
                 };
@@ -217,8 +217,8 @@ impl BackEnd {
                 };
                 Ok((public, allowance))
             }
-            Said::No(why) => Err(Refusal::new(Cause::Denied, why)),
-            Said::Nothing(why) => Err(Refusal::new(Cause::Unavailable, why)),
+            Said::No(why) => Err(Refusal::new(Cause::Denied, "webhook_denied", why)),
+            Said::Nothing(code, why) => Err(Refusal::new(Cause::Unavailable, code, why)),
         }
     }
 
@@ -245,7 +245,8 @@ impl BackEnd {
                 let _ = answer.send(asking.put(&asked, about).await);
             }
         });
-        said.await.unwrap_or(Said::Nothing(SILENT))
+        said.await
+            .unwrap_or(Said::Nothing("webhook_unreachable", SILENT))
     }
 
     /// Resolves when the back end has taken all notices, or after its time for an answer.
@@ -305,11 +306,11 @@ impl Inner {
             Ok(Ok(response)) => response,
             Ok(Err(failure)) => {
                 self.complain(failure);
-                return Said::Nothing(SILENT);
+                return Said::Nothing("webhook_unreachable", SILENT);
             }
             Err(_) => {
                 self.complain("no answer in time");
-                return Said::Nothing(SILENT);
+                return Said::Nothing("webhook_timeout", SILENT);
             }
         };
         let location = location.as_ref().and_then(|value| value.to_str().ok());
@@ -326,7 +327,7 @@ impl Inner {
             }
             Answer::Unclear { expected } => {
                 self.complain(format!("status {code}; expected {expected}"));
-                Said::Nothing(UNCLEAR)
+                Said::Nothing("webhook_invalid", UNCLEAR)
             }
         }
     }
@@ -465,7 +466,7 @@ impl Check {
                 Said::Yes { lasts: now, .. } => lasts = now.or(lasts),
                 Said::No(why) => return why,
                 // A back end that is down ends nobody.
-                Said::Nothing(_) => {}
+                Said::Nothing(..) => {}
             }
             next = every.map(|every| Instant::now() + every);
         }

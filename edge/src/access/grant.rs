@@ -14,7 +14,8 @@ use tokio::task::AbortHandle;
 use super::back_end::Allowance;
 use super::places::{News, Place};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
-use crate::cluster::apps::Visitor;
+use crate::cluster::apps::{Visitor, script_code};
+use crate::observe::trace::{Fault, RequestTrace};
 use crate::runtime::timer::sleep_until;
 
 /// A [grant of the gate](gate::Grant). Whatever it has opened keeps a clone. When the last one is dropped, its slot is
@@ -26,6 +27,7 @@ struct Inner<A> {
     stream: Option<StreamKey>,
     granted: Mutex<gate::Grant<A>>,
     held: Mutex<Held>,
+    trace: RequestTrace,
 }
 
 /// What the steps of the gate have taken for a grant.
@@ -50,6 +52,7 @@ trait Reviewed {
     fn review(&self, gate: &Gate) -> Result<(), Refusal>;
     fn review_at(&self, gate: &Gate) -> Option<Instant>;
     fn slot(&self) -> Option<Slot>;
+    fn trace(&self) -> &RequestTrace;
 }
 
 struct AbortOnDrop(AbortHandle);
@@ -58,27 +61,38 @@ struct AbortOnDrop(AbortHandle);
 struct HttpClient(Gate, IpAddr);
 
 impl<A> Grant<A> {
-    pub(super) fn new(gate: &Gate, granted: gate::Grant<A>, mut held: Held) -> Self {
+    pub(super) fn new(
+        gate: &Gate,
+        granted: gate::Grant<A>,
+        mut held: Held,
+        trace: RequestTrace,
+    ) -> Self {
         let caller = granted.caller();
         if caller.is_http() {
             let address = caller.peer().ip();
             *lock(&gate.0.http_clients).entry(address).or_default() += 1;
             held.http_client = Some(HttpClient(gate.clone(), address));
         }
-        Self::with(granted, held)
+        Self::with(granted, held, trace)
     }
 
     /// A grant that holds nothing.
     pub(super) fn plain(granted: gate::Grant<A>) -> Self {
-        Self::with(granted, Held::default())
+        Self::with(granted, Held::default(), RequestTrace::default())
     }
 
-    fn with(granted: gate::Grant<A>, held: Held) -> Self {
+    fn with(granted: gate::Grant<A>, held: Held, trace: RequestTrace) -> Self {
         Self(Arc::new(Inner {
             stream: granted.resource().cloned(),
             granted: Mutex::new(granted),
             held: Mutex::new(held),
+            trace,
         }))
+    }
+
+    /// The trace of the request, to which its holders report.
+    pub(crate) fn trace(&self) -> &RequestTrace {
+        &self.0.trace
     }
 
     /// The client's address.
@@ -107,9 +121,9 @@ impl<A> Grant<A> {
             let displaced = OptionFuture::from(slot.map(|slot| slot.displaced(is_alive)));
             let dismissed = OptionFuture::from(visitor.map(Visitor::dismissed));
             tokio::select! {
-                Some(why) = refused => Refusal::new(Cause::Denied, why),
-                Some(why) = displaced => Refusal::new(Cause::Quota, why),
-                Some(why) = dismissed => Refusal::new(Cause::Denied, why),
+                Some(why) = refused => Refusal::new(Cause::Denied, "webhook_denied", why),
+                Some(why) = displaced => Refusal::new(Cause::Quota, "quota", why),
+                Some(why) = dismissed => Refusal::new(Cause::Denied, script_code(&why), why),
             }
         })
     }
@@ -138,10 +152,12 @@ impl<A> Grant<A> {
                 }
             }
         };
-        tokio::select! {
+        let refusal = tokio::select! {
             refusal = reviews => refusal,
             Some(refusal) = conditions => refusal,
-        }
+        };
+        self.trace().close(Fault::from(&refusal));
+        refusal
     }
 
     fn named(&self) -> &StreamKey {
@@ -265,6 +281,10 @@ impl<A> Reviewed for Inner<A> {
     fn slot(&self) -> Option<Slot> {
         lock(&self.held).slot.clone()
     }
+
+    fn trace(&self) -> &RequestTrace {
+        &self.trace
+    }
 }
 
 impl Watch {
@@ -284,6 +304,11 @@ impl Watch {
     /// When a token or key of the grant ends.
     pub(crate) fn review_at(&self, gate: &Gate) -> Option<Instant> {
         self.0.upgrade()?.review_at(gate)
+    }
+
+    /// The trace of the grant, if that is still kept.
+    pub(crate) fn trace(&self) -> Option<RequestTrace> {
+        Some(self.0.upgrade()?.trace().clone())
     }
 
     /// The slot that the grant has.

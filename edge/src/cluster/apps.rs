@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use self::link::{FromLink, Links};
 use self::operators::Origins;
+pub(crate) use self::table::script_code;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
 pub(crate) use self::visitors::{Verdict, Visitor};

@@ -35,6 +35,7 @@ pub(crate) use self::files::Exported;
 use self::files::Files;
 use self::listing::Listing;
 use crate::limits::{PIECES_BYTES, RECORDINGS_KNOWN};
+use crate::observe::trace::Fault;
 
 /// How long an origin may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -82,6 +83,31 @@ pub(crate) enum Missing {
     Origin,
     /// The object store fails.
     Store,
+}
+
+impl Found {
+    /// Why there is nothing to play. `is_cut_off`: the edge has lost all origins.
+    pub(crate) fn why_nothing(&self, is_cut_off: bool) -> Fault {
+        match &self.unplayable {
+            Some(why) if self.is_unavailable => Fault::new("unavailable", why.to_string()),
+            Some(why) => Fault::new("unplayable", why.to_string()),
+            None if is_cut_off => Fault::CUT_OFF,
+            None => Fault::NOT_RECORDED,
+        }
+    }
+}
+
+impl From<Missing> for Fault {
+    fn from(missing: Missing) -> Self {
+        match missing {
+            Missing::Gone => Self::new("not_found", "No origin has this segment of the recording."),
+            Missing::Origin => Self::new(
+                Self::CUT_OFF.kind,
+                "An origin that may have the recording does not answer.",
+            ),
+            Missing::Store => Self::new("unavailable", "The object store is unavailable."),
+        }
+    }
 }
 
 /// What is known of a recording.

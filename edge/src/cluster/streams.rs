@@ -148,6 +148,13 @@ pub(crate) struct Subscription {
     id: OutputId,
 }
 
+impl Subscription {
+    /// See [`Handle::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.streams.is_cut_off()
+    }
+}
+
 impl Drop for Subscription {
     fn drop(&mut self) {
         self.streams.send(Message::Unsubscribe {

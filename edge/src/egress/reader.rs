@@ -9,6 +9,7 @@ use std::time::Duration;
 use flv::Tracks;
 use media::{Backlog, Read, View};
 use model::{Frame, MediaTime, StreamKey};
+use node::telemetry::SpanPlace;
 use relay::limits::SOUND_WAIT;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use super::run::Run;
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
-use crate::observe::trace::Spans;
+use crate::observe::trace::{Fault, RequestTrace, Spans};
 
 /// Where readers begin. Clones are the same.
 #[derive(Clone)]
@@ -44,6 +45,7 @@ pub(crate) struct Reader {
     is_current: bool,
     /// As in [`State`], of what was told.
     ends: u64,
+    trace: RequestTrace,
 }
 
 /// What a [`Reader`] finds at once.
@@ -74,7 +76,7 @@ pub(crate) enum Next {
 /// A stream that is received for its readers.
 struct Feed {
     shared: Arc<Shared>,
-    _subscription: Subscription,
+    subscription: Subscription,
     /// Wakes readers for sound that no picture follows.
     _sound: JoinSet<()>,
 }
@@ -98,6 +100,8 @@ struct State {
     /// How often the stream has ended.
     ends: u64,
     is_unpublished: bool,
+    /// Span context of the publish.
+    publish: Option<SpanPlace>,
     /// When the oldest sound arrived that waits for a picture.
     sound_since: Option<Instant>,
 }
@@ -157,8 +161,8 @@ impl Readers {
             time_ms: PAST_MS,
             ..media::Limits::DEFAULT
         };
-        let feed = Feed::new(&self.streams, (key, Reach::Past), limits);
-        Reader::new(Arc::new(feed), View::from_tail())
+        let feed = Feed::new(&self.streams, (key, Reach::Past), limits, None);
+        Reader::new(Arc::new(feed), View::from_tail(), grant)
     }
 
     /// Begins to read a stream.
@@ -174,17 +178,18 @@ impl Readers {
                 feeds.reserve(room);
             }
             let wanted = (key.clone(), Reach::Live);
-            let feed = Arc::new(Feed::new(&self.streams, wanted, media::Limits::DEFAULT));
+            let (limits, span) = (media::Limits::DEFAULT, grant.trace().place());
+            let feed = Arc::new(Feed::new(&self.streams, wanted, limits, span));
             feeds.insert(key, Arc::downgrade(&feed));
             feed
         });
         drop(feeds);
-        Reader::new(feed, View::join_within(self.join_ms))
+        Reader::new(feed, View::join_within(self.join_ms), grant)
     }
 }
 
 impl Reader {
-    fn new(feed: Arc<Feed>, view: View) -> Self {
+    fn new(feed: Arc<Feed>, view: View, grant: &Grant<Play>) -> Self {
         let ends = lock(&feed.shared.state).ends;
         Self {
             changed: feed.shared.changed.subscribe(),
@@ -194,7 +199,13 @@ impl Reader {
             found: VecDeque::new(),
             is_current: false,
             ends,
+            trace: grant.trace().clone(),
         }
+    }
+
+    /// Span context of the publish.
+    pub(crate) fn publish(&self) -> Option<SpanPlace> {
+        lock(&self.feed.shared.state).publish
     }
 
     /// Reads these tracks, instead of all.
@@ -237,6 +248,13 @@ impl Reader {
     pub(crate) async fn next_found(&mut self) -> Found {
         loop {
             if let Some(found) = self.found.pop_front() {
+                match found {
+                    Found::Single(Next::Skipped) => self.trace.fail(Fault::SKIPPED),
+                    Found::Single(Next::Unpublished) => {
+                        self.trace.end_stream(self.feed.subscription.is_cut_off());
+                    }
+                    Found::Single(Next::Frame { .. }) | Found::Run(_) => {}
+                }
                 return found;
             }
             self.wait().await;
@@ -306,6 +324,22 @@ impl Reader {
     }
 }
 
+impl Drop for Reader {
+    /// A client that receives nothing never reads on to find that it has lost frames.
+    fn drop(&mut self) {
+        let is_skipped =
+            |backlog: &Backlog| matches!(self.view.clone().read(backlog), Read::Skipped { .. });
+        if self.trace.is_on()
+            && lock(&self.feed.shared.state)
+                .backlog
+                .as_ref()
+                .is_some_and(is_skipped)
+        {
+            self.trace.fail(Fault::STALLED);
+        }
+    }
+}
+
 /// The frames that follow this view, and the view behind them. `None` if something else is next.
 fn read_run(view: &View, backlog: &Backlog, bursts: &mut Vec<Burst>) -> Option<(Arc<Run>, View)> {
     if let Some(burst) = bursts.iter().find(|it| it.before == *view) {
@@ -337,13 +371,19 @@ fn read_run(view: &View, backlog: &Backlog, bursts: &mut Vec<Burst>) -> Option<(
 }
 
 impl Feed {
-    fn new(streams: &streams::Handle, wanted: (StreamKey, Reach), limits: media::Limits) -> Self {
+    fn new(
+        streams: &streams::Handle,
+        wanted: (StreamKey, Reach),
+        limits: media::Limits,
+        span: Option<SpanPlace>,
+    ) -> Self {
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 backlog: None,
                 bursts: Vec::new(),
                 ends: 0,
                 is_unpublished: false,
+                publish: None,
                 sound_since: None,
             }),
             limits,
@@ -353,7 +393,7 @@ impl Feed {
         let mut sound = JoinSet::new();
         sound.spawn(node::task::boxed(release_sound(shared.clone())));
         Self {
-            _subscription: streams.subscribe_with(wanted, shared.clone(), None),
+            subscription: streams.subscribe_with(wanted, shared.clone(), span),
             shared,
             _sound: sound,
         }
@@ -382,7 +422,12 @@ impl Output<Spans> for Shared {
         let mut state = lock(&self.state);
         state.bursts.clear();
         match event {
-            Event::Attached { mut backlog, .. } => {
+            Event::Attached {
+                mut backlog,
+                publish,
+                ..
+            } => {
+                state.publish = publish;
                 backlog.set_limits(self.limits);
                 state.backlog = Some(*backlog);
             }
@@ -414,7 +459,11 @@ impl Output<Spans> for Shared {
                 state.ends += 1;
             }
             Event::Published => state.is_unpublished = false,
-            Event::Behind { .. } | Event::Traced { .. } => return,
+            Event::Traced { publish, .. } => {
+                state.publish = publish;
+                return;
+            }
+            Event::Behind { .. } => return,
         }
         drop(state);
         self.changed.send_replace(());

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use model::StreamKey;
+use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::Packager;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
 use crate::limits::ABSENT_STREAMS_MAX;
-use crate::observe::trace::Spans;
+use crate::observe::trace::{Fault, Spans};
 
 /// All of them. Clones are the same.
 #[derive(Clone)]
@@ -32,7 +33,7 @@ type Named = (StreamKey, Weak<Live>);
 pub(crate) struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
-    _subscription: Subscription,
+    subscription: Subscription,
 }
 
 /// Written by the stream, read by requests.
@@ -44,6 +45,8 @@ struct Packed {
     is_known: AtomicBool,
     /// Whether requests must not wait for it any more.
     is_given_up: AtomicBool,
+    /// Span context of the publish.
+    publish: Mutex<Option<SpanPlace>>,
 }
 
 /// An edge stops receiving a stream after this time without requests. Players send one every few seconds, and may pause.
@@ -85,10 +88,11 @@ impl Lives {
             parts: watch::Sender::default(),
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
+            publish: Mutex::default(),
         });
-        let wanted = (key.clone(), Reach::Past);
+        let (wanted, span) = ((key.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
-            _subscription: self.streams.subscribe_with(wanted, packed.clone(), None),
+            subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
             packed,
             asked: Mutex::new(Instant::now()),
         });
@@ -145,6 +149,17 @@ impl Live {
         self.look(Packager::newest).is_some()
     }
 
+    /// Span context of the publish.
+    pub(crate) fn publish(&self) -> Option<SpanPlace> {
+        *lock(&self.packed.publish)
+    }
+
+    /// Why the stream has no segment.
+    pub(crate) fn why_no_media(&self) -> Fault {
+        let is_published = self.packed.is_known.load(Ordering::Relaxed);
+        Fault::absent(self.subscription.is_cut_off(), is_published)
+    }
+
     /// Looks at the segments.
     pub(crate) fn look<R>(&self, look: impl Fn(&Packager) -> R) -> R {
         look(&lock(&self.packed.packager))
@@ -184,6 +199,9 @@ impl Output<Spans> for Packed {
             }
         };
         self.is_known.fetch_or(has_publisher, Ordering::Relaxed);
+        if let Event::Attached { publish, .. } | Event::Traced { publish, .. } = &event {
+            *lock(&self.publish) = *publish;
+        }
         let mut packager = lock(&self.packager);
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),

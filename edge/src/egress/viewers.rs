@@ -202,6 +202,7 @@ impl Viewers {
             }
             relay::Event::Behind { .. } => {}
             relay::Event::Published => {
+                stream.has_publisher.set(true);
                 stream.visit(|viewer| viewer.handle_source(&stream, SourceChange::Published));
             }
             relay::Event::Unpublished => {

@@ -13,12 +13,12 @@ use model::{StreamKey, VhostName};
 use segment::{Packager, Refusal, Request};
 
 use super::playlist::{self, QUERY};
-use super::refusal::{absent, refuse};
+use super::refusal::{absent, because, full, refuse};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
-use crate::access::{Grant, Play};
 use crate::egress::segments::{Live, Lives};
+use crate::observe::trace::Fault;
 
 /// How long a request waits for the first segment of a stream, or for a part or segment that is announced: longer than
 /// the pause while another origin takes over.
@@ -78,27 +78,27 @@ pub(super) async fn serve(
         Ok(guest) => guest,
         Err(refusal) => return *refusal,
     };
-    match guest
-        .unless_ended(find(lives, &guest.grant, sender, file))
-        .await
-    {
+    let Some(live) = lives.get(&guest.grant) else {
+        let response = full("too many streams are watched over HTTP");
+        guest.report(&response, file, || None);
+        return share(response, &guest.grant, sender);
+    };
+    let _waiting = guest.grant.trace().on_leave(|| live.why_no_media());
+    match guest.unless_ended(find(lives, &live, sender, file)).await {
         Ok(response) => {
             if response.status() == StatusCode::OK {
                 guest.keep_live();
             }
+            guest.report(&response, file, || live.publish());
             share(response, &guest.grant, sender)
         }
         Err(refusal) => sender.deny("play", &refusal),
     }
 }
 
-async fn find(lives: &Lives, grant: &Grant<Play>, sender: &Sender, file: &str) -> Response {
+async fn find(lives: &Lives, live: &Live, sender: &Sender, file: &str) -> Response {
     let query = sender.query();
-    let Some(live) = lives.get(grant) else {
-        let why = "too many streams are watched over HTTP";
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
-    };
-    match answer(&live, query, file).await {
+    match answer(live, query, file).await {
         Ok(segment::Response::Playlist(template)) => playlist::respond(
             template.into(),
             segment::suffix(query),
@@ -106,7 +106,7 @@ async fn find(lives: &Lives, grant: &Grant<Play>, sender: &Sender, file: &str) -
             &sender.headers,
         ),
         Ok(segment::Response::Media(data)) => media(data, content_type(is_transport(file))),
-        Err(Refusal::NotPublished) => absent(lives.is_cut_off()),
+        Err(Refusal::NotPublished) => because(absent(lives.is_cut_off()), live.why_no_media()),
         Err(refusal) => {
             let status = match refusal {
                 Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
@@ -115,7 +115,14 @@ async fn find(lives: &Lives, grant: &Grant<Play>, sender: &Sender, file: &str) -
                     StatusCode::NOT_FOUND
                 }
             };
-            refuse(status, &refusal.to_string())
+            let response = refuse(status, &refusal.to_string());
+            match refusal {
+                Refusal::Problem(_) => {
+                    because(response, Fault::new("unplayable", refusal.to_string()))
+                }
+                Refusal::Late => because(response, live.why_no_media()),
+                Refusal::Invalid(_) | Refusal::NoSuchFile | Refusal::NotPublished => response,
+            }
         }
     }
 }

@@ -34,6 +34,7 @@ use crate::access::{Gate, Grant, Play, Progress, Request};
 use crate::cluster::library::Missing;
 use crate::egress;
 use crate::limits::PLAYLISTS_BYTES;
+use crate::observe::trace::{Failed, Fault, Source};
 
 /// Serves recordings.
 struct Recordings {
@@ -152,6 +153,7 @@ impl Recordings {
             Err(refusal) => return *refusal,
         };
         let grant = &guest.grant;
+        grant.trace().set_recorded(true);
         let response = match what {
             What::Playlist => self.playlist(grant, sender).await,
             What::Segment(name) => self.segment(grant, &name, false).await,
@@ -161,6 +163,7 @@ impl Recordings {
         if response.status().is_success() {
             guest.keep();
         }
+        guest.report(&response, wanted.file(), || None);
         share(response, grant, sender)
     }
 
@@ -194,10 +197,12 @@ impl Recordings {
 
     /// Deletes a recording, as an operator does.
     async fn delete(&self, sender: &Sender, key: StreamKey) -> Response {
-        let decided = match self
-            .gate
-            .admit(Request::delete(sender.caller(sender.query()), key))
-        {
+        let request = Request::delete(sender.caller(sender.query()), key);
+        let source = Source {
+            protocol: "http",
+            ..Source::default()
+        };
+        let decided = match self.gate.admit(request, source) {
             Progress::Decided(decided) => decided,
             Progress::Undecided(undecided) => {
                 let details = sender.details(0, "", sender.query(), "");
@@ -208,7 +213,7 @@ impl Recordings {
             Ok(grant) => grant,
             Err(refusal) => return sender.deny("delete", &refusal),
         };
-        match self.store.delete(&grant).await {
+        let response = match self.store.delete(&grant).await {
             Ok(()) => {
                 info!(peer = %sender.peer, stream = %grant.stream(), "recording deleted over HTTP");
                 StatusCode::NO_CONTENT.into_response()
@@ -216,7 +221,12 @@ impl Recordings {
             Err(NotFollowed::Wrong(why)) => refuse(StatusCode::BAD_REQUEST, &why),
             Err(NotFollowed::Unknown(why)) => refuse(StatusCode::NOT_FOUND, &why),
             Err(NotFollowed::Late(why)) => refuse(StatusCode::GATEWAY_TIMEOUT, &why),
+        };
+        if let Some(fault) = response.extensions().get::<Fault>() {
+            let (status, file) = (response.status().as_u16(), "");
+            grant.trace().fail_response(fault, Failed { status, file });
         }
+        response
     }
 
     /// A piece as a segment of HLS, or its init segment.

@@ -5,6 +5,7 @@ use axum::response::{IntoResponse as _, Response};
 
 use crate::access::{Cause, Refusal};
 use crate::cluster::streams::CUT_OFF;
+use crate::observe::trace::Fault;
 
 /// Why there is no stream, also for pages of other hosts.
 pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
@@ -12,15 +13,34 @@ pub(super) fn refuse(code: StatusCode, why: &str) -> Response {
         (header::CACHE_CONTROL, "no-store"),
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     ];
-    (code, headers, format!("{why}\n")).into_response()
+    let response = (code, headers, format!("{why}\n")).into_response();
+    let kind = match code {
+        StatusCode::NOT_FOUND => "not_found",
+        code if code.is_server_error() => "unavailable",
+        _ => "bad_request",
+    };
+    because(response, Fault::new(kind, why.to_owned()))
+}
+
+/// Sets what the viewer's trace says about a refusal.
+pub(super) fn because(mut response: Response, fault: Fault) -> Response {
+    response.extensions_mut().insert(fault);
+    response
+}
+
+/// The response if the edge serves as many as it may.
+pub(super) fn full(why: &'static str) -> Response {
+    let response = refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    because(response, Fault::new("limit", why))
 }
 
 /// The response for a stream of which nothing has arrived.
 pub(super) fn absent(is_cut_off: bool) -> Response {
-    match is_cut_off {
+    let response = match is_cut_off {
         true => refuse(StatusCode::SERVICE_UNAVAILABLE, CUT_OFF),
         false => refuse(StatusCode::NOT_FOUND, "the stream is not published"),
-    }
+    };
+    because(response, Fault::absent(is_cut_off, false))
 }
 
 /// The response for a refusal of the gate.

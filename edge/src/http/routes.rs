@@ -22,12 +22,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::connection::{Bypass, Chunks};
-use super::refusal::{absent, refuse};
+use super::refusal::{absent, full};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
 use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks};
 use crate::egress::Reader;
+use crate::observe::trace::Fault;
 
 /// A format of live streams.
 pub(super) struct Format {
@@ -123,23 +124,28 @@ impl Streams {
         let guest = self.web.visits.admit(&sender, key, Wanted::Stream).await?;
         let grant = guest.grant.clone();
         let Ok(response) = self.responses.clone().try_acquire_owned() else {
-            let why = "too many clients receive streams over HTTP";
-            return Ok(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
+            let response = full("too many clients receive streams over HTTP");
+            guest.report(&response, "", || None);
+            return Ok(response);
         };
         let tracks = flv::Tracks::of_query(sender.query());
         let mut reader = self.web.readers.join(&grant).with_tracks(tracks);
+        let is_cut_off = || self.web.readers.is_cut_off();
+        let _waiting = grant
+            .trace()
+            .on_leave(|| Fault::absent(is_cut_off(), false));
         let begun = guest.unless_ended(tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()));
         if begun
             .await
             .map_err(|refusal| sender.deny("play", &refusal))?
             .is_err()
         {
-            return Ok(share(
-                absent(self.web.readers.is_cut_off()),
-                &grant,
-                &sender,
-            ));
+            let response = absent(is_cut_off());
+            guest.report(&response, "", || None);
+            return Ok(share(response, &grant, &sender));
         }
+        let publish = reader.publish();
+        grant.trace().start_playing(|| publish);
         let (alive, ended) = (guest.sign_of_life(), guest.ended());
         let ended = async move { drop(ended.await) };
         let held = (guest, response, connection, sender.request());

@@ -19,6 +19,7 @@ use super::refusal::{deny, refuse};
 use crate::access::{Caller, Details, Refusal};
 use crate::config::Limits;
 use crate::limits::{HTTP_QUERY_MAX, HTTP_REQUESTS_PER_CONNECTION};
+use crate::observe::trace::{Fault, RequestTrace};
 use crate::runtime::rates::AddressRate;
 use crate::transport::permits::{Permit, Permits};
 
@@ -158,15 +159,26 @@ impl FromRequestParts<Senders> for Sender {
             let why = format!(
                 "the query is longer than {HTTP_QUERY_MAX} bytes: send long tokens in Authorization"
             );
-            return Err(refuse(StatusCode::URI_TOO_LONG, &why));
+            let located = senders.locate(socket, &uri, &headers);
+            let peer = located.map_or(Peer::direct(socket), |(peer, _)| peer);
+            return Err(turn_away(
+                peer,
+                StatusCode::URI_TOO_LONG,
+                Fault::new("bad_request", why),
+            ));
         }
         let (peer, is_forwarded) = senders.locate(socket, &uri, &headers).map_err(|why| {
             if senders.0.logged.take(socket.ip(), Instant::now()) {
                 info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
             }
-            refuse(StatusCode::BAD_REQUEST, why)
+            let fault = Fault::new("bad_request", why);
+            turn_away(Peer::direct(socket), StatusCode::BAD_REQUEST, fault)
         })?;
-        let request = senders.0.requests.take(peer.ip()).map_err(|_| too_many())?;
+        let request = senders
+            .0
+            .requests
+            .take(peer.ip())
+            .map_err(|_| too_many(peer))?;
         Ok(Self {
             is_cross_origin: senders.is_cross_origin(peer, &uri, &headers),
             peer,
@@ -258,7 +270,9 @@ impl Sender {
         let permit = self
             .is_forwarded
             .then(|| self.senders.0.forwarded.take(self.peer.ip()));
-        permit.transpose().map_err(|_| Box::new(too_many()))
+        permit
+            .transpose()
+            .map_err(|_| Box::new(too_many(self.peer)))
     }
 
     /// Refuses to open a tunnel for a foreign web origin, which could use the rights of its visitor's address.
@@ -266,6 +280,8 @@ impl Sender {
         self.is_cross_origin.then(|| {
             let origin: String = self.page().chars().take(200).collect();
             let why = format!("pages of {origin} may not connect here: add it to http.pages");
+            let fault = "A page of another host may not connect here: see http.pages.";
+            RequestTrace::turn_away(self.peer, "http", Fault::new("not_allowed", fault));
             refuse(StatusCode::FORBIDDEN, &why)
         })
     }
@@ -312,9 +328,20 @@ fn is_own_origin(origin: &str, uri: &Uri, headers: &HeaderMap) -> bool {
         .is_some_and(|(authority, host)| authority == host)
 }
 
-fn too_many() -> Response {
+fn too_many(peer: Peer) -> Response {
     let why = "too many requests or connections: see limits.connections_per_address";
-    refuse(StatusCode::TOO_MANY_REQUESTS, why)
+    turn_away(
+        peer,
+        StatusCode::TOO_MANY_REQUESTS,
+        Fault::new("limit", why),
+    )
+}
+
+/// Refuses a request before the gate learns what it is for.
+fn turn_away(peer: Peer, code: StatusCode, fault: Fault) -> Response {
+    let response = refuse(code, &fault.text);
+    RequestTrace::turn_away(peer, "http", fault);
+    response
 }
 
 #[cfg(test)]

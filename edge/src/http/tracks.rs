@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use flv::{Track, TrackList};
 use model::{Class, Kind, StreamKey, VhostName};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use super::refusal::{absent, refuse};
+use super::refusal::{absent, full};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
@@ -41,8 +41,9 @@ pub(super) async fn serve(
         Err(refusal) => return *refusal,
     };
     let Ok(_response) = responses.try_acquire() else {
-        let why = "too many clients receive streams over HTTP";
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+        let response = full("too many clients receive streams over HTTP");
+        guest.report(&response, FILE, || None);
+        return response;
     };
     let mut list = TrackList::default();
     let read = tokio::time::timeout(TIMEOUT, read(readers.join(&guest.grant), &mut list));
@@ -50,7 +51,9 @@ pub(super) async fn serve(
         return sender.deny("play", &refusal);
     }
     if list.tracks().is_empty() {
-        return share(absent(readers.is_cut_off()), &guest.grant, sender);
+        let response = absent(readers.is_cut_off());
+        guest.report(&response, FILE, || None);
+        return share(response, &guest.grant, sender);
     }
     let describe = |track: &Track| {
         // HLS has the first track of each kind.
@@ -69,7 +72,9 @@ pub(super) async fn serve(
         (header::CACHE_CONTROL, "no-store"),
     ];
     let text = json!({ "tracks": tracks }).to_string();
-    share((headers, text).into_response(), &guest.grant, sender)
+    let response = (headers, text).into_response();
+    guest.report(&response, FILE, || None);
+    share(response, &guest.grant, sender)
 }
 
 /// Reads frames until the tracks are known.

@@ -1,7 +1,7 @@
 //! Viewers over HTTP, and their grants.
 //!
 //! A player of HLS or of a file has no connection, only requests. Its visit lasts as long as it keeps asking, and has one
-//! grant: the webhook and the script are asked once, and the quota counts it once.
+//! grant: the webhook and the script are asked once, the quota counts it once, and it has one trace.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,12 +12,14 @@ use std::time::Duration;
 use axum::http::header;
 use axum::response::Response;
 use model::StreamKey;
+use node::telemetry::SpanPlace;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::sender::{FIRST_NUMBER, Sender};
 use crate::access::{Cause, Gate, Grant, Play, Progress, Refusal, Request};
 use crate::limits::{VISIT_BYTES, VISITS_BYTES};
+use crate::observe::trace::{Failed, Fault, Source};
 
 /// All visits. Clones are the same.
 #[derive(Clone)]
@@ -59,6 +61,29 @@ pub(super) enum Wanted<'a> {
     File,
     /// An endless response. It is a viewer of its own.
     Stream,
+}
+
+impl<'a> Wanted<'a> {
+    /// The playlist or segment, or an empty text.
+    pub(super) const fn file(self) -> &'a str {
+        match self {
+            Self::Playlist(file) | Self::Segment(file) => file,
+            Self::File | Self::Stream => "",
+        }
+    }
+
+    const fn source(self) -> Source {
+        Source {
+            protocol: "http",
+            client: None,
+            format: Some(match self {
+                Self::Playlist(_) | Self::Segment(_) => "hls",
+                Self::File => "file",
+                Self::Stream => "flv",
+            }),
+            context: None,
+        }
+    }
 }
 
 struct Visit {
@@ -188,15 +213,12 @@ impl Visits {
         let caller = sender.caller(query);
         let bytes = VISIT_BYTES + caller.bytes();
         let app = stream.at.app.clone();
-        let (state, undecided) = match self.0.gate.admit(Request::play(caller, stream)) {
+        let request = Request::play(caller, stream);
+        let (state, undecided) = match self.0.gate.admit(request, wanted.source()) {
             Progress::Decided(decided) => (State::Granted(decided?), None),
             Progress::Undecided(undecided) => {
                 let number = self.0.last_number.fetch_add(1, Ordering::Relaxed);
-                let file = match wanted {
-                    Wanted::Playlist(file) | Wanted::Segment(file) => file,
-                    Wanted::File | Wanted::Stream => "",
-                };
-                let details = sender.details(number, app.as_str(), query, file);
+                let details = sender.details(number, app.as_str(), query, wanted.file());
                 (State::Undecided, Some(Box::new((undecided, details))))
             }
         };
@@ -217,10 +239,11 @@ impl Visits {
             }
             if listed.add(&player, &visit, bytes, self.0.per_address) {
                 listing = Some((player, bytes));
-            } else if undecided.is_some() {
+            } else if let Some(undecided) = undecided {
                 // It would be a new viewer for the webhook, the script and the quota with each request.
                 let why = "This server has as many viewers as it may. Try again later.";
-                return Err(Refusal::new(Cause::Unavailable, why));
+                let refusal = Refusal::new(Cause::Unavailable, "limit", why);
+                return Err(undecided.0.refuse(refusal));
             }
         }
         let stay = Stay {
@@ -335,7 +358,13 @@ impl Visit {
     /// Resolves when the grant has ended or the player is gone, with whether the webhook or the script has ended it.
     async fn until_over(&self, gate: &Gate) -> (Refusal, bool) {
         let state = self.state.borrow().clone();
-        let gone = || Refusal::new(Cause::Unavailable, "The session has ended. Try again.");
+        let gone = || {
+            Refusal::new(
+                Cause::Unavailable,
+                "unavailable",
+                "The session has ended. Try again.",
+            )
+        };
         match state {
             State::Granted(grant) => tokio::select! {
                 refusal = grant.ended(gate, || self.is_alive()) => {
@@ -435,6 +464,20 @@ impl Guest {
         self.stay.visit.is_live.store(true, Ordering::Relaxed);
     }
 
+    /// Tells the visit's trace how one of its requests is answered. `publish` returns the span of the stream's publish.
+    pub(super) fn report(
+        &self,
+        response: &Response,
+        file: &str,
+        publish: impl FnOnce() -> Option<SpanPlace>,
+    ) {
+        let (trace, status) = (self.grant.trace(), response.status().as_u16());
+        match response.extensions().get::<Fault>() {
+            Some(fault) => trace.fail_response(fault, Failed { status, file }),
+            None => trace.start_playing(publish),
+        }
+    }
+
     /// To be set whenever the client takes something.
     pub(super) fn sign_of_life(&self) -> Arc<AtomicBool> {
         self.stay.visit.is_alive.clone()
@@ -450,7 +493,7 @@ impl Guest {
             match over.as_deref() {
                 Ok(State::Over(refusal)) => refusal.clone(),
                 Ok(State::Undecided | State::Granted(_)) | Err(_) => {
-                    Refusal::new(Cause::Unavailable, "The session has ended.")
+                    Refusal::new(Cause::Unavailable, "unavailable", "The session has ended.")
                 }
             }
         }

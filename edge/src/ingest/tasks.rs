@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use model::{Frame, StreamKey};
 use node::metrics::Counter;
-use node::telemetry::{Kind, Phase};
 use relay::publisher::Input;
 use relay::{Parting, PublicationId};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -93,9 +92,7 @@ impl Ingests {
             open.tasks.insert(id, (grant.stream().clone(), sender));
             id
         };
-        let mut request = Phase::child("publish", Kind::Server, None);
-        request.show("selvage.stream.key", grant.stream());
-        let ingest = Ingest::open(&self.0.setup, id, grant, options, request, Instant::now());
+        let ingest = Ingest::open(&self.0.setup, id, grant, options, Instant::now());
         let (frames, taken) = mpsc::channel(FRAMES_AHEAD);
         let (told, mut state) = watch::channel(State::Requested);
         node::task::spawn(run(self.0.clone(), ingest, inbox, taken, told));

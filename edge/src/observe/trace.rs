@@ -1,16 +1,19 @@
-//! Traces of single frames, from their publisher to viewers, and spans that end in several shards.
+//! Traces of clients' requests ([`RequestTrace`]) and of single frames, and spans that end in several shards.
 //!
 //! A few key frames are sampled where they are published ([`Sampler`]). The state of a trace travels
 //! beside its frame from hop to hop ([`Passing`](node::telemetry::frames::Passing)), noted in
 //! [`media::Marks`] wherever frames are kept. Frames without a trace cost one comparison. Each hop makes
-//! its span when it ends:
+//! its span when it ends, below that of the hop before:
 //!
 //! ```text
 //!  first byte  accepted      in a batch    at the origin  in a batch   at the edge  written to viewers
 //!      ├─ read ───┼─ edge.queue ──┼─ hop.origin ──┼─ origin.backlog ─┼─ hop.edge ─┼─ edge.backlog ─┼─ viewer.write ─┤
 //! ```
 
+mod budget;
 mod delivery;
+mod fault;
+mod request;
 mod sampling;
 mod watching;
 
@@ -20,6 +23,8 @@ use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 
 pub(crate) use self::delivery::DeliverySpan;
+pub(crate) use self::fault::Fault;
+pub(crate) use self::request::{Failed, RequestTrace, Source};
 pub(crate) use self::sampling::{PublishedFrame, Request, Sample, Sampler, SentSample, Settings};
 pub(crate) use self::watching::{Arrival, Watch};
 

@@ -15,6 +15,7 @@ mod recorded;
 mod requests;
 mod spans;
 mod state;
+mod waiting;
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -39,7 +40,7 @@ use crate::egress::viewers::{SourceChange, Viewer, WatchedStream};
 use crate::limits::WRITE_STALL;
 use crate::observe::metrics::{Connected, Protocol};
 use crate::observe::tally::{Meter, Traffic};
-use crate::observe::trace::Arrival;
+use crate::observe::trace::{Arrival, Fault};
 use crate::session::context::Context;
 use crate::transport::permits::Permit;
 use crate::transport::rtmfp::{FlowEvent, Flows, NewClient};
@@ -249,7 +250,7 @@ impl Client {
                 state.handle_traffic(self, now);
                 state.stamp();
                 if let Err(error) = state.transport.parse(&mut buffer) {
-                    state.expel(self, error.to_string(), now);
+                    state.expel_for(self, error.to_string(), now);
                 }
             }
             Err(error) => state.end(Ending::Broken(error.to_string())),
@@ -259,7 +260,7 @@ impl Client {
         self.handle_messages();
         let mut state = self.state.borrow_mut();
         if let Err(why) = state.count_held(&self.context.strangers, read) {
-            state.expel(self, why.to_owned(), Instant::now());
+            state.expel(self, Fault::new("limit", why), Instant::now());
             self.context
                 .strangers
                 .hold(std::mem::take(&mut state.held), 0);
@@ -284,7 +285,7 @@ impl Client {
                 ..Traffic::default()
             });
             if let Err(error) = state.session.handle_message(message, now) {
-                state.expel(self, error.to_string(), now);
+                state.expel_for(self, error.to_string(), now);
             }
             state.settle(self, now);
         }
@@ -307,6 +308,7 @@ impl Client {
             .stalled
             .is_some_and(|since| now >= since + WRITE_STALL)
         {
+            state.close_traces(&Fault::STALLED);
             state.end(Ending::Broken("the client receives nothing".into()));
         }
         if state.ended.is_some_and(|at| now >= at + CLOSE_TIMEOUT) {
@@ -321,6 +323,7 @@ impl Client {
             .objects
             .expire(now, self.context.settings.objects.write_wait);
         state.spans.handle_timeout(now);
+        state.report_waiting(self, now);
         state.session.handle_timeout(now);
         state.settle(self, now);
     }
@@ -340,6 +343,7 @@ impl Client {
             .chain(state.ended.map(|at| at + CLOSE_TIMEOUT))
             .chain(state.objects.deadline(write_wait))
             .chain(state.spans.deadline())
+            .chain(state.waiting.deadline())
             .chain(state.session.deadline())
             .chain(state.pace.deadline())
             .chain(state.grants.review_at())
@@ -543,6 +547,8 @@ impl Viewer for Client {
                     Role::Playing(play) if play.plays(stream) => {
                         if change == SourceChange::Published {
                             play.note_source();
+                        } else if play.has_source() {
+                            self.report_stream_end(play);
                         }
                         play.has_source().then_some(*id)
                     }
@@ -562,7 +568,7 @@ impl Viewer for Client {
             Role::Playing(_) | Role::Recorded(_) | Role::Publishing(_) => None,
         });
         if let Some(id) = expecting {
-            let client = (self.number, self.protocol);
+            let client = (self.number, self.protocol, self.peer.ip());
             state.watch.add(arrival.clone(), client, id);
         }
     }

@@ -13,6 +13,7 @@ use tracing::{debug, warn};
 
 use crate::limits::PROXY_HEADERS_MAX;
 use crate::observe::metrics::{EdgeMetrics, Refused};
+use crate::observe::trace::RequestTrace;
 use crate::runtime::ids::next_seed;
 use crate::transport::permits::{Permit, Permits};
 use crate::transport::proxy::{self, Source};
@@ -145,6 +146,7 @@ impl Acceptor {
 
     fn refuse(&self, peer: SocketAddr, refused: Refused) {
         self.metrics.refused(refused);
+        RequestTrace::turn_away(Peer::direct(peer), "", refused.into());
         debug!(%peer, ?refused, "connection refused: limit reached");
     }
 

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use access::Peer;
 use group::GroupId;
 use node::moderation;
 use rtmfp::crypto::identity::{Discriminator, Fingerprint, Identity};
@@ -38,6 +39,7 @@ use self::socket::{BATCH, ReceiveBuffers, Socket};
 use crate::cluster::peers::{self, Hello, Introduce, Membership, PeerLocation, ToPeers};
 use crate::limits::{FLOW_QUEUE, FORWARDED_DATAGRAMS_MAX};
 use crate::observe::metrics::{EdgeMetrics, Handshakes, Protocol, ShardMetrics};
+use crate::observe::trace::RequestTrace;
 use crate::runtime::ids::next_seed;
 use crate::runtime::mailbox::Shards;
 use crate::runtime::random::SystemRandom;
@@ -371,6 +373,7 @@ impl Listener {
                 let limit = other.err();
                 if let Some(limit) = limit {
                     self.edge_metrics.refused(limit);
+                    RequestTrace::turn_away(Peer::direct(peer), "rtmfp", limit.into());
                 }
                 debug!(%peer, ?limit, "session refused");
                 if let Some(mut session) = self.session(session) {

@@ -88,7 +88,7 @@ where
     }
 }
 
-/// A layer for servers that runs each request in a span below the caller's.
+/// A layer for servers that runs each request in a span below the caller's, if the caller has one.
 ///
 /// `node::link::server(&settings).layer(node::telemetry::Extract)`. The span ends with the head of
 /// the response; later work needs its own spans.
@@ -122,14 +122,14 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let method = request.uri().path().trim_start_matches('/');
-        // These are called all the time, and would bury the traces of clients.
-        let periodic = ["Leases/Keep", "Recordings/Health", "Recordings/Inventory"];
-        if periodic.iter().any(|name| method.ends_with(name)) {
+        let caller = extract_headers(request.headers());
+        // Calls without a context are housekeeping, or one of many for a recording. They would bury the traces of clients.
+        if !caller.span().span_context().is_valid() {
             return self.inner.call(request).instrument(tracing::Span::none());
         }
+        let method = request.uri().path().trim_start_matches('/');
         let span = tracing::info_span!("grpc.server", otel.name = method, otel.kind = "server");
-        adopt(&span, extract_headers(request.headers()));
+        adopt(&span, caller);
         let future = span.in_scope(|| self.inner.call(request));
         future.instrument(span)
     }

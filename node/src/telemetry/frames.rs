@@ -1,13 +1,14 @@
 //! Spans of single media frames, made from recorded times.
 //!
 //! Media loops make no spans: they record times of a few selected frames. At the end of each hop
-//! [`hop`] turns these times into a span. The hops pass on a [`Passing`]: the context of the
-//! frame's first span, and the end of the last hop. Each span begins at the end of the previous
-//! one, so together they last as long as the frame took.
+//! [`hop`] turns these times into a span. The hops pass on a [`Passing`]: the context and the
+//! end of the last hop. Each span is a child of the previous one and begins at its end, so a trace
+//! has the shape of the frame's path, and the spans of a branch last as long as the frame took.
 //!
 //! Times are microseconds since 1970. If the clocks of two machines differ, a hop that seems to end
 //! before its beginning has no duration, and the next one begins at the same time.
 
+use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use opentelemetry::Context;
@@ -24,7 +25,7 @@ pub use opentelemetry::KeyValue;
 /// attacker, and would shift all later spans of the trace.
 const SKEW_MAX_MICROS: u64 = 60_000_000;
 
-/// The name of a frame's first span, the parent of all others.
+/// The name of a frame's first span.
 pub const ROOT: &str = "frame";
 
 /// Microseconds since 1970, as this machine's clock has it.
@@ -48,8 +49,8 @@ pub struct Root(Span);
 /// A traced frame between two hops.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Passing {
-    /// The frame's first span.
-    pub root: SpanPlace,
+    /// The span of the hop before.
+    pub parent: SpanPlace,
     /// When its first byte was read from the publisher.
     pub read_micros: u64,
     /// When the hop before ended, and the next span begins.
@@ -95,27 +96,34 @@ impl Root {
     }
 }
 
-/// Makes a completed span below `root`. Returns its context for links from others, or `None` if
+/// Makes a completed span below `parent`. Returns its context for the next hop, or `None` if
 /// traces are not exported.
 pub fn hop(
-    root: SpanPlace,
-    name: &'static str,
+    parent: SpanPlace,
+    name: impl Into<Cow<'static, str>>,
     times: (u64, u64),
     attributes: Vec<KeyValue>,
     outcome: Outcome,
 ) -> Option<SpanPlace> {
-    Some(hop_by(tracer()?, root, name, times, attributes, outcome))
+    Some(hop_by(
+        tracer()?,
+        parent,
+        name.into(),
+        times,
+        attributes,
+        outcome,
+    ))
 }
 
 fn hop_by(
     tracer: &SdkTracer,
-    root: SpanPlace,
-    name: &'static str,
+    parent: SpanPlace,
+    name: Cow<'static, str>,
     (from, to): (u64, u64),
     attributes: Vec<KeyValue>,
     outcome: Outcome,
 ) -> SpanPlace {
-    let parent = Context::new().with_remote_span_context(root.context());
+    let parent = Context::new().with_remote_span_context(parent.context());
     let mut builder = SpanBuilder::from_name(name)
         .with_kind(SpanKind::Internal)
         .with_start_time(at(from))
@@ -137,9 +145,9 @@ impl Passing {
     pub fn received(traceparent: &str, times: (u64, u64), now: u64) -> Option<Self> {
         let (read_micros, until_micros) = times;
         let likely = read_micros <= until_micros && until_micros <= now + SKEW_MAX_MICROS;
-        let root = SpanPlace::parse(traceparent.as_bytes()).filter(|_| likely)?;
+        let parent = SpanPlace::parse(traceparent.as_bytes()).filter(|_| likely)?;
         Some(Self {
-            root: root.sampled()?,
+            parent: parent.sampled()?,
             read_micros,
             until_micros,
         })
@@ -148,7 +156,16 @@ impl Passing {
     /// Ends a hop now, makes its span, and begins the next one.
     pub fn pass(&mut self, name: &'static str, now: u64, attributes: Vec<KeyValue>) {
         let times = self.until(now);
-        hop(self.root, name, times, attributes, Outcome::Done);
+        self.parent =
+            hop(self.parent, name, times, attributes, Outcome::Done).unwrap_or(self.parent);
+    }
+
+    /// Makes the span above all that happens to the frame on its way to one edge, and returns its
+    /// context. The edge is in its name, because lists of spans show no attributes.
+    pub fn branch(&self, edge: &str, now: u64) -> SpanPlace {
+        let (name, times) = (format!("frame.to {edge}"), (self.until_micros, now));
+        let attributes = vec![KeyValue::new("selvage.edge", edge.to_owned())];
+        hop(self.parent, name, times, attributes, Outcome::Done).unwrap_or(self.parent)
     }
 
     /// The times of a hop that ends now.
@@ -234,12 +251,19 @@ mod tests {
         let mut passing = Passing::received(&said, (1_000, 1_000), 1_000).unwrap();
         // The second machine's clock is behind.
         for (name, now) in [("a", 1_700), ("b", 1_200), ("c", 2_500)] {
-            let (root, times) = (passing.root, passing.until(now));
-            hop_by(&tracer, root, name, times, Vec::new(), Outcome::Done);
+            let (parent, times) = (passing.parent, passing.until(now));
+            passing.parent = hop_by(
+                &tracer,
+                parent,
+                name.into(),
+                times,
+                Vec::new(),
+                Outcome::Done,
+            );
         }
         let times = (passing.until_micros, 3_000);
         let why = Outcome::Failed("skipped");
-        hop_by(&tracer, passing.root, "d", times, Vec::new(), why);
+        hop_by(&tracer, passing.parent, "d".into(), times, Vec::new(), why);
         root.end(1_700);
 
         let spans = exporter.get_finished_spans().unwrap();
@@ -247,13 +271,13 @@ mod tests {
         assert_eq!(names, ["a", "b", "c", "d", "frame"]);
         let (hops, frame) = (&spans[..4], &spans[4]);
         assert_eq!(SpanPlace::of(&frame.links.links[0].span_context), before);
-        let mut until = frame.start_time;
+        let (mut until, mut parent) = (frame.start_time, frame.span_context.span_id());
         for hop in hops {
             assert_eq!(hop.start_time, until, "{}", hop.name);
             assert!(hop.end_time >= hop.start_time);
-            assert_eq!(hop.parent_span_id, frame.span_context.span_id());
+            assert_eq!(hop.parent_span_id, parent);
             assert_eq!(hop.span_context.trace_id(), frame.span_context.trace_id());
-            until = hop.end_time;
+            (until, parent) = (hop.end_time, hop.span_context.span_id());
         }
         assert_eq!(until, at(3_000));
         assert_eq!(hops[3].status, Status::error("skipped"));

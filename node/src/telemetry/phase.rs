@@ -148,8 +148,27 @@ pub struct Phase {
 impl Phase {
     /// The beginning of a trace, or the continuation of a client's trace.
     pub fn root(name: &'static str, kind: Kind, client: Option<SpanPlace>) -> Self {
+        Self::rooted(name, kind, client, None)
+    }
+
+    /// Like [`Self::root`], with a beginning in the past.
+    pub fn root_since(
+        name: &'static str,
+        kind: Kind,
+        client: Option<SpanPlace>,
+        began: SystemTime,
+    ) -> Self {
+        Self::rooted(name, kind, client, Some(began))
+    }
+
+    fn rooted(
+        name: &'static str,
+        kind: Kind,
+        client: Option<SpanPlace>,
+        began: Option<SystemTime>,
+    ) -> Self {
         match TRACER.get() {
-            Some(tracer) => Self::begin(tracer, name, kind, client, None, &[]),
+            Some(tracer) => Self::begin(tracer, name, kind, client, began, &[]),
             // The caller's decision is passed on.
             None => Self {
                 span: None,
@@ -294,6 +313,11 @@ impl Phase {
 
     /// Ends it now.
     pub fn end(self) {}
+
+    /// Ends it now, and keeps its context for phases that follow from it.
+    pub fn end_in_place(&mut self) {
+        self.span = None;
+    }
 
     /// Ends it at this time.
     pub fn end_at(mut self, when: SystemTime) {

@@ -17,6 +17,7 @@ use tracing::debug;
 
 use super::repair::Repair;
 use super::stores::Stores;
+use super::traces::SegmentTrace;
 use crate::limits::RECORDINGS_UNWRITTEN;
 
 /// Segments that are copied at a time. Each may wait for another origin's disk.
@@ -24,7 +25,7 @@ const COPIES: usize = 4;
 
 /// The queue of segments to copy.
 pub(super) struct Copying {
-    pieces: mpsc::UnboundedSender<(StreamKey, Finished)>,
+    pieces: mpsc::UnboundedSender<(StreamKey, Finished, SegmentTrace)>,
     /// Bytes in the queue.
     uncopied: Arc<AtomicU64>,
     repair: Repair,
@@ -37,7 +38,7 @@ impl Copying {
         stores: Stores,
         repair: Repair,
     ) -> (Self, JoinHandle<()>) {
-        let (pieces, queue) = mpsc::unbounded_channel::<(StreamKey, Finished)>();
+        let (pieces, queue) = mpsc::unbounded_channel::<(StreamKey, Finished, SegmentTrace)>();
         let this = Self {
             pieces,
             uncopied: Arc::default(),
@@ -46,8 +47,8 @@ impl Copying {
         let uncopied = this.uncopied.clone();
         let task = node::task::spawn(async move {
             let queue = UnboundedReceiverStream::new(queue);
-            let copied = queue.for_each_concurrent(COPIES, async |(key, finished)| {
-                if !copy(copies, &stores, &key, &finished).await {
+            let copied = queue.for_each_concurrent(COPIES, async |(key, finished, trace)| {
+                if !copy(copies, &stores, &key, &finished, &trace).await {
                     repair.check(&key);
                 }
                 uncopied.fetch_sub(finished.piece.bytes, Ordering::Relaxed);
@@ -59,14 +60,14 @@ impl Copying {
     }
 
     /// Copies a segment soon.
-    pub(super) fn push(&self, key: &StreamKey, finished: Finished) {
+    pub(super) fn push(&self, key: &StreamKey, finished: Finished, trace: SegmentTrace) {
         if self.uncopied.load(Ordering::Relaxed) >= RECORDINGS_UNWRITTEN {
             return self.repair.check(key);
         }
         self.uncopied
             .fetch_add(finished.piece.bytes, Ordering::Relaxed);
         self.repair.copying().fetch_add(1, Ordering::Relaxed);
-        let _ = self.pieces.send((key.clone(), finished));
+        let _ = self.pieces.send((key.clone(), finished, trace));
     }
 }
 
@@ -76,6 +77,7 @@ async fn copy(
     stores: &Stores,
     key: &StreamKey,
     Finished { piece, data }: &Finished,
+    trace: &SegmentTrace,
 ) -> bool {
     let Some(mut peers) = stores.peers() else {
         return false;
@@ -86,9 +88,14 @@ async fn copy(
         if missing == 0 {
             break;
         }
+        let mut phase = trace.copy(&peer.name);
         match peer.store((key, piece), data, Purpose::Copy).await {
             Ok(()) => missing -= 1,
-            Err(why) => debug!(origin = peer.name, why = why.message(), %piece, "no copy there"),
+            Err(why) => {
+                debug!(origin = peer.name, why = why.message(), %piece, "no copy there");
+                phase.set("error.type", "copy_failed");
+                phase.fail(why.message().to_owned());
+            }
         }
     }
     missing == 0

@@ -14,6 +14,7 @@ use recording::{Finished, Writer};
 use tracing::{info, warn};
 
 use super::storing::{Ending, Storing, Work};
+use super::traces::Trace;
 use super::{Shared, SubscriptionNumber};
 use crate::hub::Hub;
 use crate::stream::{SharedStream, Sink, SubscriberId, Turn};
@@ -34,6 +35,9 @@ struct Recorded {
     writer: Option<(Epoch, Writer)>,
     /// `None` while nobody wants that publish recorded. It may be read before the recorder has learned of it.
     mode: Option<RecordMode>,
+    /// The span of that publish, until its recording begins.
+    publish: Option<SpanPlace>,
+    trace: Trace,
     /// From when on the past is released.
     past_until: Instant,
     /// Reading has waited for the disk since the stream was last read.
@@ -45,7 +49,7 @@ struct Recorded {
 struct Heard(Vec<Item>);
 
 enum Item {
-    Published(Epoch),
+    Published(Epoch, Option<SpanPlace>),
     /// The publish is over; `false`: it goes on at another origin.
     Over(bool),
     InForce(Frame),
@@ -57,8 +61,8 @@ enum Item {
 }
 
 impl Sink for Heard {
-    fn published(&mut self, _: u32, next: Position, _: Epoch, _: Option<SpanPlace>) {
-        self.0.push(Item::Published(next.epoch));
+    fn published(&mut self, _: u32, next: Position, _: Epoch, trace: Option<SpanPlace>) {
+        self.0.push(Item::Published(next.epoch, trace));
     }
 
     fn source(&mut self, _: u32, state: State, _: Epoch, _: bool) {
@@ -106,6 +110,8 @@ impl Reader {
                         stream,
                         writer: None,
                         mode: None,
+                        publish: None,
+                        trace: Trace::default(),
                         past_until: Instant::now() + PAST_TIME,
                         has_waited,
                     });
@@ -169,11 +175,12 @@ impl Reader {
 
     fn handle(&self, item: Item, recorded: &mut Recorded) {
         match item {
-            Item::Published(epoch) => {
+            Item::Published(epoch, publish) => {
                 let is_new = recorded.writer.as_ref().is_none_or(|(of, _)| *of != epoch);
                 self.finish(recorded, is_new);
                 recorded.writer = Some((epoch, Writer::new(RecordMode::Append)));
-                recorded.mode = self.shared.mode(recorded.stream.key(), epoch);
+                (recorded.mode, recorded.publish) = (None, publish);
+                self.mode(recorded);
             }
             Item::Over(is_final) => self.finish(recorded, is_final),
             Item::InForce(frame) => {
@@ -200,6 +207,10 @@ impl Reader {
                 } else if self.storing.note_lost() {
                     warn!(%stream, frames, "the disk is too slow: recordings lack frames");
                 }
+                let why = format_args!(
+                    "The recording lacks {frames} frames: the disk or the recorder was too slow."
+                );
+                recorded.trace.fail("frames_lost", why);
                 self.shared.tell(&self.hub, stream, Told::Failed);
             }
             Item::Gap(frames) => {
@@ -226,12 +237,16 @@ impl Reader {
             self.storing
                 .push(Work::End(recorded.stream.key().clone(), epoch));
         }
+        recorded.trace = Trace::default();
     }
 
     fn mode(&self, recorded: &mut Recorded) -> Option<RecordMode> {
         let (epoch, _) = recorded.writer.as_ref()?;
         let asked = || self.shared.mode(recorded.stream.key(), *epoch);
         recorded.mode = recorded.mode.or_else(asked);
+        if let Some(publish) = recorded.publish.take_if(|_| recorded.mode.is_some()) {
+            recorded.trace = Trace::begin(recorded.stream.key(), *epoch, Some(publish));
+        }
         recorded.mode
     }
 
@@ -240,8 +255,9 @@ impl Reader {
             finished.piece.mode = mode;
             let key = recorded.stream.key();
             self.shared.note_complete(key);
+            let trace = recorded.trace.segment(&finished.piece);
             self.storing
-                .push(Work::Piece(key.clone(), finished, ending));
+                .push(Work::Piece(key.clone(), finished, ending, trace));
         }
     }
 }

@@ -11,6 +11,7 @@ use recording::{Finished, Piece};
 use tracing::{info, warn};
 
 use super::folder::Folder;
+use super::traces::SegmentTrace;
 use crate::config::{Record, Rules};
 use crate::limits::RECORDINGS_UNWRITTEN;
 
@@ -24,7 +25,7 @@ const TIDY_AFTER: Duration = Duration::from_secs(60);
 /// What the thread does, in order.
 pub(super) enum Work {
     /// Writes a piece.
-    Piece(StreamKey, Finished, Ending),
+    Piece(StreamKey, Finished, Ending, SegmentTrace),
     /// Tells that all pieces of a publish are written.
     End(StreamKey, Epoch),
 }
@@ -67,7 +68,7 @@ pub(super) trait Told: Send {
     /// A piece is stored, or cannot be.
     fn handled(&self, key: &StreamKey);
     /// A piece is stored.
-    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending);
+    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace);
     /// Everything of a publish is stored.
     fn ended(&self, key: &StreamKey, epoch: Epoch);
     /// Pieces of this stream can, or cannot, be written.
@@ -111,7 +112,7 @@ impl Storing {
     }
 
     pub(super) fn push(&self, work: Work) {
-        if let Work::Piece(_, finished, _) = &work {
+        if let Work::Piece(_, finished, ..) = &work {
             let bytes = finished.piece.bytes;
             self.backlog.unwritten.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -136,7 +137,9 @@ impl<T: Told> Writer<T> {
         let mut tidy_at = Some(clean_at + TIDY_AFTER);
         loop {
             match works.recv_timeout(clean_at.saturating_duration_since(Instant::now())) {
-                Ok(Work::Piece(key, finished, ending)) => self.write(key, finished, ending),
+                Ok(Work::Piece(key, finished, ending, trace)) => {
+                    self.write(key, finished, ending, trace)
+                }
                 Ok(Work::End(key, epoch)) => self.told.ended(&key, epoch),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -156,7 +159,13 @@ impl<T: Told> Writer<T> {
         }
     }
 
-    fn write(&mut self, key: StreamKey, finished: Finished, ending: Ending) {
+    fn write(
+        &mut self,
+        key: StreamKey,
+        finished: Finished,
+        ending: Ending,
+        mut trace: SegmentTrace,
+    ) {
         let piece = finished.piece;
         let written = match self.folder.free() {
             Ok(free) if free < self.settings.keep_free.saturating_add(piece.bytes) => {
@@ -175,13 +184,17 @@ impl<T: Told> Writer<T> {
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
                     self.told.state(&key, State::Recording);
                 }
-                self.told.stored(&key, finished, ending);
+                trace.stored();
+                self.told.stored(&key, finished, ending, trace);
             }
             Err(error) => {
                 let is_full = matches!(
                     error.kind(),
                     io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
                 );
+                let kind = if is_full { "disk_full" } else { "disk_error" };
+                let why = format_args!("A segment of the recording is lost: {error}.");
+                trace.recording().fail(kind, why);
                 if !std::mem::replace(&mut self.is_failing, true) {
                     let folder = self.folder.path().display();
                     warn!(%folder, %error, stream = %key, "cannot record: the pieces of some streams are lost");
@@ -247,7 +260,7 @@ mod tests {
 
     impl Told for Nobody {
         fn handled(&self, _: &StreamKey) {}
-        fn stored(&self, _: &StreamKey, _: Finished, _: Ending) {}
+        fn stored(&self, _: &StreamKey, _: Finished, _: Ending, _: SegmentTrace) {}
         fn ended(&self, _: &StreamKey, _: Epoch) {}
         fn state(&self, _: &StreamKey, _: State) {}
         fn evicted(&self, _: &Piece) {}

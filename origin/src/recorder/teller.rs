@@ -12,6 +12,7 @@ use super::copying::Copying;
 use super::files::{Files, News};
 use super::notices::Event;
 use super::storing::{Ending, Told};
+use super::traces::SegmentTrace;
 use super::{Remote, Repair, Shared, lock};
 use crate::hub::Hub;
 
@@ -34,11 +35,11 @@ impl Told for Teller {
         }
     }
 
-    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending) {
+    fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace) {
         self.hub.counters().recorded_bytes.add(finished.piece.bytes);
         let piece = finished.piece;
         self.files.push(key, || News::Stored(key.clone(), piece));
-        self.copying.push(key, finished);
+        self.copying.push(key, finished, trace);
         if self
             .notes
             .try_send((key.clone(), Note::Stored(piece, ending)))

@@ -27,6 +27,8 @@ pub(super) struct Subscriber {
     pub(super) past_ms: u64,
     /// It has read the past, which need not be kept for it until the next replay arrives.
     pub(super) has_past: bool,
+    /// The newest frame when it joined. Frames up to there have not waited for it, so it is not in their traces.
+    pub(super) joined_after: Option<Position>,
 }
 
 /// The state of the source that the subscriber was last sent.
@@ -162,6 +164,7 @@ impl Subscriber {
                         Read::Frame(frame) => {
                             sink.frame(id, frame, incarnation.ingest_micros(frame.at.seq));
                             if !incarnation.traced.is_empty()
+                                && self.joined_after < Some(frame.at)
                                 && let Some(passing) = incarnation.traced.get(frame.at)
                             {
                                 let behind = cursor.lag_frames(&incarnation.backlog);

@@ -191,7 +191,7 @@ fn subscribers_learn_whether_the_publisher_ended_the_stream_or_was_lost() {
 }
 
 #[test]
-fn subscribers_learn_which_frames_are_traced_while_they_are_kept() {
+fn subscribers_learn_which_frames_are_traced_unless_they_join_after_them() {
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let passing = Passing::received(trace, (1, 2), 3).unwrap();
     let (mut stream, publisher) = (stream(), at(1, 1));
@@ -204,11 +204,14 @@ fn subscribers_learn_which_frames_are_traced_while_they_are_kept() {
     append(&mut stream, publisher, 0..4);
     assert_eq!(read(&mut stream, near), "published:7 0 1 traced:1+2 2 3");
     subscribe(&mut stream, late, PLENTY);
-    assert_eq!(read(&mut stream, late), "published:7 c 1 traced:1+2 2 3");
+    assert_eq!(read(&mut stream, late), "published:7 c 1 2 3");
     // Another link cannot end it.
     assert_eq!(stream.trace(near, 6, passing), None);
     append(&mut stream, publisher, 4..7);
     assert_eq!(read(&mut stream, near), "4 5 6");
+    stream.trace(publisher, 7, passing);
+    append(&mut stream, publisher, 7..8);
+    assert_eq!(read(&mut stream, late), "4 5 6 7 traced:7+0");
 }
 
 #[test]

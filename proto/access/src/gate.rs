@@ -12,6 +12,7 @@
 //! changed. The gate fails closed: what it cannot decide yet waits, and is refused after [`Settings::wait`].
 
 mod bans;
+mod disclosure;
 mod grant;
 mod guesses;
 mod pending;
@@ -30,6 +31,7 @@ use std::time::Duration;
 use model::{AppName, StreamKey};
 
 use self::bans::Bans;
+pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
 pub use self::grant::{Grant, Sharing};
 use self::guesses::{Guesses, Turn};
@@ -283,7 +285,7 @@ impl Gate {
                 && !rates.take(address, now.uptime)
             {
                 let why = "This address asks to publish too often: try again in a second.";
-                return Err(Refusal::new(Cause::TooOften, why));
+                return Err(Refusal::new(Cause::TooOften, "rate_limited", why));
             }
             case.turn = Some(match self.guesses_in(&case.asked) {
                 0 => Turn::NoGuess,
@@ -345,7 +347,7 @@ impl Gate {
                 "The server cannot check keys, because no origin with a majority has answered yet. Try again later."
             }
         };
-        Err(Refusal::new(Cause::Unavailable, why))
+        Err(Refusal::new(Cause::Unavailable, "origin_unreachable", why))
     }
 
     /// Whether the script of the application has yet to answer.
@@ -393,7 +395,7 @@ impl Gate {
         match self.by_rules(&granted.asked, now) {
             Ok(terms) if terms.stream != before.stream => {
                 let why = "The key is not valid: it stands for another stream now.";
-                Err(Refusal::new(Cause::Denied, why))
+                Err(Refusal::new(Cause::Denied, "wrong_key", why))
             }
             Ok(terms) => {
                 before.renew(terms, now);

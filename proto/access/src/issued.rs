@@ -114,6 +114,13 @@ impl IssuedKeys {
         self.by_name.keys().map(String::as_str)
     }
 
+    /// The streams that keys stand for.
+    pub(crate) fn public_names(&self) -> impl Iterator<Item = &str> {
+        self.by_name
+            .values()
+            .filter_map(|key| key.public.as_deref())
+    }
+
     /// The key with this secret.
     #[must_use]
     pub fn find(&self, secret: &str) -> Option<Presented> {

@@ -443,6 +443,19 @@ impl Rule {
 }
 
 impl<V> Refused<V> {
+    /// See [`Refusal::code`](crate::gate::Refusal::code).
+    pub(crate) const fn code(&self) -> &'static str {
+        match self {
+            Self::NoKey(_) => "no_key",
+            Self::WrongKey(_) => "wrong_key",
+            Self::User(_) => "no_login",
+            Self::Token(_) => "wrong_token",
+            Self::Address(_) | Self::Page(_) | Self::CrossOrigin(_) | Self::Name(_) => {
+                "not_allowed"
+            }
+        }
+    }
+
     /// The greater, the closer the client was.
     pub(crate) const fn rank(&self) -> u8 {
         match self {

@@ -28,7 +28,8 @@ impl<K: Ord, T: Copy + Ord + Add<Duration, Output = T>> Rates<K, T> {
     }
 
     /// Buckets that hold the tokens of the time `burst`.
-    pub(crate) fn with_burst(per_second: u32, burst: Duration, keys_max: usize) -> Self {
+    #[must_use]
+    pub fn with_burst(per_second: u32, burst: Duration, keys_max: usize) -> Self {
         Self {
             cost: SECOND / per_second.max(1),
             burst,

@@ -89,7 +89,7 @@ impl Traced {
                 root: root.clone(),
                 spans: spans
                     .iter()
-                    .filter(|span| span.is_part_of(root))
+                    .filter(|span| span.trace == root.trace && span.id != root.id)
                     .cloned()
                     .collect(),
             })
@@ -113,35 +113,25 @@ impl Trace {
     /// something at that moment.
     fn is_complete(&self) -> bool {
         let [most @ .., _walk, _write] = HOPS;
-        most.iter().all(|hop| self.named(hop).next().is_some())
+        let has_parent = |span: &Span| span.is_part_of(&self.root) || self.parent(span).is_some();
+        most.iter().all(|hop| self.named(hop).next().is_some()) && self.spans.iter().all(has_parent)
     }
 
-    /// The hops from the first to this one. Each starts where the previous one ended, in the
-    /// same process.
+    fn parent(&self, of: &Span) -> Option<&Span> {
+        self.spans.iter().find(|span| of.is_part_of(span))
+    }
+
+    /// The hops from the first to this one. Each is a child of the previous one, and starts where that ended.
     #[track_caller]
     fn back_from(&self, last: &Span) -> Vec<Span> {
-        let mut way = vec![last.clone()];
-        while way[0].times.0 > self.root.times.0 || way[0].name != "frame.read" {
-            let next = way[0].clone();
-            let place = |span: &Span| {
-                let same = |key: &str| {
-                    let (one, other) = (span.says(key), next.says(key));
-                    one.is_empty() || other.is_empty() || one == other
-                };
-                // There is an origin between two edges.
-                let edges = next.name == "frame.origin.backlog" || same("selvage.edge");
-                // Retransmitted frames go to another origin.
-                let origins = next.name == "frame.edge.resend" || same("selvage.owner");
-                edges && origins && same("selvage.shard")
-            };
-            let mut before = self
-                .spans
-                .iter()
-                .filter(|span| span.times.1 == next.times.0 && span.id != next.id && place(span))
-                .filter(|span| span.name != next.name);
-            let found = before.next();
-            let found = found.unwrap_or_else(|| panic!("a gap before {next:?} in {self:#?}"));
-            way.insert(0, found.clone());
+        let way = std::iter::successors(Some(last), |span| self.parent(span));
+        let hops = way.filter(|span| !span.name.starts_with("frame.to "));
+        let mut way: Vec<_> = hops.cloned().collect();
+        way.reverse();
+        assert!(way[0].is_part_of(&self.root), "{self:#?}");
+        assert_eq!(way[0].times.0, self.root.times.0);
+        for pair in way.windows(2) {
+            assert_eq!(pair[0].times.1, pair[1].times.0, "a gap in {pair:#?}");
         }
         way
     }

@@ -454,8 +454,9 @@ fn a_cluster_in_one_process_exports_to_the_configured_collector() {
     is(&held, "selvage-dev", "dev", "SERVER");
     let play = collector.until("the wish to play is there", |span| span.name == "play");
     assert!(play.is_linked_to(&held), "{play:?}");
-    let frame = collector.until("a frame is traced", |span| span.name == "frame");
-    let written = part(&collector, "frame.viewer.write", &frame);
+    let written = collector.until("a frame is traced to the viewer", |span| {
+        span.name == "frame.viewer.write"
+    });
     assert_eq!(written.says("selvage.edge"), "edge-1");
     // Remaining spans are sent when the process ends.
     live.leave();

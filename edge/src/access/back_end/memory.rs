@@ -87,7 +87,7 @@ impl Memory {
     fn is_in_force(&self, entry: &Entry, now: Instant) -> bool {
         match entry.get() {
             Some((Said::Yes { .. }, at)) => now < *at + self.lasts,
-            Some((Said::No(_) | Said::Nothing(_), _)) => false,
+            Some((Said::No(_) | Said::Nothing(..), _)) => false,
             None => true,
         }
     }

@@ -457,5 +457,14 @@ const OVERLOADED: &str = "The application is overloaded. Try again later.";
 /// What clients are told about calls that an origin has taken with it.
 const LOST: &str = "The server of the application was lost. The call may have been carried out.";
 
+/// The [code](access::gate::Refusal::code) of a rejection. Those of the edge itself arrive as if the script had sent them.
+pub(crate) fn script_code(description: &str) -> &'static str {
+    match description {
+        AWAY => "origin_unreachable",
+        OVERLOADED => "limit",
+        _ => "script_rejected",
+    }
+}
+
 #[cfg(test)]
 mod tests;

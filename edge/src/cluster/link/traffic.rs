@@ -93,7 +93,7 @@ impl Batch {
                 v1::FrameTrace {
                     id: frame.id,
                     seq: frame.seq,
-                    traceparent: passing.root.text(),
+                    traceparent: passing.parent.text(),
                     read_micros: passing.read_micros,
                     until_micros: passing.until_micros,
                 }

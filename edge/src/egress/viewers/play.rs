@@ -14,7 +14,7 @@ use super::image::{BURSTS, Burst, Shape, at_time, image, message_kind, shown_at}
 use super::recorded::Recorded;
 use super::stream::{Store, WatchedStream};
 use crate::access::{self, Grant};
-use crate::observe::trace::Watch;
+use crate::observe::trace::{RequestTrace, Watch};
 use crate::transport::rtmfp::Flows;
 use crate::transport::{ByteStream, Pages, Transport};
 
@@ -24,7 +24,7 @@ pub(crate) struct Play {
     id: StreamId,
     stream: Rc<WatchedStream>,
     /// The session reviews a grant for as long as it is kept.
-    _grant: Grant<access::Play>,
+    grant: Grant<access::Play>,
     view: View,
     tracks: Tracks,
     is_paused: bool,
@@ -108,7 +108,7 @@ impl Play {
         Self {
             id,
             stream,
-            _grant: grant,
+            grant,
             view: View::join_within(join_ms),
             tracks,
             is_paused: false,
@@ -143,7 +143,7 @@ impl Play {
         Ok(Self {
             id,
             stream,
-            _grant: recording.grant().clone(),
+            grant: recording.grant().clone(),
             view,
             tracks: recording.tracks,
             is_paused: false,
@@ -191,6 +191,11 @@ impl Play {
     /// The message stream.
     pub(crate) const fn id(&self) -> StreamId {
         self.id
+    }
+
+    /// The trace of its request.
+    pub(crate) fn trace(&self) -> &RequestTrace {
+        self.grant.trace()
     }
 
     /// What it plays.

@@ -26,6 +26,8 @@ pub(crate) struct WatchedStream {
     _subscription: Subscription,
     /// Before the stream has sent its backlog, a cursor must not read: it would join an empty one.
     is_attached: Cell<bool>,
+    /// Whether a publisher is known.
+    pub(super) has_publisher: Cell<bool>,
     /// When viewers are written to; `None` if nothing waits.
     pub(super) flush_at: Cell<Option<Instant>>,
     /// Span context of the publish.
@@ -71,6 +73,7 @@ impl WatchedStream {
             watch,
             _subscription: subscription,
             is_attached: Cell::new(false),
+            has_publisher: Cell::new(false),
             flush_at: Cell::new(None),
             publish: Cell::new(None),
             ingest_micros: Cell::new(0),
@@ -97,6 +100,11 @@ impl WatchedStream {
     /// Whether new viewers get media now. Otherwise they wait for a publisher.
     pub(crate) fn is_joinable(&self) -> bool {
         self.store.borrow().backlog.is_joinable()
+    }
+
+    /// Whether it has a publisher, who may have sent nothing yet.
+    pub(crate) fn is_published(&self) -> bool {
+        self.has_publisher.get() || self.is_joinable()
     }
 
     // ----- events
@@ -137,6 +145,7 @@ impl WatchedStream {
 
     /// The publisher left, and viewers were notified: new ones do not join at what is left.
     pub(super) fn end(&self) {
+        self.has_publisher.set(false);
         let mut store = self.store.borrow_mut();
         store.backlog.end();
         store.images = Images::default();
@@ -146,6 +155,7 @@ impl WatchedStream {
 
     /// The publisher left, and another may follow: viewers read on to the end, and new ones wait.
     pub(super) fn conclude(&self) {
+        self.has_publisher.set(false);
         let mut store = self.store.borrow_mut();
         store.backlog.conclude();
         // A burst may begin where a new viewer would join.
@@ -171,7 +181,7 @@ impl WatchedStream {
             let arrival = Rc::new(Arrival {
                 at,
                 passing,
-                flushed_micros: Cell::new(0),
+                flushed: Cell::new(None),
                 edge: edge.to_owned(),
                 shard,
             });
@@ -206,7 +216,7 @@ impl WatchedStream {
                     figure("selvage.queue.frames", self.frames_from(arrival.at)),
                 ],
             );
-            arrival.flushed_micros.set(passing.until_micros);
+            arrival.flushed.set(Some(passing));
         }
     }
 

@@ -283,7 +283,8 @@ impl Downloads {
                 let reel = &reels(file, &range)[nth];
                 let (stream, piece) = (grant.stream(), &reel.entry.piece);
                 // After an error, the client cannot take what it has for the whole file.
-                let Ok(content) = store.load_part(&grant, piece).await else {
+                let loaded = store.load_part(&grant, piece).await;
+                let Ok(content) = loaded.inspect_err(|why| grant.trace().fail((*why).into())) else {
                     return vec![Err(io::Error::other("a segment was lost"))];
                 };
                 let Some(body) = file.body(reel, &content) else {

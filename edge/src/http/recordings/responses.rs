@@ -5,25 +5,27 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 
 use crate::cluster::library::{Found, Missing};
-use crate::http::refusal::refuse;
+use crate::http::refusal::{because, refuse};
 
 /// Why there is nothing to play.
 pub(super) fn nothing(found: &Found) -> Response {
     let why = found.unplayable.as_deref();
     let why = why.unwrap_or("nothing is recorded of this stream");
-    match found.is_unavailable {
+    let response = match found.is_unavailable {
         true => unavailable(why),
         false => refuse(StatusCode::NOT_FOUND, why),
-    }
+    };
+    because(response, found.why_nothing(false))
 }
 
 /// Why a segment or a file cannot be sent.
 pub(super) fn missing(missing: Missing, gone: &str) -> Response {
-    match missing {
+    let response = match missing {
         Missing::Gone => refuse(StatusCode::NOT_FOUND, gone),
         Missing::Origin => unavailable("an origin that may have it does not answer: try again"),
         Missing::Store => unavailable("the object store is unavailable: try again"),
-    }
+    };
+    because(response, missing.into())
 }
 
 fn unavailable(why: &str) -> Response {

@@ -126,6 +126,7 @@ impl Sampler {
         let edge = self.settings.edge.to_string();
         let mut attributes = vec![
             KeyValue::new("selvage.stream.key", key.to_string()),
+            KeyValue::new("selvage.stream.path", key.path()),
             KeyValue::new("selvage.edge", edge.clone()),
             figure("selvage.epoch", at.epoch.0),
             figure("selvage.frame.seq", at.seq),
@@ -150,10 +151,10 @@ impl Sampler {
         }
         let times = (read_micros, accepted_micros);
         let attributes = vec![KeyValue::new("selvage.edge", edge.clone())];
-        hop(place, "frame.read", times, attributes, Outcome::Done);
+        let read = hop(place, "frame.read", times, attributes, Outcome::Done)?;
         Some(Sample {
             edge,
-            place,
+            read,
             read_micros,
             progress: Mutex::new(Progress {
                 until_micros: accepted_micros,
@@ -180,7 +181,8 @@ pub(crate) struct PublishedFrame<'a> {
 #[derive(Debug)]
 pub(crate) struct Sample {
     edge: String,
-    place: SpanPlace,
+    /// The span of its first hop.
+    read: SpanPlace,
     read_micros: u64,
     progress: Mutex<Progress>,
 }
@@ -209,14 +211,15 @@ impl Sample {
             // The origin was lost or has changed, and may not have passed the frame on.
             Some(before) => ("frame.edge.resend", Outcome::Again(before)),
         };
-        let sent = hop(self.place, name, (from, to), attributes, outcome);
+        let parent = progress.sent.unwrap_or(self.read);
+        let sent = hop(parent, name, (from, to), attributes, outcome);
         progress.until_micros = to;
         progress.sent = sent;
         if let Some(root) = progress.root.take() {
             root.end(to);
         }
         Passing {
-            root: self.place,
+            parent: sent.unwrap_or(parent),
             read_micros: self.read_micros,
             until_micros: to,
         }

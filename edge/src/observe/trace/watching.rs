@@ -1,11 +1,13 @@
 //! The viewers' edge: when a traced frame is written to the viewers that are watched for it.
 
 use std::cell::Cell;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use media::limits::MARKS_MAX;
 use model::Position;
 use node::telemetry::frames::{KeyValue, Outcome, Passing, figure, hop, wall_micros};
+use node::telemetry::has_client_addresses;
 use rtmp::StreamId;
 
 use crate::observe::metrics::Protocol;
@@ -16,9 +18,9 @@ pub(crate) struct Arrival {
     pub(crate) at: Position,
     /// When it arrived at the edge.
     pub(crate) passing: Passing,
-    /// When the shard began to write it to its viewers, or 0. Viewers whose clients send something
+    /// When the shard began to write it to its viewers. Viewers whose clients send something
     /// or whose sockets have room again are written to earlier.
-    pub(crate) flushed_micros: Cell<u64>,
+    pub(crate) flushed: Cell<Option<Passing>>,
     /// The edge's name.
     pub(crate) edge: String,
     /// The shard's index.
@@ -26,9 +28,9 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    /// When the hop before ended, for a viewer that reads the frame now.
-    fn began_micros(&self) -> u64 {
-        self.flushed_micros.get().max(self.passing.until_micros)
+    /// The hop before, for a viewer that reads the frame now.
+    fn last_hop(&self) -> Passing {
+        self.flushed.get().unwrap_or(self.passing)
     }
 }
 
@@ -39,15 +41,15 @@ pub(crate) struct Watch(Vec<Entry>);
 #[derive(Debug)]
 struct Entry {
     arrival: Rc<Arrival>,
-    /// The client's number and protocol.
-    client: (u64, Protocol),
+    /// The client's number, protocol and address.
+    client: (u64, Protocol, IpAddr),
     stream: StreamId,
     /// Once the frame is queued: bytes up to its last one that the socket has not taken.
     left: Option<usize>,
     /// When the frame was queued: frames that the viewer had still to read, and queued bytes.
     lag: (u64, usize),
-    /// When the write began, once the frame is queued.
-    from_micros: u64,
+    /// The hop before the write, once the frame is queued.
+    from: Option<Passing>,
     is_over: bool,
 }
 
@@ -58,7 +60,12 @@ impl Watch {
     }
 
     /// Watches a client for a frame of what it plays on a message stream.
-    pub(crate) fn add(&mut self, arrival: Rc<Arrival>, client: (u64, Protocol), stream: StreamId) {
+    pub(crate) fn add(
+        &mut self,
+        arrival: Rc<Arrival>,
+        client: (u64, Protocol, IpAddr),
+        stream: StreamId,
+    ) {
         if self.0.len() == MARKS_MAX {
             let mut oldest = self.0.remove(0);
             oldest.end(Outcome::Failed("the viewer is too far behind"));
@@ -69,7 +76,7 @@ impl Watch {
             stream,
             left: None,
             lag: (0, 0),
-            from_micros: 0,
+            from: None,
             is_over: false,
         });
     }
@@ -89,7 +96,7 @@ impl Watch {
                 return true;
             }
             entry.lag = (lag, queued);
-            entry.from_micros = entry.arrival.began_micros();
+            entry.from = Some(entry.arrival.last_hop());
             match end(entry.arrival.at) {
                 Some(end) => {
                     entry.left = Some(queued + end);
@@ -145,7 +152,7 @@ impl Entry {
             ..
         } = &*self.arrival;
         let now = wall_micros();
-        let attributes = vec![
+        let mut attributes = vec![
             KeyValue::new("selvage.edge", edge.clone()),
             figure("selvage.shard", *shard),
             figure("selvage.viewer.client", self.client.0),
@@ -157,12 +164,21 @@ impl Entry {
                 now.saturating_sub(passing.read_micros),
             ),
         ];
-        let from = match self.from_micros {
-            0 => self.arrival.began_micros(),
-            queued => queued,
-        };
-        let name = "frame.viewer.write";
-        hop(passing.root, name, (from, now), attributes, outcome);
+        if has_client_addresses() {
+            attributes.push(KeyValue::new("client.address", self.client.2.to_string()));
+        }
+        if let Outcome::Failed(_) = outcome {
+            attributes.push(KeyValue::new("error.type", "not_delivered"));
+        }
+        let from = self.from.unwrap_or_else(|| self.arrival.last_hop());
+        let times = (from.until_micros, now);
+        hop(
+            from.parent,
+            "frame.viewer.write",
+            times,
+            attributes,
+            outcome,
+        );
     }
 }
 
@@ -190,18 +206,22 @@ mod tests {
 
     fn add(watch: &mut Watch, seq: u64) {
         let passing = Passing {
-            root: SpanPlace::parse(TRACE.as_bytes()).unwrap(),
+            parent: SpanPlace::parse(TRACE.as_bytes()).unwrap(),
             read_micros: 1,
             until_micros: 2,
         };
         let arrival = Rc::new(Arrival {
             at: at(seq),
             passing,
-            flushed_micros: Cell::new(0),
+            flushed: Cell::new(None),
             edge: "edge-0".into(),
             shard: 0,
         });
-        watch.add(arrival, (7, Protocol::Rtmp), StreamId(1));
+        watch.add(
+            arrival,
+            (7, Protocol::Rtmp, [192, 0, 2, 7].into()),
+            StreamId(1),
+        );
     }
 
     fn left(watch: &Watch) -> Vec<Option<usize>> {

@@ -5,7 +5,7 @@ use std::rc::{Rc, Weak};
 use std::time::Instant;
 
 use access::ask::Question;
-use access::gate::{Connecting, Pending};
+use access::gate::{Connecting, ScriptAccess};
 use access::{Network, Verb};
 use amf::Value;
 use model::{RecordMode, StreamKey};
@@ -18,8 +18,9 @@ use super::requests::LIMITS_LOGGED;
 use super::state::State;
 use super::{Client, admission};
 use crate::access::{
-    Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Watch,
+    AtScript, Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Watch,
 };
+use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::transport::Transport;
 
 /// What the gate has granted a client, and what it has not decided yet.
@@ -79,6 +80,19 @@ impl Grants {
         self.connection.as_ref()
     }
 
+    /// The traces of what the client publishes and plays, or else that of its connection.
+    pub(super) fn traces(&self) -> Vec<RequestTrace> {
+        let streams = self
+            .watched
+            .iter()
+            .filter(|(id, _)| *id != StreamId::CONNECTION);
+        let mut traces: Vec<_> = streams.filter_map(|(_, watch)| watch.trace()).collect();
+        if traces.is_empty() {
+            traces.extend(self.connection.as_ref().map(|grant| grant.trace().clone()));
+        }
+        traces
+    }
+
     /// The client, with the query of a stream's name. The session passes on no request before `connect`.
     fn caller(&self, own: &Client, query: &str) -> Caller {
         let connected = self.connection.as_ref().map(Grant::caller);
@@ -98,7 +112,7 @@ impl Client {
         if is_meant {
             self.update(|state, now| {
                 let why = "An operator has closed this connection.";
-                state.expel(self, why.to_owned(), now);
+                state.expel(self, Fault::new("kicked", why), now);
             });
         }
         is_meant
@@ -119,6 +133,16 @@ impl Client {
         this.wake.notify_one();
         let timeout = this.context.settings.ingest.publisher.timeout;
         tokio::time::timeout(timeout, heard).await.is_ok()
+    }
+
+    /// What traces say about the client's requests.
+    const fn source(&self) -> Source {
+        Source {
+            protocol: self.protocol.name(),
+            client: Some(self.number),
+            format: None,
+            context: None,
+        }
     }
 
     /// The client, with everything that it presents in `connect`.
@@ -162,7 +186,7 @@ impl State {
         now: Instant,
     ) {
         let asked = own.present(&connect, matches!(self.transport, Transport::Flows(_)));
-        let progress = own.context.settings.gate.admit(asked);
+        let progress = own.context.settings.gate.admit(asked, own.source());
         self.go_on_connecting(own, (request, connect), progress, now);
     }
 
@@ -171,10 +195,10 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         asked: (RequestId, Box<session::Connect>),
-        pending: Pending<Connect>,
+        (pending, access): (AtScript, ScriptAccess),
         now: Instant,
     ) {
-        let progress = own.context.settings.gate.resume_connection(pending);
+        let progress = own.context.settings.gate.resume_connection(pending, access);
         self.go_on_connecting(own, asked, progress, now);
     }
 
@@ -302,7 +326,11 @@ impl State {
             }
             Err(refusal) => state.refuse(own, request, verb, refusal, now),
         };
-        let undecided = match own.context.settings.gate.admit(wanted) {
+        let source = Source {
+            context: self.spans.take_context(),
+            ..own.source()
+        };
+        let undecided = match own.context.settings.gate.admit(wanted, source) {
             Progress::Decided(decided) => return finish(self, own, decided, now),
             Progress::Undecided(undecided) => undecided,
         };
@@ -355,12 +383,6 @@ impl State {
         now: Instant,
     ) {
         let why = refusal.text;
-        let mut phase = self.spans.begin(if verb == Verb::Publish {
-            "publish"
-        } else {
-            "play"
-        });
-        phase.fail(why.clone());
         if self.limits_logged < LIMITS_LOGGED {
             self.limits_logged += 1;
             let hint = own
@@ -396,9 +418,9 @@ impl State {
         };
         if let Some(ended) = grant.conditions(is_alive, media_time) {
             let task = node::task::spawn_local(async move {
-                let why = ended.await.text;
+                let refusal = ended.await;
                 if let Some(client) = client.upgrade() {
-                    client.update(|state, now| state.expel(&client, why, now));
+                    client.update(|state, now| state.withdraw_grant(&client, refusal, now));
                 }
             });
             grant.own_task(task.abort_handle());
@@ -413,7 +435,7 @@ impl State {
         let review_at = watched().filter_map(|watch| watch.review_at(gate)).min();
         self.grants.review_at = review_at.filter(|_| reviewed.is_ok());
         if let Err(refusal) = reviewed {
-            return self.expel(own, refusal.text, now);
+            return self.withdraw_grant(own, refusal, now);
         }
         let Some(grant) = self.grants.connection.clone() else {
             return;
@@ -430,8 +452,14 @@ impl State {
             .all(|name| grant.may_go_on_reading(name))
         {
             let why = "The key or token does not allow to read this shared object any more.";
-            self.expel(own, why.to_owned(), now);
+            self.expel(own, Fault::new("not_allowed", why), now);
         }
+    }
+
+    /// A grant has ended. The client is told the refusal's own text, which traces may not have.
+    fn withdraw_grant(&mut self, own: &Rc<Client>, refusal: Refusal, now: Instant) {
+        self.close_traces(&Fault::from(&refusal));
+        self.expel(own, Fault::new(refusal.code, refusal.text), now);
     }
 
     /// Limits the client to the objects of its grant.

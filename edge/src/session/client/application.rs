@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
 
-use access::gate::{Pending, ScriptAccess};
+use access::gate::ScriptAccess;
 use amf::Value;
 use bytes::Bytes;
 use fabric::v1::{Answer, Call, to_app};
@@ -15,8 +15,10 @@ use tracing::info;
 
 use super::Client;
 use super::state::State;
-use crate::cluster::apps::{Entering, Folders, Request, Wish};
+use crate::access::AtScript;
+use crate::cluster::apps::{Entering, Folders, Request, Wish, script_code};
 use crate::observe::metrics::Protocol;
+use crate::observe::trace::Fault;
 use crate::transport::Transport;
 
 /// Calls of scripts have greater numbers than this, which the client's own calls do not reach: some clients take a call with
@@ -36,7 +38,7 @@ pub(super) enum Application {
     Asked {
         request: RequestId,
         connect: Box<Connect>,
-        pending: Pending<crate::access::Connect>,
+        pending: AtScript,
     },
     /// The script has accepted the client.
     Member(Member),
@@ -148,7 +150,7 @@ impl State {
         own: &Rc<Client>,
         request: RequestId,
         connect: Box<Connect>,
-        pending: Pending<crate::access::Connect>,
+        pending: AtScript,
     ) {
         let about = own.describe(self.session.client_id(), &connect, &self.transport);
         let entering = Entering {
@@ -292,12 +294,12 @@ impl State {
                 if let Application::Asked {
                     request,
                     connect,
-                    mut pending,
+                    pending,
                 } = before
                 {
                     let at = connect.at.clone();
-                    pending.handle_script(Ok(ScriptAccess { at, read, write }));
-                    self.resume_connection(own, (request, connect), pending, now);
+                    let accepted = (pending, ScriptAccess { at, read, write });
+                    self.resume_connection(own, (request, connect), accepted, now);
                 }
             }
             Wish::Grant(Folders { read, write }) => {
@@ -313,6 +315,7 @@ impl State {
             } => {
                 info!(client = own.number, peer = %own.peer, why = description, "rejected by the application");
                 let refusal = if redirect.is_empty() {
+                    self.report_rejection(&description);
                     Refusal::Rejected {
                         description,
                         application: read_one(&application),
@@ -329,7 +332,10 @@ impl State {
                 }
             }
             Wish::Limit(limit) => self.pace.set(limit, now),
-            Wish::Close(description) => self.session.close(Refusal::Failed { description }, now),
+            Wish::Close(description) => {
+                self.report_rejection(&description);
+                self.session.close(Refusal::Failed { description }, now);
+            }
             Wish::Call {
                 request,
                 method,
@@ -367,6 +373,16 @@ impl State {
                     member.calls.clear();
                 }
             }
+        }
+    }
+
+    /// Tells the client's traces that the script has turned it away.
+    fn report_rejection(&self, description: &str) {
+        let fault = Fault::new(script_code(description), description.to_owned());
+        match &self.application {
+            Application::Asked { pending, .. } => pending.reject(fault),
+            Application::Member(_) => self.close_traces(&fault),
+            Application::None => {}
         }
     }
 

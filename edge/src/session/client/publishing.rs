@@ -14,12 +14,12 @@ use session::{CloseReason, Notice, Recording, Refusal, Reply, RequestId};
 use tracing::{debug, info};
 
 use super::Client;
-use super::requests::{FULL, describe};
+use super::requests::FULL;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
 use crate::cluster::link::PublishEvent;
 use crate::ingest::{self, Event, Ingest, Options};
-use crate::observe::trace::Request;
+use crate::observe::trace::{Fault, Request};
 use crate::transport::Transport;
 
 /// A publish of a message stream.
@@ -76,10 +76,8 @@ impl State {
         now: Instant,
     ) {
         self.note_stream(stream, grant.stream());
-        let mut phase = self.spans.begin("publish");
-        describe(own, &mut phase, grant.stream());
         let Some(id) = own.context.begin_publish(own.number) else {
-            phase.fail(FULL);
+            grant.trace().close(Fault::new("limit", FULL));
             info!(
                 client = own.number,
                 peer = %own.peer,
@@ -95,7 +93,7 @@ impl State {
         let token = self.objects.token(publisher_token(&query));
         let options = Options { token, record };
         let publish = Publish {
-            ingest: Ingest::open(&own.context.settings.ingest, id, grant, options, phase, now),
+            ingest: Ingest::open(&own.context.settings.ingest, id, grant, options, now),
             request,
             about: (query, record),
             told: None,

@@ -13,12 +13,12 @@ use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
 use tracing::debug;
 
 use super::Client;
-use super::requests::describe;
 use super::state::{Role, State};
 use crate::access::{Grant, Play};
 use crate::cluster::library::{Found, Missing};
 use crate::cluster::streams::CUT_OFF;
 use crate::egress::viewers::{Recorded, Step};
+use crate::observe::trace::Fault;
 
 /// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
 /// published are much faster.
@@ -54,7 +54,12 @@ impl Client {
         let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
             let content = loop {
-                match recordings.load(&grant, &piece).await {
+                let loaded = recordings.load(&grant, &piece).await;
+                // A segment that is gone may have been replaced by a longer one.
+                if let Err(missing @ (Missing::Origin | Missing::Store)) = loaded {
+                    grant.trace().fail(missing.into());
+                }
+                match loaded {
                     // The player waits, as it does for a slow network.
                     Err(Missing::Store) if client.strong_count() > 0 => {
                         tokio::time::sleep(GROW_EVERY).await;
@@ -103,9 +108,8 @@ impl State {
         grant: Grant<Play>,
         window: PlayWindow,
     ) {
-        let mut phase = self.spans.begin("play");
-        describe(own, &mut phase, grant.stream());
-        phase.set("selvage.recorded", true);
+        let trace = grant.trace().clone();
+        trace.set_recorded(true);
         self.searching.insert(request, id);
         own.look_up(&grant.clone(), move |own, state, found, now| {
             if state.searching.remove(&request).is_none() {
@@ -122,26 +126,25 @@ impl State {
                     state.streams.insert(id, Role::Recorded(Box::new(play)));
                 }
                 None if wanted.start_ms == 0 && may_be_live => {
-                    drop(phase);
+                    trace.set_recorded(false);
                     return state.play_live(own, (request, id), grant, window, now);
                 }
                 Some(_) | None => {
+                    trace.close(found.why_nothing(own.is_cut_off()));
                     let refusal = match found.unplayable {
                         Some(why) => Refusal::Failed {
                             description: why.to_string(),
                         },
-                        None if own.context.settings.ingest.streams.is_cut_off() => {
-                            Refusal::Failed {
-                                description: CUT_OFF.to_owned(),
-                            }
-                        }
+                        None if own.is_cut_off() => Refusal::Failed {
+                            description: CUT_OFF.to_owned(),
+                        },
                         None => Refusal::StreamNotFound,
                     };
-                    phase.fail("nothing is recorded");
                     debug!(client = own.number, stream = %grant.stream(), "nothing is recorded");
                     return state.reply(request, Reply::Refuse(refusal), now);
                 }
             }
+            trace.start_playing(|| None);
             state.reply(request, Reply::AcceptRecorded, now);
         });
     }
@@ -186,6 +189,9 @@ impl State {
                 }
                 if found.timeline.entries().is_empty() {
                     if let Some(why) = found.unplayable.filter(|_| !found.is_live) {
+                        grant
+                            .trace()
+                            .close(Fault::new("unplayable", why.to_string()));
                         client.update(|state, now| state.give_up(&client, id, &why, now));
                     }
                     return;
@@ -225,6 +231,8 @@ impl State {
             return;
         }
         debug!(client = own.number, stream = %grant.stream(), "not published: playing its recording");
+        grant.trace().set_recorded(true);
+        grant.trace().start_playing(|| None);
         if let Some(live) = self.streams.remove(&id) {
             self.drop_role(own, live);
         }

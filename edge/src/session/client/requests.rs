@@ -5,8 +5,7 @@ use std::time::Instant;
 
 use amf::Value;
 use flv::Tracks;
-use model::{RecordMode, StreamKey};
-use node::telemetry::Phase;
+use model::RecordMode;
 use rtmp::StreamId;
 use session::{
     Connect, Event, PlayStart, PlayWindow, Playback, PublishMode, Refusal, Reply, RequestId,
@@ -18,6 +17,7 @@ use super::spans::CONTEXT;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
 use crate::egress::viewers::{Play, WatchedStream};
+use crate::observe::trace::Fault;
 use crate::transport::Transport;
 
 impl State {
@@ -74,7 +74,7 @@ impl State {
             }
             Event::Frame { stream, frame } => {
                 if let Err(why) = self.push_frame(own, stream, frame) {
-                    self.expel(own, why, now);
+                    self.expel(own, Fault::new("bitrate_exceeded", why), now);
                 }
             }
             Event::Playback { stream, change } => self.change_playback(own, stream, change),
@@ -218,10 +218,8 @@ impl State {
             self.drop_role(own, old);
         }
         let key = grant.stream();
-        let mut phase = self.spans.begin("play");
-        describe(own, &mut phase, key);
-        let Some(stream) = own.context.viewers.open(&grant, phase.place()) else {
-            phase.fail(FULL);
+        let Some(stream) = own.context.viewers.open(&grant, grant.trace().place()) else {
+            grant.trace().close(Fault::new("limit", FULL));
             info!(
                 client = own.number,
                 peer = %own.peer,
@@ -233,13 +231,13 @@ impl State {
             return;
         };
         debug!(client = own.number, stream = %key, "playing");
-        self.spans.begin_play(id, phase, now);
         self.reply(request, Reply::Accept, now);
         if !self.is_playing(&stream) {
             stream.add(own.clone());
         }
         let join_age = own.context.settings.join_age;
         let play = Play::new(id, (stream, grant), (window, self.tracks), join_age);
+        self.waiting.add(&play, now);
         self.streams.insert(id, Role::Playing(Box::new(play)));
     }
 
@@ -287,15 +285,6 @@ impl State {
             // Live streams do not depend on the client's buffer, and cannot seek.
             Playback::Buffer(_) | Playback::Seek(_) => {}
         }
-    }
-}
-
-/// Attributes of a client's request for a stream.
-pub(super) fn describe(client: &Client, phase: &mut Phase, key: &StreamKey) {
-    if phase.is_wanted() {
-        phase.show("selvage.stream.key", key);
-        phase.count("selvage.client", client.number);
-        phase.set("network.protocol.name", client.protocol.name());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Spans of a client's requests, from its message to the response.
+//! Spans of a client's calls and writes, from its message to the response.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -9,15 +9,10 @@ use bytes::Bytes;
 use model::ObjectName;
 use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
 use node::telemetry::{Kind, Phase, SpanPlace, is_traced};
-use rtmp::StreamId;
 use session::RequestId;
 use session::object::ObjectRequest;
 
-use crate::egress::viewers::WatchedStream;
 use crate::limits::{TRACED_MESSAGES_MAX, TRACED_WRITES_MAX, UNKNOWN_CALLS_TRACED};
-
-/// The span of a play without media ends after this time, so that it is exported while the viewer waits.
-const FIRST_MEDIA_MAX: Duration = Duration::from_secs(10);
 
 /// The span of a write without a response ends after this time. Broadcasts do not come back to a sender that
 /// does not use the object.
@@ -42,18 +37,10 @@ pub(super) struct Spans {
     trusted: bool,
     /// The trace context of its next request.
     context: Option<SpanPlace>,
-    plays: Vec<PlayStart>,
     calls: BTreeMap<RequestId, Phase>,
     writes: VecDeque<Write>,
     /// Token bucket of unknown calls: traced ones, and as of when.
     unknown: (u32, Option<Instant>),
-}
-
-/// A play without media yet.
-struct PlayStart {
-    stream: StreamId,
-    phase: Phase,
-    until: Instant,
 }
 
 /// A write to an object.
@@ -83,58 +70,22 @@ impl Spans {
         }
     }
 
+    /// The trace context of the request that begins.
+    pub(super) const fn take_context(&mut self) -> Option<SpanPlace> {
+        self.context.take()
+    }
+
     /// Begins the span of a request.
-    pub(super) fn begin(&mut self, name: &'static str) -> Phase {
+    fn begin(&mut self, name: &'static str) -> Phase {
         Phase::root(name, Kind::Server, self.context.take())
-    }
-
-    // ----- plays
-
-    /// A play begins.
-    pub(super) fn begin_play(&mut self, stream: StreamId, phase: Phase, now: Instant) {
-        if phase.is_wanted() {
-            let until = now + FIRST_MEDIA_MAX;
-            self.plays.push(PlayStart {
-                stream,
-                phase,
-                until,
-            });
-        }
-    }
-
-    /// A play gets media. Its span ends with the first.
-    pub(super) fn end_play_start(&mut self, stream: StreamId, played: &WatchedStream) {
-        // Nearly always, all plays have got media.
-        if self.plays.is_empty() {
-            return;
-        }
-        if let Some(at) = self.plays.iter().position(|one| one.stream == stream) {
-            let mut phase = self.plays.swap_remove(at).phase;
-            phase.link(played.publish.get());
-            phase.set("selvage.play.media", true);
-            phase.end();
-        }
-    }
-
-    /// A play is over.
-    pub(super) fn end_play(&mut self, stream: StreamId) {
-        if let Some(at) = self.plays.iter().position(|one| one.stream == stream) {
-            let mut phase = self.plays.swap_remove(at).phase;
-            phase.set("selvage.play.media", false);
-            phase.end();
-        }
     }
 
     /// When [`Self::handle_timeout`] is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let plays = self.plays.iter().map(|one| one.until);
-        plays.chain(self.writes.front().map(|one| one.until)).min()
+        self.writes.front().map(|one| one.until)
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
-        for mut late in self.plays.extract_if(.., |one| one.until <= now) {
-            late.phase.set("selvage.play.media", false);
-        }
         while self.writes.front().is_some_and(|one| one.until <= now) {
             self.writes.pop_front();
         }

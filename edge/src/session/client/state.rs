@@ -18,9 +18,10 @@ use super::pace::Pace;
 use super::publishing::Publish;
 use super::reading::ReadPause;
 use super::spans::Spans;
+use super::waiting::Waiting;
 use crate::egress::viewers::{Next, Play, Recorded};
 use crate::limits::{CLIENT_QUESTIONS_MAX, OUTBOX_HIGH_WATER, OUTBOX_MAX};
-use crate::observe::trace::Watch;
+use crate::observe::trace::{Fault, Watch};
 use crate::session::context::Context;
 use crate::transport::Transport;
 
@@ -48,6 +49,8 @@ pub(super) struct State {
     pub(super) searching: BTreeMap<RequestId, StreamId>,
     /// Spans of the client's requests.
     pub(super) spans: Spans,
+    /// Traced plays without media yet.
+    pub(super) waiting: Waiting,
     /// Traced frames that the client is watched for.
     pub(super) watch: Watch,
     /// The client publishes frames that may be traced: the time of each read is recorded.
@@ -98,6 +101,7 @@ impl State {
             held: 0,
             searching: BTreeMap::new(),
             spans: Spans::new(context.settings.trace_clients),
+            waiting: Waiting::default(),
             watch: Watch::default(),
             records_reads: false,
             limits_logged: 0,
@@ -245,8 +249,13 @@ impl State {
         match self.streams.get_mut(&stream) {
             Some(Role::Playing(play)) => {
                 match play.write_next(&mut self.transport, &mut self.watch) {
-                    Next::Written => self.spans.end_play_start(stream, play.stream()),
-                    Next::Notice(notice) => self.notify_play(own, stream, notice),
+                    Next::Written => self.waiting.handle_media(play),
+                    Next::Notice(notice) => {
+                        if notice == Notice::InsufficientBandwidth {
+                            play.trace().fail(Fault::SKIPPED);
+                        }
+                        self.notify_play(own, stream, notice);
+                    }
                     Next::Transitioned(old) => self.end_transition(own, stream, *old),
                     Next::Recording => self.leave_live(own, stream),
                     Next::Nothing => return false,
@@ -288,7 +297,9 @@ impl State {
 
     /// The client violated the protocol or a limit: closes its connection, with a status if it was
     /// connected to an application.
-    pub(super) fn expel(&mut self, own: &Rc<Client>, why: String, now: Instant) {
+    pub(super) fn expel(&mut self, own: &Rc<Client>, fault: Fault, now: Instant) {
+        self.close_traces(&fault);
+        let why = fault.text.into_owned();
         if !self.transport.is_open() || !self.objects.is_connected() {
             return self.end(Ending::Broken(why));
         }
@@ -298,6 +309,20 @@ impl State {
         self.session.close(reason, now);
         self.settle(own, now);
         self.end(Ending::Session(CloseReason::Closed));
+    }
+
+    /// The connection ends for this reason, and with it everything that the client publishes and plays.
+    pub(super) fn close_traces(&self, fault: &Fault) {
+        for trace in self.grants.traces() {
+            trace.close(fault.clone());
+        }
+    }
+
+    /// The client has violated the protocol. The error may quote its messages, so traces do not have it.
+    pub(super) fn expel_for(&mut self, own: &Rc<Client>, error: String, now: Instant) {
+        let why = "The client has violated the protocol. The log has details.";
+        self.close_traces(&Fault::new("protocol_error", why));
+        self.expel(own, Fault::new("protocol_error", error), now);
     }
 
     pub(super) fn reply(&mut self, request: RequestId, reply: Reply, now: Instant) {
@@ -317,7 +342,7 @@ impl State {
                 }
             }
             Role::Playing(mut play) => {
-                self.spans.end_play(play.id());
+                self.end_waiting(own, &play);
                 self.watch.end_play(play.id());
                 let before = play.take_before();
                 for play in [Some(play), before].into_iter().flatten() {

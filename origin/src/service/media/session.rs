@@ -327,12 +327,9 @@ impl Session {
             else {
                 continue;
             };
-            let here = Passing {
-                until_micros: now.max(passing.until_micros),
-                ..passing
-            };
             let by = self.on_link(trace.id);
-            let Some(epoch) = self.hub.trace(&publication.stream, by, trace.seq, here) else {
+            let holder = publication.stream.lock().publication();
+            let Some((_, epoch)) = holder.filter(|(holder, _)| *holder == by) else {
                 continue;
             };
             passing.pass(
@@ -345,6 +342,7 @@ impl Session {
                     figure("selvage.batch.frames", batch),
                 ],
             );
+            self.hub.trace(&publication.stream, by, trace.seq, passing);
         }
     }
 

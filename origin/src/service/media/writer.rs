@@ -21,6 +21,9 @@ use crate::limits::{FRAME_OVERHEAD, QUANTUM};
 use crate::outbox::{LinkEnd, Next, Outbox};
 use crate::stream::{LinkId, Output as _, SharedStream, Sink, SubscriberId, Turn};
 
+/// Traced frames that a link remembers. All subscriptions of a stream are read at about the same time.
+const BRANCHES_KEPT: usize = 16;
+
 /// See the [module](self).
 pub(super) struct Writer {
     id: OriginId,
@@ -28,6 +31,9 @@ pub(super) struct Writer {
     link: LinkId,
     outbox: Arc<Outbox>,
     assembly: Assembly,
+    /// For the last traced frames, the hop to this origin and the branch below it. An edge with viewers of both RTMP
+    /// and HLS subscribes twice.
+    branches: VecDeque<(SpanPlace, SpanPlace)>,
     done: bool,
 }
 
@@ -39,6 +45,7 @@ impl Writer {
             link,
             outbox,
             assembly: Assembly::default(),
+            branches: VecDeque::new(),
             done: false,
         }
     }
@@ -88,6 +95,7 @@ impl Writer {
             let Some((mut passing, behind)) = self.assembly.traced.pop_front() else {
                 return;
             };
+            passing.parent = self.branch(&passing, &edge, now);
             passing.pass(
                 "frame.origin.backlog",
                 now,
@@ -98,8 +106,20 @@ impl Writer {
                     figure("selvage.queue.batches", self.assembly.out.len()),
                 ],
             );
+            trace.traceparent = passing.parent.text();
             trace.until_micros = passing.until_micros;
         }
+    }
+
+    /// The span above the way of a frame to this edge.
+    fn branch(&mut self, passing: &Passing, edge: &str, now: u64) -> SpanPlace {
+        if let Some((_, known)) = self.branches.iter().find(|(of, _)| *of == passing.parent) {
+            return *known;
+        }
+        let branch = passing.branch(edge, now);
+        self.branches.truncate(BRANCHES_KEPT - 1);
+        self.branches.push_front((passing.parent, branch));
+        branch
     }
 
     /// Reads from the ready subscriptions in turn until a batch is full or none is left. A
@@ -252,7 +272,8 @@ impl Sink for Assembly {
         self.traces.push(v1::FrameTrace {
             id,
             seq: frame.at.seq,
-            traceparent: passing.root.text(),
+            // Set at its departure.
+            traceparent: String::new(),
             read_micros: passing.read_micros,
             until_micros: passing.until_micros,
         });

@@ -171,7 +171,7 @@ impl Run {
         let is_yes = value & 3 != 0;
         let answer = is_yes
             .then_some(())
-            .ok_or(Refusal::new(Cause::Denied, "No."));
+            .ok_or(Refusal::new(Cause::Denied, "denied", "No."));
         match asks {
             Asks::Time => {}
             Asks::Webhook => {

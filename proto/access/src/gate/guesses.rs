@@ -97,7 +97,7 @@ impl Guesses {
             }
             _ => {
                 let why = "This address has tried too many wrong keys or passwords: try again in some seconds.";
-                Err(Refusal::new(Cause::TooOften, why))
+                Err(Refusal::new(Cause::TooOften, "rate_limited", why))
             }
         }
     }

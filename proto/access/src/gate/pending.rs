@@ -117,6 +117,7 @@ impl<A> Pending<A> {
         let foreign = || {
             Refusal::new(
                 Cause::Denied,
+                "script_denied",
                 "The script of another application has answered.",
             )
         };

@@ -7,6 +7,8 @@ use std::fmt;
 pub struct Refusal {
     /// The kind, which protocols map to their status codes.
     pub cause: Cause,
+    /// The reason in one word, for traces: `wrong_key`, `webhook_timeout`.
+    pub code: &'static str,
     /// The reason, for people.
     pub text: String,
 }
@@ -31,18 +33,26 @@ pub enum Cause {
 }
 
 impl Refusal {
-    /// A refusal with this text.
-    pub fn new(cause: Cause, text: impl Into<String>) -> Self {
+    /// A refusal with this code and text.
+    pub fn new(cause: Cause, code: &'static str, text: impl Into<String>) -> Self {
         let text = text.into();
-        Self { cause, text }
+        Self { cause, code, text }
     }
 
     pub(super) fn banned() -> Self {
-        Self::new(Cause::Banned, "Clients from this address are refused.")
+        Self::new(
+            Cause::Banned,
+            "banned",
+            "Clients from this address are refused.",
+        )
     }
 
     pub(super) fn kicked() -> Self {
-        Self::new(Cause::Banned, "An operator has closed this connection.")
+        Self::new(
+            Cause::Banned,
+            "kicked",
+            "An operator has closed this connection.",
+        )
     }
 }
 

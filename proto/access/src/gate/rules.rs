@@ -34,8 +34,8 @@ impl Gate {
                     .policy
                     .may_delete(&stream.path(), &self.client(caller, now));
                 allowed.map_err(|why| match matches!(why, Refused::Name(_)) {
-                    true => Refusal::new(Cause::Denied, NO_DELETION),
-                    false => Refusal::new(Cause::Denied, why.to_string()),
+                    true => Refusal::new(Cause::Denied, why.code(), NO_DELETION),
+                    false => Refusal::new(Cause::Denied, why.code(), why.to_string()),
                 })?;
                 Ok(open(stream))
             }
@@ -74,8 +74,8 @@ impl Gate {
             .iter()
             .any(|it| it.allows(verb, &path, now.unix));
         let refusal = |why: Refused| match why == Refused::User(verb) {
-            true => Refusal::new(Cause::NoLogin, why.to_string()),
-            false => Refusal::new(Cause::Denied, why.to_string()),
+            true => Refusal::new(Cause::NoLogin, why.code(), why.to_string()),
+            false => Refusal::new(Cause::Denied, why.code(), why.to_string()),
         };
         if !has_key && !policy.governs(verb) && policy.webhook.contains(&verb) {
             return Err(refusal(Refused::Name(verb)));
@@ -118,7 +118,7 @@ impl Gate {
     ) -> Result<Terms, Refusal> {
         if connecting.has_developer_key == Some(false) {
             let why = "A developer key of this server is needed.";
-            return Err(Refusal::new(Cause::Denied, why));
+            return Err(Refusal::new(Cause::Denied, "wrong_key", why));
         }
         let user = self.log_in(caller, connecting, now)?;
         let (policy, at) = (&*self.policy, &connecting.at);
@@ -159,12 +159,16 @@ impl Gate {
         let app = connecting.at.app.as_str();
         match login(&connecting.login, passwords, now.unix) {
             Login::User(user, password) => Ok(Some((user, password))),
-            Login::Again(description) => Err(Refusal::new(Cause::Challenge, description)),
-            Login::Wrong(description) => Err(Refusal::new(Cause::NoLogin, description)),
+            Login::Again(description) => {
+                Err(Refusal::new(Cause::Challenge, "no_login", description))
+            }
+            Login::Wrong(description) => {
+                Err(Refusal::new(Cause::NoLogin, "wrong_login", description))
+            }
             Login::Absent
                 if connecting.is_encoder && self.policy.needs_user(app, caller.peer.ip()) =>
             {
-                Err(Refusal::new(Cause::Challenge, login::ASK))
+                Err(Refusal::new(Cause::Challenge, "no_login", login::ASK))
             }
             Login::Absent => Ok(None),
         }
@@ -278,7 +282,7 @@ impl Gate {
         self.issued.has_key_for_connections() || self.policy.rules.iter().any(is_such)
     }
 
-    fn is_key(&self, text: &str) -> bool {
+    pub(super) fn is_key(&self, text: &str) -> bool {
         let mut keys = self.policy.rules.iter().flat_map(|rule| &rule.keys);
         self.issued.find(text).is_some() || keys.any(|key| key.is(text))
     }

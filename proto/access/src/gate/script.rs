@@ -45,7 +45,7 @@ impl ScriptAccess {
         };
         is_allowed
             .then_some(())
-            .ok_or_else(|| Refusal::new(Cause::Denied, why))
+            .ok_or_else(|| Refusal::new(Cause::Denied, "script_denied", why))
     }
 
     /// The folders that both the rules and the script allow.

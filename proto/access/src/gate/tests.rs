@@ -309,3 +309,56 @@ fn a_new_webhook_decides_only_about_new_requests() {
     gate.set_policy(Arc::new(rules([keyed(Verb::Play, "k")])));
     assert!(gate.review(&mut grant, at(2)).is_err());
 }
+
+#[test]
+fn traces_learn_the_name_of_a_stream_unless_it_may_be_a_key() {
+    let stream = |path: &str| StreamKey::at_path(VhostName::default_vhost(), path).unwrap();
+    let shown = |gate: &Gate, verb, path: &str, query: &str| {
+        let disclosure = match verb {
+            Verb::Publish => gate.disclose(&Request::publish(caller(FAR, query), stream(path))),
+            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => {
+                gate.disclose(&Request::play(caller(FAR, query), stream(path)))
+            }
+        };
+        disclosure.stream.map_or_else(String::new, |it| it.path())
+    };
+    let plain = running(rules([keyed(Verb::Publish, "s3cret")]));
+    let named = running(rules([Rule {
+        name: Some("live/amy".to_owned()),
+        ..keyed(Verb::Publish, "s3cret")
+    }]));
+    let asking = running(Policy {
+        webhook: vec![Verb::Publish, Verb::Play],
+        ..Policy::default()
+    });
+    let uninformed = starting(Policy::default());
+    let revoked = format!("live/{}", "k".repeat(26));
+    for (gate, verb, path, query, expected) in [
+        (&plain, Verb::Publish, "live/a", "", "live/a"),
+        (&plain, Verb::Publish, "live/a", "key=wrong", "live/a"),
+        (&plain, Verb::Publish, "live/s3cret", "", ""),
+        (&plain, Verb::Publish, "live/s3cret/a", "key=wrong", ""),
+        (&plain, Verb::Publish, &revoked, "", ""),
+        (&plain, Verb::Play, "live/s3cret", "", ""),
+        (&named, Verb::Publish, "live/s3cret", "", "live/amy"),
+        (&named, Verb::Publish, "live/s3cret_", "", ""),
+        (&named, Verb::Publish, "live/amy", "", "live/amy"),
+        (&named, Verb::Publish, "live/b", "key=wrong", "live/b"),
+        (&asking, Verb::Publish, "live/b", "user=amy", ""),
+        (&asking, Verb::Publish, "live/b", "token=t", "live/b"),
+        (&asking, Verb::Play, "live/b", "", "live/b"),
+        (&uninformed, Verb::Publish, "live/b", "", ""),
+    ] {
+        assert_eq!(
+            shown(gate, verb, path, query),
+            expected,
+            "{verb} {path}?{query}"
+        );
+    }
+    assert!(plain.has_key_in(&stream("live/s3cret")) && !plain.has_key_in(&stream("live/a")));
+
+    let request = Request::play(caller(FAR, "key=k1&token=k1k2"), stream("chat/a"));
+    let text = "Neither k1 nor k1k2 opens /chat/a?pass=word today.";
+    let redacted = plain.disclose(&request).redaction.apply(text);
+    assert_eq!(redacted, "Neither *** nor *** opens *** today.");
+}

@@ -8,7 +8,6 @@ use session::{Notice, PlayStart, PlayWindow, Reply, RequestId};
 use tracing::debug;
 
 use super::super::Client;
-use super::super::requests::describe;
 use super::super::state::{Role, State};
 use crate::access::{self, Grant};
 use crate::egress::viewers::Play;
@@ -63,22 +62,21 @@ impl State {
         (request, id): (RequestId, StreamId),
         grant: Grant<access::Play>,
     ) {
-        let mut phase = self.spans.begin("play");
-        describe(own, &mut phase, grant.stream());
-        phase.set("selvage.recorded", true);
+        grant.trace().set_recorded(true);
         self.searching.insert(request, id);
-        own.look_up(&grant.clone(), move |_, state, found, now| {
+        own.look_up(&grant.clone(), move |own, state, found, now| {
             if state.searching.remove(&request).is_none() {
                 // The client has withdrawn it.
                 return;
             }
             let reply = match state.streams.get_mut(&id) {
                 Some(Role::Recorded(play)) if !found.timeline.entries().is_empty() => {
+                    grant.trace().start_playing(|| None);
                     play.switch_to(grant, found);
                     Reply::AcceptRecorded
                 }
                 Some(_) | None => {
-                    phase.fail("nothing is recorded");
+                    grant.trace().close(found.why_nothing(own.is_cut_off()));
                     Reply::Refuse(session::Refusal::StreamNotFound)
                 }
             };

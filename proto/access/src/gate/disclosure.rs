@@ -1,0 +1,134 @@
+//! What traces may say about a request. The name of a stream may be a key, so only the gate can tell.
+
+use model::{AppName, StreamKey};
+
+use super::request::Wanted;
+use super::{Caller, Gate, Knowledge, Request};
+use crate::{Peer, Verb};
+
+/// A request without its secrets.
+#[derive(Debug)]
+pub struct Disclosure {
+    /// `connect`, `publish`, `play` or `delete`.
+    pub action: &'static str,
+    /// `None` for a part of the server.
+    pub peer: Option<Peer>,
+    /// `None` if its name may be a key.
+    pub app: Option<AppName>,
+    /// The public name of the stream; `None` for a connection, and if the name may be a key.
+    pub stream: Option<StreamKey>,
+    /// Removes the client's secrets from what a script says about it.
+    pub redaction: Redaction,
+}
+
+/// The secrets that a client has presented to a script.
+#[derive(Default)]
+pub struct Redaction(Vec<String>);
+
+/// What stands for a secret.
+pub const CONCEALED: &str = "***";
+
+/// Characters of a key that `selvage key new` draws.
+const DRAWN_KEY_LEN: usize = 26;
+
+impl Gate {
+    /// What may be told about a request that is not granted yet, and may never be.
+    #[must_use]
+    pub fn disclose<A>(&self, request: &Request<A>) -> Disclosure {
+        let (caller, wanted) = (&request.asked.caller, &request.asked.wanted);
+        let (action, app, stream) = match wanted {
+            Wanted::Connect(connecting) => ("connect", &connecting.at.app, None),
+            Wanted::Publish(stream) => ("publish", &stream.at.app, Some(stream)),
+            Wanted::Play(stream) => ("play", &stream.at.app, Some(stream)),
+            Wanted::Delete(stream) => ("delete", &stream.at.app, Some(stream)),
+        };
+        let is_secret = |text: &str| self.is_key(text) || has_form_of_key(text);
+        let stream = stream.and_then(|stream| {
+            let path = stream.path();
+            if let Some(public) = self.public_name(last_segment(&path)) {
+                return StreamKey::at_path(stream.at.vhost.clone(), &public).ok();
+            }
+            let may_be_key = matches!(wanted, Wanted::Publish(_)) && self.may_be_key(caller, &path);
+            (!may_be_key && !path.split('/').any(is_secret)).then(|| stream.clone())
+        });
+        // RTMFP clients may have the developer key in place of an application.
+        let may_be_developer_key =
+            matches!(wanted, Wanted::Connect(it) if it.has_developer_key.is_some());
+        let has_script = self.scripts.iter().all(|all| all.contains(app.as_str()));
+        Disclosure {
+            action,
+            peer: (!caller.is_server).then_some(caller.peer),
+            app: (!may_be_developer_key && !is_secret(app.as_str())).then(|| app.clone()),
+            stream,
+            redaction: match has_script {
+                true => Redaction::of(caller),
+                false => Redaction::default(),
+            },
+        }
+    }
+
+    /// Whether a granted name contains a key. People try to watch their stream under its key.
+    #[must_use]
+    pub fn has_key_in(&self, stream: &StreamKey) -> bool {
+        stream.path().split('/').any(|segment| self.is_key(segment))
+    }
+
+    /// The stream that a key stands for.
+    fn public_name(&self, key: &str) -> Option<String> {
+        let issued = self.issued.find(key).and_then(|it| it.key.public.clone());
+        let named = self.policy.rules.iter().filter(|rule| rule.name.is_some());
+        let mut ruled = named.filter(|rule| rule.keys.iter().any(|valid| valid.is(key)));
+        issued.or_else(|| ruled.next()?.name.clone())
+    }
+
+    /// Whether a publisher's unknown name may be a mistyped key, or one that only the webhook knows.
+    fn may_be_key(&self, caller: &Caller, path: &str) -> bool {
+        let ruled = self.policy.rules.iter().filter_map(|it| it.name.as_deref());
+        let public: Vec<_> = ruled.chain(self.issued.public_names()).collect();
+        let names_are_keys = !public.is_empty()
+            || self.policy.webhook.contains(&Verb::Publish)
+            || self.knowledge != Knowledge::Confirmed;
+        let has_credentials =
+            !caller.keys.is_empty() || caller.tokens().next().is_some() || caller.user.is_some();
+        names_are_keys && !has_credentials && !public.contains(&path)
+    }
+}
+
+fn last_segment(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+/// Finds keys that are revoked, or that this gate has not learned yet.
+fn has_form_of_key(text: &str) -> bool {
+    let is_drawn = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    text.len() == DRAWN_KEY_LEN && text.bytes().all(is_drawn)
+}
+
+impl Redaction {
+    fn of(caller: &Caller) -> Self {
+        let keys = caller.keys.iter().map(String::as_str);
+        let secrets = keys.chain(caller.tokens()).filter(|it| !it.is_empty());
+        let mut secrets: Vec<_> = secrets.map(str::to_owned).collect();
+        // One may be a part of another.
+        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        Self(secrets)
+    }
+
+    /// The text without these secrets, and without words that look like parts of a query.
+    #[must_use]
+    pub fn apply(&self, text: &str) -> String {
+        let conceal = |text: String, secret: &String| text.replace(secret, "\0");
+        let text = self.0.iter().fold(text.to_owned(), conceal);
+        let words = text.split(' ').map(|word| match word.contains('=') {
+            true => "\0",
+            false => word,
+        });
+        words.collect::<Vec<_>>().join(" ").replace('\0', CONCEALED)
+    }
+}
+
+impl std::fmt::Debug for Redaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Redaction")
+    }
+}
