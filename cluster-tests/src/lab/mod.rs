@@ -17,6 +17,7 @@ pub mod fixture;
 pub mod front;
 pub mod http;
 pub mod instances;
+pub mod jaeger;
 pub mod live;
 pub mod minio;
 pub mod netstream;

@@ -1,5 +1,6 @@
 //! Metrics and traces.
 
 mod frame_traces;
+mod jaeger;
 mod prometheus;
 mod traces;
