@@ -1,6 +1,7 @@
 //! `selvage app`: applications with scripts.
 
 mod folder;
+mod tar;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -33,7 +34,7 @@ pub(crate) enum Command {
     },
     /// Take a new version of an application to all origins. Running instances go on with theirs.
     Deploy {
-        /// Folder with main.asc or main.far, such as apps/chat.
+        /// Folder with main.asc or main.far, such as apps/chat; or - for a tar archive of it on standard input.
         folder: PathBuf,
         /// Application [default: the name of the folder].
         #[arg(long)]
@@ -93,7 +94,10 @@ async fn run(command: &Command) -> Result<(), Failure> {
             reload,
             admin,
         } => {
-            let (name, files) = folder::read(folder, name.as_deref())?;
+            let (name, files) = match folder.as_os_str() == "-" {
+                true => folder::read_archive(std::io::stdin().lock(), name.as_deref())?,
+                false => folder::read(folder, name.as_deref())?,
+            };
             change(&name, ("deploy", files), *reload, admin).await
         }
         Command::Rollback { app, reload, admin } => {

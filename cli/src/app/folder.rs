@@ -1,9 +1,11 @@
-//! The scripts in a folder, as they are sent to a cluster.
+//! The scripts in a folder or in a tar archive of it, as they are sent to a cluster.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::Path;
 use std::{fs, io};
 
+use super::tar::{self, Entry};
 use crate::exit::Failure;
 
 /// Folders within each other, and bytes of all scripts: what origins take.
@@ -15,24 +17,43 @@ pub(super) fn read(folder: &Path, name: Option<&str>) -> Result<(String, String)
     let wrong = |why: String| Failure::Usage(format!("{}: {why}", folder.display()));
     let whole = fs::canonicalize(folder).map_err(|error| wrong(error.to_string()))?;
     let own = whole.file_name().and_then(|name| name.to_str());
-    let name = name
-        .or(own)
-        .ok_or_else(|| wrong("the application needs a name: --name chat".to_owned()))?;
     let mut scripts = Scripts::default();
     scripts
         .read(&whole, "", 0)
         .map_err(|error| wrong(error.to_string()))?;
-    if origin::main_script(name, scripts.all.keys().map(String::as_str)).is_none() {
-        return Err(wrong(
-            "there is no script such as main.asc, scripts/main.asc or main.far in this folder"
-                .to_owned(),
-        ));
-    }
-    let text = serde_json::to_string(&scripts.all);
-    Ok((
-        name.to_owned(),
-        text.map_err(|error| wrong(error.to_string()))?,
-    ))
+    scripts.finish(name.or(own)).map_err(wrong)
+}
+
+/// As [`read`], for an archive of the folder or of its content.
+pub(super) fn read_archive(
+    input: impl Read,
+    name: Option<&str>,
+) -> Result<(String, String), Failure> {
+    let wrong = |why: String| Failure::Usage(format!("standard input: {why}"));
+    let mut scripts = Scripts::default();
+    let visit = |path: &str, entry: Entry<'_>| {
+        let parts: Vec<_> = path
+            .split('/')
+            .filter(|part| !matches!(*part, "" | "."))
+            .collect();
+        let path = parts.join("/");
+        // This also leaves out `..`, and the `._` files of macOS.
+        if parts.iter().any(|part| part.starts_with('.')) || !origin::is_script(&path) {
+            return Ok(());
+        }
+        match entry {
+            Entry::File(content) => scripts.add(path, content),
+            Entry::Other => Err(io::Error::other(format!(
+                "{path:?} is no regular file; tar --dereference --hard-dereference follows links"
+            ))),
+        }
+    };
+    tar::read(input, visit).map_err(|error| wrong(error.to_string()))?;
+    let own = scripts.leave_common_folder();
+    scripts
+        .all
+        .retain(|path, _| path.matches('/').count() <= DEPTH_MAX);
+    scripts.finish(name.or(own.as_deref())).map_err(wrong)
 }
 
 #[derive(Default)]
@@ -61,16 +82,52 @@ impl Scripts {
             if !origin::is_script(&name) {
                 continue;
             }
-            let script = fs::read(&path)?;
-            self.bytes += script.len() as u64;
-            if self.bytes > BYTES_MAX {
-                let why = format!("its scripts have more than {BYTES_MAX} bytes");
-                return Err(io::Error::other(why));
-            }
-            self.all
-                .insert(name, script.into_iter().map(char::from).collect());
+            self.add(name, &mut fs::File::open(&path)?)?;
         }
         Ok(())
+    }
+
+    fn add(&mut self, path: String, content: &mut dyn Read) -> io::Result<()> {
+        let mut script = Vec::new();
+        content.take(BYTES_MAX + 1).read_to_end(&mut script)?;
+        self.bytes += script.len() as u64;
+        if self.bytes > BYTES_MAX {
+            let why = format!("its scripts have more than {BYTES_MAX} bytes");
+            return Err(io::Error::other(why));
+        }
+        self.all
+            .insert(path, script.into_iter().map(char::from).collect());
+        Ok(())
+    }
+
+    /// Makes the paths relative to the innermost folder that contains all scripts, and returns its name. `scripts` is
+    /// a folder inside an application.
+    fn leave_common_folder(&mut self) -> Option<String> {
+        let mut innermost = None;
+        while let Some((folder, _)) = self.all.keys().next().and_then(|path| path.split_once('/')) {
+            let (folder, prefix) = (folder.to_owned(), format!("{folder}/"));
+            let is_common = self.all.keys().all(|path| path.starts_with(&prefix));
+            if !is_common || folder.eq_ignore_ascii_case("scripts") {
+                break;
+            }
+            let all = std::mem::take(&mut self.all).into_iter();
+            self.all = all
+                .map(|(mut path, script)| (path.split_off(prefix.len()), script))
+                .collect();
+            innermost = Some(folder);
+        }
+        innermost
+    }
+
+    fn finish(self, name: Option<&str>) -> Result<(String, String), String> {
+        let name = name.ok_or("the application needs a name: --name chat")?;
+        if origin::main_script(name, self.all.keys().map(String::as_str)).is_none() {
+            let why =
+                "there is no script such as main.asc, scripts/main.asc or main.far in this folder";
+            return Err(why.to_owned());
+        }
+        let text = serde_json::to_string(&self.all).map_err(|error| error.to_string())?;
+        Ok((name.to_owned(), text))
     }
 }
 
@@ -94,5 +151,55 @@ mod tests {
             "{\"lib/A.JS\":\"a\",\"main.asc\":\"// \u{e9}\\r\\n\"}"
         );
         assert_eq!(read(&app, Some("talk")).unwrap().0, "talk");
+    }
+
+    fn archive(folder: &Path, args: &[&str]) -> Vec<u8> {
+        let mut tar = std::process::Command::new("tar");
+        let made = tar
+            .current_dir(folder)
+            .args(["-cf", "-"])
+            .args(args)
+            .output()
+            .unwrap();
+        assert!(made.status.success(), "{made:?}");
+        made.stdout
+    }
+
+    #[test]
+    fn an_archive_gives_the_same_as_its_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let (root, app) = (folder.path(), folder.path().join("apps/chat"));
+        let deep = app.join("d".repeat(90));
+        fs::create_dir_all(&deep).unwrap();
+        fs::write(app.join("main.asc"), [0xe9; 512]).unwrap();
+        fs::write(app.join("._main.asc"), "metadata").unwrap();
+        fs::write(app.join("notes.txt"), [b'n'; 700]).unwrap();
+        fs::write(deep.join("a library with a long path.js"), "a").unwrap();
+        let expected = read(&app, None).unwrap();
+        for format in ["--format=gnu", "--format=pax", "--format=ustar"] {
+            let whole = archive(root, &[format, "apps/chat"]);
+            assert_eq!(read_archive(&whole[..], None).unwrap(), expected);
+            let content = archive(&app, &[format, "."]);
+            assert_eq!(read_archive(&content[..], Some("chat")).unwrap(), expected);
+            assert!(read_archive(&content[..], None).is_err());
+        }
+    }
+
+    #[test]
+    fn incomplete_and_unusable_archives_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let (root, main) = (folder.path(), folder.path().join("main.asc"));
+        let refusal = |bytes: &[u8]| read_archive(bytes, Some("a")).unwrap_err().to_string();
+        fs::write(&main, [b'x'; 600]).unwrap();
+        let whole = archive(root, &["main.asc"]);
+        for length in [0, 100, 512, 1000, 1536] {
+            assert!(refusal(&whole[..length]).contains("incomplete"), "{length}");
+        }
+        assert!(refusal(&[b"x", &whole[1..]].concat()).contains("damaged"));
+        assert!(refusal(&archive(root, &["-z", "main.asc"])).contains("compressed"));
+        std::os::unix::fs::symlink("main.asc", root.join("link.asc")).unwrap();
+        assert!(refusal(&archive(root, &["."])).contains("no regular file"));
+        fs::write(&main, vec![b'x'; (4 << 20) + 1]).unwrap();
+        assert!(refusal(&archive(root, &["main.asc"])).contains("more than"));
     }
 }
