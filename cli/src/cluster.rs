@@ -1,5 +1,7 @@
 //! `selvage cluster`: shows and changes the members of a cluster.
 
+mod size;
+
 use std::cell::Cell;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -56,6 +58,35 @@ pub(crate) enum Command {
         /// Give up after this time, with exit code 3.
         #[arg(long, value_name = "TIME", default_value = "10m", value_parser = crate::operate::time)]
         timeout: Duration,
+    },
+    /// Check that the voters are exactly the origins at --origin and at the other addresses.
+    Check {
+        #[command(flatten)]
+        at: OriginArgs,
+        /// Addresses of all other origins.
+        #[arg(value_name = "ADDR")]
+        others: Vec<Address>,
+        /// Give up after this time, and name the difference.
+        #[arg(long, value_name = "TIME", default_value = "15s", value_parser = crate::operate::time)]
+        timeout: Duration,
+    },
+    /// Remove origins if they are members, before an orchestrator stops them.
+    #[command(after_help = size::RETIRE_HELP)]
+    Retire {
+        #[command(flatten)]
+        at: OriginArgs,
+        /// Another origin to ask; may be repeated.
+        #[arg(long, value_name = "ADDR")]
+        fallback: Vec<Address>,
+        /// DNS domain in which each running origin has its name.
+        #[arg(long)]
+        domain: Option<String>,
+        /// Give up after this time, with exit code 3.
+        #[arg(long, value_name = "TIME", default_value = "10m", value_parser = crate::operate::time)]
+        timeout: Duration,
+        /// Names of the origins.
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
     },
 }
 
@@ -201,6 +232,8 @@ impl Command {
             | Self::Add { at, .. }
             | Self::Remove { at, .. }
             | Self::Transfer { at, .. }
+            | Self::Check { at, .. }
+            | Self::Retire { at, .. }
             | Self::Wait { at, .. } => &at.origin,
         }
     }
@@ -255,10 +288,20 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
                 Ok("asked to hand over\n".to_owned())
             }
             Command::Wait { at, .. } => wait(at, &mut refused).await,
+            Command::Check { at, others, .. } => size::check(at, others, &mut refused).await,
+            Command::Retire {
+                at,
+                fallback,
+                domain,
+                names,
+                ..
+            } => size::retire(at, fallback, (names, domain.as_deref()), &mut refused).await,
         }
     };
     let timeout = match command {
-        Command::Wait { timeout, .. } => *timeout,
+        Command::Wait { timeout, .. }
+        | Command::Check { timeout, .. }
+        | Command::Retire { timeout, .. } => *timeout,
         Command::Status(_)
         | Command::Add { .. }
         | Command::Remove { .. }

@@ -3,6 +3,7 @@
 mod data;
 mod members;
 mod pause;
+mod retire;
 mod rolling;
 mod scale;
 mod secret;
