@@ -189,6 +189,10 @@ pub(crate) fn of_raft(metrics: &Metrics, raft: &RaftHandle, lead: &watch::Receiv
         "Members of the cluster: voters and learners.",
         &["role"],
     );
+    let silent = metrics.gauge(
+        "selvage_raft_voters_silent",
+        "Voters that do not answer the leader; only on the leader.",
+    );
     let lag = metrics.gauge(
         "selvage_raft_follower_lag_entries",
         "How far the slowest member is behind the leader; only on the leader.",
@@ -213,7 +217,7 @@ pub(crate) fn of_raft(metrics: &Metrics, raft: &RaftHandle, lead: &watch::Receiv
         let (running, term, lag, queued) =
             (running.clone(), term.clone(), lag.clone(), queued.clone());
         let (index, members, attached) = (index.clone(), members.clone(), attached.clone());
-        let (ledger, weight) = (ledger.clone(), weight.clone());
+        let (ledger, weight, silent) = (ledger.clone(), weight.clone(), silent.clone());
         async move {
             let Ok(status) = raft.status(false).await else {
                 running.set(0);
@@ -235,6 +239,9 @@ pub(crate) fn of_raft(metrics: &Metrics, raft: &RaftHandle, lead: &watch::Receiv
             ] {
                 members.with_label_values(&[role]).set(level(count));
             }
+            let others = status.members.iter().filter(|it| it.node != status.node);
+            let absent = others.filter(|it| it.voter && !it.active).count();
+            silent.set(if here { level(absent) } else { 0 });
             let behind = |member: &fabric::v1::Member| status.last.saturating_sub(member.matched);
             let last = status.members.iter().map(behind).max();
             lag.set(if here { level(last.unwrap_or(0)) } else { 0 });
