@@ -18,7 +18,7 @@ use crate::exit::{self, Failure};
 /// Check the health of a node: exit code 0 if it is healthy, else 1 with the reason.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Probe {
-    /// live (the process works), ready (the node accepts clients) or startup (it has started).
+    /// live (the process works), ready (the node accepts clients), serving (ready, or being terminated) or startup.
     #[arg(value_enum, default_value = "ready", hide_possible_values = true)]
     what: Check,
     /// Address of the node's health port: `listen.http` of an edge, `http` of an origin.
@@ -36,6 +36,8 @@ enum Check {
     Live,
     /// The node accepts clients.
     Ready,
+    /// The node is ready, or serves its last clients while it is being terminated.
+    Serving,
     /// The node has started.
     Startup,
 }
@@ -120,6 +122,9 @@ pub(crate) struct Drain {
     /// Wait until all clients have left, at most this long.
     #[arg(long, value_name = "TIME", value_parser = time)]
     wait: Option<Duration>,
+    /// For a preStop hook: `probe serving` goes on passing, as after SIGTERM.
+    #[arg(long)]
+    terminating: bool,
 }
 
 /// Show the state of a node, and of the cluster as the node sees it.
@@ -181,6 +186,7 @@ pub(crate) fn probe(flags: &Probe) -> ExitCode {
     let path = match flags.what {
         Check::Live => "/livez",
         Check::Ready => "/readyz",
+        Check::Serving => "/servingz",
         Check::Startup => "/startupz",
     };
     let asked = ask(flags.http, (Method::GET, path, Bytes::new()), None);
@@ -202,7 +208,11 @@ pub(crate) fn probe(flags: &Probe) -> ExitCode {
 /// Runs `selvage drain`.
 pub(crate) fn drain(flags: &Drain) -> ExitCode {
     exit::run(async {
-        successful(flags.admin.ask(Method::POST, "/drain").await?)?;
+        let path = match flags.terminating {
+            true => "/drain?terminating=true",
+            false => "/drain",
+        };
+        successful(flags.admin.ask(Method::POST, path).await?)?;
         let Some(wait) = flags.wait else {
             return Ok(());
         };

@@ -432,7 +432,17 @@ async fn drain_clients(parts: &Parts, grace: Duration) {
     for shard in &parts.shards {
         shard.send_control(ToShard::Drain(spread));
     }
-    let idle = tokio::time::timeout(grace, parts.permits.idle()).await;
+    // Not at once: without a load balancer, an HLS player that gives up its connection gets no other one.
+    if tokio::time::timeout(grace / 2, parts.permits.idle())
+        .await
+        .is_ok()
+    {
+        return;
+    }
+    for shard in &parts.shards {
+        shard.send_control(ToShard::ReleaseHttp);
+    }
+    let idle = tokio::time::timeout(grace / 2, parts.permits.idle()).await;
     if idle.is_err() {
         let clients = parts.permits.held();
         info!(clients, "grace time is over: closing all connections");

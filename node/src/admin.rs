@@ -2,7 +2,7 @@
 //!
 //! | request | answer |
 //! |---|---|
-//! | `POST /drain` | 202; the process stops accepting work, as on SIGTERM |
+//! | `POST /drain` | 202; the process stops accepting work, as on SIGTERM. With `?terminating=true`, `/servingz` goes on passing |
 //! | `GET /drain` | `{"draining":true,"left":12}`: whether it drains, and how much work is left |
 //! | `GET /status` | the status of the process, as JSON |
 //! | `POST /trace/live/a?frames=3` | traces the next key frames of a stream that is published at this edge; answers `{"stream":"live/a","traces":["…"]}` when they have arrived |
@@ -194,8 +194,12 @@ impl Admin {
             apps,
         } = self;
         let started = drain.clone();
-        let start = move || {
-            started.start();
+        let start = move |axum::extract::RawQuery(query)| {
+            let query: String = Option::unwrap_or_default(query);
+            match only_parameter(&query, "terminating").as_deref() {
+                Some("true") => started.start_terminating(),
+                Some(_) | None => started.start(),
+            }
             std::future::ready((StatusCode::ACCEPTED, "draining\n"))
         };
         let progress = move || {

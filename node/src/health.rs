@@ -1,12 +1,14 @@
-//! Health for orchestrators: `/livez`, `/readyz`, `/startupz`.
+//! Health for orchestrators: `/livez`, `/readyz`, `/servingz`, `/startupz`.
 //!
 //! | path | 200 if | 503 with the reason means |
 //! |---|---|---|
 //! | `/livez` | the process answers, and [`Health::fail`] was not called | restart it |
 //! | `/startupz` | [`Health::started`] was called | wait longer |
 //! | `/readyz` | started, not draining, and each [`Condition`] holds | send it no clients |
+//! | `/servingz` | as `/readyz`, but also during the drain of a process that is being terminated | the same |
 //!
-//! A draining process is not ready, but alive.
+//! A draining process is not ready, but alive. `/servingz` is the readiness probe for Kubernetes, which sends no new
+//! clients to a terminating pod in any case, but ends its UDP flows as soon as that probe fails.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -112,6 +114,18 @@ impl Health {
         if self.drain.is_draining() {
             return Verdict::Not("draining".into());
         }
+        self.conditions()
+    }
+
+    /// The answer to `/servingz`.
+    pub fn serving(&self) -> Verdict {
+        match self.drain.is_terminating() {
+            true => self.conditions(),
+            false => self.ready(),
+        }
+    }
+
+    fn conditions(&self) -> Verdict {
         self.read(|state| {
             let unmet = state
                 .conditions
@@ -143,7 +157,7 @@ impl Health {
         }
     }
 
-    /// The three paths, to be merged into a router that serves more.
+    /// The paths, to be merged into a router that serves more.
     pub fn router(&self) -> Router {
         let route = |ask: fn(&Self) -> Verdict| {
             let health = self.clone();
@@ -152,10 +166,11 @@ impl Health {
         Router::new()
             .route("/livez", route(Self::live))
             .route("/readyz", route(Self::ready))
+            .route("/servingz", route(Self::serving))
             .route("/startupz", route(Self::startup))
     }
 
-    /// Binds the listener of the three paths. Port 0 takes a free port.
+    /// Binds the listener of these paths. Port 0 takes a free port.
     ///
     /// # Errors
     /// The system refuses the address.
@@ -264,6 +279,10 @@ mod tests {
         drain.start();
         assert_eq!(ask(addr, "/readyz").await, (503, "draining\n".into()));
         assert_eq!(ask(addr, "/livez").await, (200, "ok\n".into()));
+        assert_eq!(ask(addr, "/servingz").await, (503, "draining\n".into()));
+        drain.start_terminating();
+        assert_eq!(ask(addr, "/readyz").await, (503, "draining\n".into()));
+        assert_eq!(ask(addr, "/servingz").await, (200, "ok\n".into()));
 
         health.fail("the log cannot be written");
         assert_eq!(

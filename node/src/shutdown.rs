@@ -26,6 +26,7 @@
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
@@ -43,6 +44,7 @@ pub struct Drain {
 #[derive(Debug)]
 struct Inner {
     draining: watch::Sender<bool>,
+    is_terminating: AtomicBool,
     guards: watch::Sender<usize>,
 }
 
@@ -51,6 +53,7 @@ impl Drain {
     pub fn new() -> Self {
         let inner = Inner {
             draining: watch::Sender::new(false),
+            is_terminating: AtomicBool::new(false),
             guards: watch::Sender::new(0),
         };
         Self {
@@ -61,6 +64,17 @@ impl Drain {
     /// Starts draining. Further calls do nothing.
     pub fn start(&self) {
         self.inner.draining.send_replace(true);
+    }
+
+    /// Starts draining for an orchestrator that terminates the process, and so sends it no new clients anyway.
+    pub fn start_terminating(&self) {
+        self.inner.is_terminating.store(true, Ordering::SeqCst);
+        self.start();
+    }
+
+    /// Whether [`Self::start_terminating`] was called.
+    pub fn is_terminating(&self) -> bool {
+        self.inner.is_terminating.load(Ordering::SeqCst)
     }
 
     /// Whether draining has started.
@@ -179,7 +193,7 @@ fn on_signals_or(
             signal = name,
             "draining; a second signal ends the process immediately"
         );
-        drain.start();
+        drain.start_terminating();
         let (name, status) = next().await;
         tracing::warn!(signal = name, left = drain.guards(), "exiting immediately");
         end(status);

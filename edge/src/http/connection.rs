@@ -11,22 +11,24 @@ use axum::Router;
 use axum::http::{Extensions, Version};
 use node::http::{Connection, Hooks};
 use node::metrics::Counter;
+use node::shutdown::Drain;
 
 pub(crate) use self::bypass::{Bypass, Chunks, chunk};
 use crate::transport::HttpParts;
 
 /// Serves requests on a connection until it ends. `sent` counts the bytes that the client takes. `held` is dropped
-/// with the connection, which a WebSocket takes along.
+/// with the connection, which a WebSocket takes along. Once `leaving` has started, the next download is the last.
 pub(crate) async fn serve(
     parts: HttpParts,
     peer: SocketAddr,
     router: Router,
-    sent: Counter,
+    (sent, leaving): (Counter, Drain),
     held: impl Send + Sync + 'static,
 ) {
     let hooks = EdgeHooks {
         bypass: parts.tcp.map(|tcp| Bypass::new(tcp, sent.clone())),
         sent,
+        leaving,
         _held: Box::new(held),
     };
     let connection = Connection {
@@ -41,6 +43,7 @@ pub(crate) async fn serve(
 struct EdgeHooks {
     bypass: Option<Bypass>,
     sent: Counter,
+    leaving: Drain,
     _held: Box<dyn Send + Sync>,
 }
 
@@ -54,6 +57,10 @@ impl Hooks for EdgeHooks {
 
     fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.leaving.is_draining()
     }
 
     fn flushed(&self) {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::moderation;
+use node::shutdown::Drain;
 use relay::PublicationId;
 use rtmfp::endpoint::SessionId;
 use tokio::sync::{Notify, mpsc};
@@ -101,6 +102,8 @@ struct Shard {
     /// Notified when a client has disconnected.
     left: Notify,
     is_closing: Cell<bool>,
+    /// Started by [`ToShard::ReleaseHttp`].
+    http_leaving: Drain,
     /// Notified when the edge closes its clients.
     closed: Notify,
     /// Clients with unwritten responses about objects. They wait for them, so they are written first.
@@ -145,6 +148,7 @@ impl Shard {
             listener,
             left: Notify::new(),
             is_closing: Cell::new(false),
+            http_leaving: Drain::new(),
             closed: Notify::new(),
             answered: RefCell::default(),
             updated: RefCell::default(),
@@ -212,6 +216,7 @@ impl Shard {
                 self.context.is_draining.set(true);
                 self.request_reconnects(spread);
             }
+            ToShard::ReleaseHttp => self.http_leaving.start(),
             ToShard::Close => {
                 self.is_closing.set(true);
                 self.closed.notify_waiters();
@@ -314,9 +319,9 @@ impl Shard {
         if self.is_closing.get() {
             return;
         }
-        let sent = metrics.sent_by(protocol);
+        let hooks = (metrics.sent_by(protocol), self.http_leaving.clone());
         tokio::select! {
-            () = connection::serve(socket.into_parts(), peer, router, sent, held) => {}
+            () = connection::serve(socket.into_parts(), peer, router, hooks, held) => {}
             () = closed => {}
         }
     }

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::ConnectInfo;
-use http::{Request, Version};
+use http::{HeaderValue, Method, Request, StatusCode, Version, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tower::ServiceExt as _;
 use tracing::debug;
@@ -74,6 +75,8 @@ pub(super) async fn run(
     stop: Boxed<'static, ()>,
 ) {
     let (peer, hooks, requests) = (connection.peer, connection.hooks.clone(), activity.clone());
+    let go_away = Arc::new(Notify::new());
+    let leave = go_away.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let version = request.version();
         let protocol = match version == Version::HTTP_2 {
@@ -85,10 +88,20 @@ pub(super) async fn run(
         let extensions = request.extensions_mut();
         extensions.insert(ConnectInfo(ClientAddr(peer)));
         hooks.extend(version, extensions);
+        // The client learns it with a response. Closing an idle connection would race with its next request.
+        let is_last = request.method() == Method::GET && hooks.is_leaving();
+        if is_last && protocol == Protocol::Http2 {
+            leave.notify_one();
+        }
         let request = request.map(|body| RequestBody::wrap(body, &work));
         let response = router.clone().oneshot(request);
         async move {
-            let Ok(response) = response.await;
+            let Ok(mut response) = response.await;
+            let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+            if is_last && protocol == Protocol::Http1 && !is_upgrade {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(header::CONNECTION, close);
+            }
             Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, work, protocol)))
         }
     });
@@ -100,6 +113,7 @@ pub(super) async fn run(
         ended = &mut serving => Some(ended),
         () = idle(&activity, profile.idle) => None,
         () = stop => None,
+        () = go_away.notified() => None,
     };
     if ended.is_none() && activity.state().protocol.is_some() {
         // The end of a response may still be queued. An HTTP/2 client can ignore GOAWAY, hence the second timeout.

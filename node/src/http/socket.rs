@@ -29,6 +29,11 @@ pub trait Hooks: Send + Sync {
 
     /// The server has written everything that it had buffered.
     fn flushed(&self) {}
+
+    /// Whether a client that downloads should take its next request to a new connection.
+    fn is_leaving(&self) -> bool {
+        false
+    }
 }
 
 /// An accepted connection.

@@ -38,6 +38,8 @@ pub(crate) enum ToShard {
     Query(Query),
     /// The edge drains: ask clients that can to connect elsewhere, all of them within this time.
     Drain(Duration),
+    /// The drain is half over: HLS players are to take their next requests to other edges.
+    ReleaseHttp,
     /// Close every connection with a status, then end.
     Close,
 }

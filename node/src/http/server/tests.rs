@@ -72,6 +72,52 @@ async fn ends_within(time: Duration, serving: JoinHandle<()>) -> bool {
     ended.map(Result::unwrap).is_ok()
 }
 
+struct Leaving;
+
+impl Hooks for Leaving {
+    fn is_leaving(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaving_server_completes_a_download_and_then_ends_the_connection() {
+    let connect = || {
+        let (client, server) = duplex(16 * 1024);
+        let connection = Connection {
+            io: Box::new(server),
+            first: None,
+            peer: ([192, 0, 2, 1], 1).into(),
+            hooks: Arc::new(Leaving),
+        };
+        (client, tokio::spawn(serve(connection, routes())))
+    };
+    let (mut client, _serving) = connect();
+    let requests = "POST / HTTP/1.1\r\nhost: a\r\n\r\nGET / HTTP/1.1\r\nhost: a\r\n\r\n";
+    client.write_all(requests.as_bytes()).await.unwrap();
+    let mut answers = String::new();
+    client.read_to_string(&mut answers).await.unwrap();
+    let (posted, got) = answers.rsplit_once("HTTP/1.1 200").unwrap();
+    assert!(
+        posted.contains("200 OK") && !posted.contains("close"),
+        "{posted}"
+    );
+    assert!(
+        got.contains("Connection: close") && got.ends_with("here"),
+        "{got}"
+    );
+
+    let (client, serving) = connect();
+    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(client));
+    let (mut sender, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    assert_eq!(
+        length(request(&mut sender, "/large").await).await,
+        Some(LARGE)
+    );
+    assert!(ends_within(Duration::ZERO, serving).await);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_connection_without_a_complete_request_is_closed() {
     for sent in [
