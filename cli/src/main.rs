@@ -17,6 +17,7 @@ mod progress;
 mod publish;
 mod record;
 mod remote;
+mod scale;
 mod so;
 mod tags;
 mod timeline;
@@ -75,6 +76,8 @@ enum Command {
     /// Measure performance.
     #[command(subcommand)]
     Bench(bench::Command),
+    #[command(hide = true)]
+    Scale(scale::Flags),
     Completions(pages::Completions),
     Man(pages::Man),
 }
@@ -103,6 +106,7 @@ fn main() -> ExitCode {
         Command::Group(command) => group::main(&command),
         Command::So(command) => so::main(&command),
         Command::Bench(command) => bench::main(&command),
+        Command::Scale(flags) => scale::main(&flags),
         Command::Completions(flags) => pages::completions(&flags, Arguments::command()),
         Command::Man(flags) => pages::man(&flags, Arguments::command()),
     }

@@ -1,5 +1,6 @@
 # An event with many viewers: the number of edges follows the load, and edges are removed one at a time.
 # Viewers may stay on a terminating edge for an hour. Five origins on five nodes.
+# Encoders use the Service of the ingest pool. The autoscaler needs metrics-server and prometheus-adapter.
 origin:
   replicas: 5
   founders: 5
@@ -10,6 +11,13 @@ edge:
     play: {coalesce: 40ms}
     limits: {connections: 15000}
   drain: {seconds: 3600}
+  ingest:
+    enabled: true
+    service:
+      annotations: {metallb.universe.tf/allow-shared-ip: selvage-ingest}
+    resources:
+      requests: {cpu: 500m, memory: 512Mi}
+      limits: {memory: 2Gi}
   service:
     tcp:
       annotations: {metallb.universe.tf/allow-shared-ip: selvage}
@@ -20,6 +28,7 @@ edge:
     minReplicas: 4
     maxReplicas: 40
     cpuPercent: 55
+    viewers: 2000
     scaleDown: {stabilizationSeconds: 900, pods: 1, periodSeconds: 600}
   resources:
     requests: {cpu: "2", memory: 2Gi}

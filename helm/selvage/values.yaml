@@ -58,7 +58,7 @@ origin:
     # Members to remove from the cluster at the start of the next upgrade: their names, which are
     # the pods' names, or their numbers from `selvage cluster status`. Empty the list afterwards.
     members: []
-    # Timeout of the removal, in seconds.
+    # Timeout of a removal, in seconds; also of the one in a rollback to this revision.
     deadlineSeconds: 120
   # RollingUpdate replaces the origins one by one, from the last to the first, and waits until each
   # is ready: it votes and has applied the latest entries. With OnDelete, you delete the pods
@@ -107,6 +107,33 @@ origin:
 edge:
   # Number of edges, unless autoscaling is on.
   replicas: 2
+  # Whether a Job sets the number of edges, so that Helm never competes with the autoscaler or with
+  # `kubectl scale`; see "Who sets the number of edges". The chart then creates a Role.
+  scaleJob: true
+  # A second pool of edges, for encoders. It has its own Service and is not autoscaled. Values that it
+  # does not have are those of the other edges.
+  ingest:
+    # Whether it exists.
+    enabled: false
+    # Number of its edges.
+    replicas: 2
+    service:
+      # LoadBalancer, NodePort or ClusterIP. Default: that of the other edges.
+      type: ""
+      # Annotations, which are merged over those of the other edges' Services.
+      annotations: {}
+      # Allowed networks of encoders. Default: those of the other edges.
+      loadBalancerSourceRanges: []
+      # Node port for the first of rtmpPorts and for RTMFP; 0 lets Kubernetes choose.
+      nodePort: 0
+    # Resource requests and limits. Default: those of the other edges.
+    resources: {}
+    # Labels of eligible nodes. Default: those of the other edges.
+    nodeSelector: {}
+    # Tolerated taints. Default: those of the other edges.
+    tolerations: []
+    # Annotations of the pods. Default: those of the other edges.
+    podAnnotations: {}
   # Ports of the pods. Services map the well-known ports to them, so edges need no privilege to bind
   # ports below 1024.
   ports:
@@ -195,10 +222,14 @@ edge:
     minReplicas: 2
     # Maximum number of edges.
     maxReplicas: 10
-    # Target CPU usage in per cent of the request; 0 disables it.
+    # Target CPU usage in per cent of the request; 0 disables it. It needs metrics-server.
     cpuPercent: 60
-    # Target number of clients per edge; 0 disables it. It needs an adapter that serves a pod
-    # metric, such as prometheus-adapter with monitoring/adapter.yaml.
+    # Target number of viewers per edge, over all protocols; 0 disables it. It needs an adapter that
+    # serves a pod metric, such as prometheus-adapter with monitoring/adapter.yaml.
+    viewers: 0
+    # Name of that metric.
+    viewersMetric: selvage_viewers
+    # Target number of clients per edge; 0 disables it. It needs the adapter, too.
     connections: 0
     # Name of that metric.
     connectionsMetric: selvage_connections
@@ -209,6 +240,9 @@ edge:
     egressMetric: selvage_client_out_bytes_per_second
     # Further metrics, as in autoscaling/v2.
     extraMetrics: []
+    # Times with a higher minimum: [{from: "2030-05-01T17:45:00Z", until: "2030-05-01T20:00:00Z",
+    # minReplicas: 8}].
+    events: []
     scaleDown:
       # Seconds of low load before edges are removed.
       stabilizationSeconds: 600
@@ -376,8 +410,8 @@ networkPolicy:
   extraEgress: []
 
 serviceAccount:
-  # Whether to create a ServiceAccount. It has no rights and no token, because Selvage does not use
-  # the Kubernetes API.
+  # Whether to create a ServiceAccount. It has no rights and no token, because edges and origins
+  # do not use the Kubernetes API.
   create: true
   # Name. Default: the full name of the release.
   name: ""

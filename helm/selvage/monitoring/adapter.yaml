@@ -1,7 +1,11 @@
-# Values of prometheus-adapter: what edge.autoscaling.connections and egressBytes ask for, as
+# Values of prometheus-adapter: what edge.autoscaling.viewers, connections and egressBytes ask for, as
 # metrics of pods.
 rules:
   custom:
+  - seriesQuery: selvage_viewers{namespace!="",pod!=""}
+    resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}}}
+    name: {as: selvage_viewers}
+    metricsQuery: sum by (<<.GroupBy>>) (selvage_viewers{<<.LabelMatchers>>})
   - seriesQuery: selvage_connections{namespace!="",pod!=""}
     resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}}}
     name: {as: selvage_connections}

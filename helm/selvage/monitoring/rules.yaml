@@ -1,4 +1,4 @@
-# Alerts. The chart replaces NAMESPACE, FULLNAME, MAJORITY, ORIGIN_MEMORY and EDGE_MEMORY.
+# Alerts. The chart replaces NAMESPACE, FULLNAME, MAJORITY, ORIGIN_MEMORY, EDGE_MEMORY and INGEST_MEMORY.
 # `up` is a metric of Prometheus, and those of volumes are the kubelet's. The labels namespace, service
 # and pod are set by a ServiceMonitor.
 groups:
@@ -34,6 +34,15 @@ groups:
     annotations:
       summary: Origin {{ $labels.pod }} is not a member of the cluster.
       description: It waits to found or join the cluster, or was removed. Its log has the reason.
+  - alert: SelvageVotersDifferFromPods
+    expr: |
+      max(selvage_raft_members{role="voter", namespace="NAMESPACE", service="FULLNAME-origin"})
+      != count(up{namespace="NAMESPACE", service="FULLNAME-origin"})
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: The cluster has {{ $value }} voters, and another number of origin pods.
+      description: With voters that have no pod, one eviction can stop all writes. `selvage cluster status` lists the members, and `selvage cluster remove` removes them.
   - alert: SelvageLeaderChangesOften
     expr: |
       max(max_over_time(selvage_raft_term{namespace="NAMESPACE", service="FULLNAME-origin"}[15m]))
@@ -129,7 +138,10 @@ groups:
   - alert: SelvageMemoryHigh
     expr: |
       process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-origin"} > 0.9 * ORIGIN_MEMORY
-      or process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-edge-http"} > 0.9 * EDGE_MEMORY
+      or process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-edge-http",
+        pod!~"FULLNAME-ingest-.*"} > 0.9 * EDGE_MEMORY
+      or process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-edge-http",
+        pod=~"FULLNAME-ingest-.*"} > 0.9 * INGEST_MEMORY
     for: 5m
     labels: {severity: warning}
     annotations:

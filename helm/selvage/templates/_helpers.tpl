@@ -353,12 +353,16 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
-{{- /* An origin must know a leader, an edge must reach an origin. */}}
+{{- /*
+An origin must know a leader, an edge must reach an origin. A terminating edge goes on passing: it gets no new clients
+anyway, and kube-proxy would end its RTMFP sessions.
+*/}}
+{{- $ready := ternary "serving" "ready" (eq (index . 1) "edge") }}
 readinessProbe:
   {{- if $exec }}
-  exec: {command: [/selvage, probe, ready, --http, "127.0.0.1:{{ $port }}"]}
+  exec: {command: [/selvage, probe, {{ $ready }}, --http, "127.0.0.1:{{ $port }}"]}
   {{- else }}
-  httpGet: {path: /readyz, port: http}
+  httpGet: {path: /{{ $ready }}z, port: http}
   {{- end }}
   periodSeconds: 5
   timeoutSeconds: 3
@@ -391,12 +395,12 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
-{{/* Scheduling of pods. Takes (list $ "edge" antiAffinity). */}}
+{{/* Scheduling of pods. Takes (list $ component antiAffinity values). */}}
 {{- define "selvage.placement" -}}
 {{- $root := index . 0 -}}
 {{- $role := index . 1 -}}
 {{- $anti := index . 2 -}}
-{{- $values := index $root.Values $role -}}
+{{- $values := index . 3 -}}
 {{- if ne $anti "none" -}}
 affinity:
   podAntiAffinity:
@@ -405,6 +409,10 @@ affinity:
     - topologyKey: kubernetes.io/hostname
       labelSelector:
         matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 10 }}
+      {{- if and (ne $role "origin") (not $values.hostNetwork) (semverCompare ">=1.31.0-0" $root.Capabilities.KubeVersion.Version) }}
+      {{- /* A new edge may start beside the one that it replaces. */}}
+      matchLabelKeys: [pod-template-hash]
+      {{- end }}
     {{- else }}
     preferredDuringSchedulingIgnoredDuringExecution:
     - weight: 100
@@ -422,22 +430,31 @@ topologySpreadConstraints:
   labelSelector:
     matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 6 }}
 {{- end }}
-{{- with $values.nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with $values.tolerations }}
-tolerations: {{- toYaml . | nindent 0 }}
-{{- end }}
+{{- include "selvage.nodes" $values }}
 {{- with $values.priorityClassName }}
 priorityClassName: {{ . }}
 {{- end }}
 {{- end }}
 
-{{/* Common parts of all pods. */}}
+{{/* The eligible nodes. Takes the values of a role. */}}
+{{- define "selvage.nodes" -}}
+{{- with .nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .tolerations }}
+tolerations: {{- toYaml . | nindent 0 }}
+{{- end }}
+{{- end }}
+
+{{/* Common parts of all pods that do not use the Kubernetes API. */}}
 {{- define "selvage.podBase" -}}
 serviceAccountName: {{ include "selvage.serviceAccount" . }}
 automountServiceAccountToken: false
-{{- /* Service links would set variables that begin with SELVAGE_, which the program reads as configuration. */}}
+{{ include "selvage.podCommon" . }}
+{{- end }}
+
+{{- define "selvage.podCommon" -}}
+{{- /* Service links would set variables that begin with SELVAGE_, which the program reads as configuration. */ -}}
 enableServiceLinks: false
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:

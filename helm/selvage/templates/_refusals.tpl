@@ -65,9 +65,19 @@ combination renders nothing.
 {{- if lt (int .maxReplicas) (int .minReplicas) -}}
 {{- fail "edge.autoscaling.maxReplicas is below minReplicas." -}}
 {{- end -}}
-{{- if not (or .cpuPercent .connections .egressBytes .extraMetrics) -}}
-{{- fail "edge.autoscaling.enabled needs one of cpuPercent, connections, egressBytes and extraMetrics." -}}
+{{- if not (or .cpuPercent .viewers .connections .egressBytes .extraMetrics) -}}
+{{- fail "edge.autoscaling.enabled needs one of cpuPercent, viewers, connections, egressBytes and extraMetrics." -}}
 {{- end -}}
+{{- range include "selvage.events" $ | fromJsonArray -}}
+{{- if ge (int64 .from) (int64 .until) -}}
+{{- fail "edge.autoscaling.events: until must be later than from." -}}
+{{- end -}}
+{{- if gt (int .minReplicas) (int $v.edge.autoscaling.maxReplicas) -}}
+{{- fail "edge.autoscaling.events: minReplicas is above edge.autoscaling.maxReplicas." -}}
+{{- end -}}
+{{- end -}}
+{{- else if .events -}}
+{{- fail "edge.autoscaling.events needs edge.autoscaling.enabled." -}}
 {{- end -}}
 {{- end -}}
 {{- if and (eq $v.edge.drain.preStop "sleep") (lt (int $v.edge.drain.preStopSeconds) 1) -}}
@@ -84,6 +94,9 @@ combination renders nothing.
 {{- /* Shrinking without removal would leave voters that never answer. The installed number is known only if the chart can look it up. */ -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "selvage.originName" .) -}}
 {{- $fewer := sub (int .spec.replicas) (int $v.origin.replicas) -}}
+{{- if and (lt (int $fewer) 0) (not (dig "metadata" "annotations" "selvage/rollback" "" .)) -}}
+{{- fail (printf "the installed revision is of a chart that removes no members in a rollback, so a rollback of this upgrade would leave voters without pods. Upgrade with origin.replicas=%d, and add origins in a second upgrade." (int .spec.replicas)) -}}
+{{- end -}}
 {{- if lt (len $v.origin.remove.members) (int $fewer) -}}
 {{- fail (printf "there are %d origins, and %d are wanted: name the %d members to remove in origin.remove.members (selvage cluster status)." (int .spec.replicas) (int $v.origin.replicas) (int $fewer)) -}}
 {{- end -}}

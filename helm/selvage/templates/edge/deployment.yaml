@@ -1,23 +1,37 @@
-{{- $edge := .Values.edge -}}
-{{- $config := mergeOverwrite (deepCopy $edge.config) (fromYaml (include "selvage.edgeConfig" .)) -}}
+{{- range $pool := include "selvage.pools" . | splitList " " }}
+{{- with $ }}
+{{- $edge := include "selvage.pool" (list . $pool) | fromJson -}}
+{{- $name := printf "%s-%s" (include "selvage.fullname" .) $pool -}}
+{{- $config := mergeOverwrite (deepCopy .Values.edge.config) (fromYaml (include "selvage.edgeConfig" .)) -}}
 {{- $sleep := and (eq $edge.drain.preStop "sleep") (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- $command := eq $edge.drain.preStop "command" -}}
+{{- /* The preStop hook, the drain, and a reserve. */ -}}
+{{- $grace := add $edge.drain.seconds (ternary $edge.drain.preStopSeconds 0 (ne $edge.drain.preStop "none")) 15 -}}
+{{- /*
+Whether an old edge may keep a new one off its node. Without a free node, the old one then has to go first.
+Without a cluster, the running pods are not known.
+*/ -}}
+{{- $exclusive := and (eq $edge.antiAffinity "required") (or (semverCompare "<1.31.0-0" .Capabilities.KubeVersion.Version) (eq (include "selvage.installed" . | fromYaml).state "unknown")) -}}
+{{- range dig "spec" "template" "spec" "affinity" "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" list (lookup "apps/v1" "Deployment" .Release.Namespace $name) -}}
+{{- $exclusive = or $exclusive (not .matchLabelKeys) -}}
+{{- end }}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "selvage.fullname" . }}-edge
+  name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
   annotations: {{- include "selvage.recorded" . | nindent 4 }}
+    {{- if include "selvage.scalesByJob" . }}
+    selvage/replicas: job
+    {{- end }}
 spec:
-  {{- if not $edge.autoscaling.enabled }}
+  {{- if not (or $edge.autoscaling.enabled (include "selvage.scalesByJob" .)) }}
   replicas: {{ $edge.replicas }}
-  {{- else }}
-  {{- /* The current number, which the autoscaler controls. Without the field, turning autoscaling on would leave one edge. */}}
-  {{- with lookup "apps/v1" "Deployment" .Release.Namespace (printf "%s-edge" (include "selvage.fullname" .)) }}
-  replicas: {{ max (int .spec.replicas) (int $edge.autoscaling.minReplicas) }}
   {{- end }}
-  {{- end }}
+  # A new edge may have to wait for the node of one that drains.
+  progressDeadlineSeconds: {{ add $grace 600 }}
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -27,10 +41,10 @@ spec:
       maxUnavailable: 1
       {{- else }}
       maxSurge: 1
-      maxUnavailable: 0
+      maxUnavailable: {{ ternary 1 0 $exclusive }}
       {{- end }}
   selector:
-    matchLabels: {{- include "selvage.selector" (list . "edge") | nindent 6 }}
+    matchLabels: {{- include "selvage.selector" (list . $pool) | nindent 6 }}
   template:
     metadata:
       annotations:
@@ -38,19 +52,18 @@ spec:
         {{- with $edge.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      labels: {{- include "selvage.selector" (list . "edge") | nindent 8 }}
+      labels: {{- include "selvage.selector" (list . $pool) | nindent 8 }}
         {{- with merge (deepCopy $edge.podLabels) .Values.commonLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       {{- include "selvage.podBase" . | nindent 6 }}
-      {{- include "selvage.placement" (list . "edge" (ternary "required" $edge.antiAffinity $edge.hostNetwork)) | nindent 6 }}
+      {{- include "selvage.placement" (list . $pool (ternary "required" $edge.antiAffinity $edge.hostNetwork) $edge) | nindent 6 }}
       {{- if $edge.hostNetwork }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
-      # The preStop hook, the drain, and a reserve.
-      terminationGracePeriodSeconds: {{ add $edge.drain.seconds (ternary $edge.drain.preStopSeconds 0 (ne $edge.drain.preStop "none")) 15 }}
+      terminationGracePeriodSeconds: {{ $grace }}
       containers:
       - name: edge
         image: {{ include "selvage.image" . | quote }}
@@ -64,7 +77,7 @@ spec:
         {{- else if $command }}
         lifecycle:
           preStop:
-            exec: {command: [/selvage, drain, --wait, "{{ $edge.drain.seconds }}s"]}
+            exec: {command: [/selvage, drain, --terminating, --wait, "{{ $edge.drain.seconds }}s"]}
         {{- end }}
         ports:
         {{- $onHost := $edge.hostNetwork }}
@@ -94,3 +107,5 @@ spec:
       - name: access
         secret: {secretName: {{ . }}, defaultMode: 0440}
       {{- end }}
+{{- end }}
+{{- end }}

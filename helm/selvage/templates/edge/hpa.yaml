@@ -11,7 +11,13 @@ spec:
     apiVersion: apps/v1
     kind: Deployment
     name: {{ include "selvage.fullname" . }}-edge
-  minReplicas: {{ $scaling.minReplicas }}
+  {{- $minimum := int $scaling.minReplicas }}
+  {{- /* An upgrade during an event keeps its minimum. */}}
+  {{- $now := now | unixEpoch | int64 }}
+  {{- range include "selvage.events" . | fromJsonArray }}
+  {{- if and (le (int64 .from) $now) (lt $now (int64 .until)) }}{{ $minimum = max $minimum (int .minReplicas) }}{{ end }}
+  {{- end }}
+  minReplicas: {{ $minimum }}
   maxReplicas: {{ $scaling.maxReplicas }}
   metrics:
   {{- with $scaling.cpuPercent }}
@@ -19,6 +25,12 @@ spec:
     resource:
       name: cpu
       target: {type: Utilization, averageUtilization: {{ . }}}
+  {{- end }}
+  {{- with $scaling.viewers }}
+  - type: Pods
+    pods:
+      metric: {name: {{ $scaling.viewersMetric | default "selvage_viewers" }}}
+      target: {type: AverageValue, averageValue: {{ int64 . | quote }}}
   {{- end }}
   {{- with $scaling.connections }}
   - type: Pods

@@ -1,13 +1,16 @@
 {{- if and .Values.networkPolicy.enabled (not .Values.edge.hostNetwork) -}}
+{{- range $pool := include "selvage.pools" . | splitList " " }}
+{{- with $ }}
+---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "selvage.fullname" . }}-edge
+  name: {{ include "selvage.fullname" . }}-{{ $pool }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "selvage.selector" (list . "edge") | nindent 6 }}
+    matchLabels: {{- include "selvage.selector" (list . $pool) | nindent 6 }}
   policyTypes:
   - Ingress
   {{- if .Values.networkPolicy.restrictEgress }}
@@ -31,4 +34,6 @@ spec:
   {{- if .Values.networkPolicy.restrictEgress }}
   egress: {{- include "selvage.egress" . | nindent 2 }}
   {{- end }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -1,12 +1,17 @@
+{{- range $pool := include "selvage.pools" . | splitList " " }}
+{{- with $ }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "selvage.fullname" . }}-edge
+  name: {{ include "selvage.fullname" . }}-{{ $pool }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
 spec:
-  maxUnavailable: {{ .Values.edge.maxUnavailable }}
+  maxUnavailable: {{ (include "selvage.pool" (list . $pool) | fromJson).maxUnavailable }}
   # An edge that is not ready has no clients.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: {{- include "selvage.selector" (list . "edge") | nindent 6 }}
+    matchLabels: {{- include "selvage.selector" (list . $pool) | nindent 6 }}
+{{- end }}
+{{- end }}

@@ -4,9 +4,11 @@ so if TCP and UDP share a number, an upgrade that changes the list can lose an e
 For the same reason a common Service always has both entries, also while RTMFP is off, and they are
 adjacent: otherwise Helm 3 refuses to change them.
 */ -}}
-{{- $edge := .Values.edge -}}
+{{- range $pool := include "selvage.pools" . | splitList " " }}
+{{- with $ }}
+{{- $edge := include "selvage.pool" (list . $pool) | fromJson -}}
 {{- $service := $edge.service -}}
-{{- $name := printf "%s-edge" (include "selvage.fullname" .) -}}
+{{- $name := printf "%s-%s" (include "selvage.fullname" .) $pool -}}
 {{- $live := lookup "v1" "Service" .Release.Namespace $name -}}
 {{- $udp := dict "name" "rtmfp" "port" $service.udp.port "targetPort" $edge.ports.rtmp "protocol" "UDP" -}}
 {{- with $service.udp.nodePort }}{{ $_ := set $udp "nodePort" . }}{{ end -}}
@@ -61,7 +63,7 @@ kind: Service
 metadata:
   name: {{ $one.name }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "selvage.labels" (list $ "edge") | nindent 4 }}
+  labels: {{- include "selvage.labels" (list $ $pool) | nindent 4 }}
   {{- with $one.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -82,7 +84,7 @@ spec:
   # A client whose NAT assigns another port still reaches the edge with its session.
   sessionAffinity: ClientIP
   {{- end }}
-  selector: {{- include "selvage.selector" (list $ "edge") | nindent 4 }}
+  selector: {{- include "selvage.selector" (list $ $pool) | nindent 4 }}
   ports:
   {{- range $one.ports }}
   - {{ toJson . }}
@@ -96,12 +98,14 @@ kind: Service
 metadata:
   name: {{ $name }}-http
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
     selvage/service: http
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "selvage.selector" (list . "edge") | nindent 4 }}
+  selector: {{- include "selvage.selector" (list . $pool) | nindent 4 }}
   ports:
   - {name: http, port: {{ .Values.edge.ports.http }}, targetPort: http, protocol: TCP}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -35,3 +35,17 @@ Secret with the publish key, which is $(PUBLISH_KEY) in the arguments.
 volumes: {{- . }}
 {{- end }}
 {{- end }}
+
+{{/* A container that removes the members above origin.replicas, or nothing if there can be none. */}}
+{{- define "selvage.retire" -}}
+{{- $count := int .Values.origin.replicas -}}
+{{- $args := list "cluster" "retire" "--domain" (include "selvage.originsHost" .) "--timeout" (printf "%ds" (int .Values.origin.remove.deadlineSeconds)) -}}
+{{- range $ordinal := until $count -}}
+{{- $args = concat $args (list (ternary "--origin" "--fallback" (eq $ordinal 0)) (include "selvage.originAddress" (list $ $ordinal))) -}}
+{{- end -}}
+{{- /* The schema allows seven origins. */ -}}
+{{- range $ordinal := untilStep $count 7 1 -}}
+{{- $args = append $args (printf "%s-%d" (include "selvage.originName" $) $ordinal) -}}
+{{- end -}}
+{{- if lt $count 7 }}{{ include "selvage.tool" (list . "retire" $args) }}{{ end -}}
+{{- end }}

@@ -19,6 +19,7 @@ spec:
       labels: {{- include "selvage.selector" (list . "tool") | nindent 8 }}
     spec:
       {{- include "selvage.podBase" . | nindent 6 }}
+      {{- include "selvage.nodes" .Values.origin | nindent 6 }}
       restartPolicy: Never
       # In one step: going from three to one via two voters, neither of the two could fail.
       # Members that an earlier attempt has removed cause no error.
@@ -29,6 +30,8 @@ spec:
       {{- end }}
       {{- include "selvage.tool" (list $ "remove" (concat (list "cluster" "remove" "--origin" (printf "%s:%v" (include "selvage.originsHost" $) $.Values.origin.port)) $names)) | nindent 6 }}
       containers:
+      {{- /* In case the list names other members than those that lose their pods. */}}
+      {{- include "selvage.retire" . | nindent 6 }}
       {{- include "selvage.tool" (list . "status" (list "cluster" "status" "--origin" (printf "%s:%v" (include "selvage.originsHost" .) .Values.origin.port))) | nindent 6 }}
       {{- include "selvage.toolVolumes" . | nindent 6 }}
 {{- end }}

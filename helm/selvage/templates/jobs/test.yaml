@@ -1,5 +1,5 @@
-# `helm test`: checks that the origins answer, and that they commit a write through an edge. With rules in
-# edge.config.access, which may refuse it, it reads instead.
+# `helm test`: checks that the voters are exactly the origins' pods, and that they commit a write through an edge.
+# With rules in edge.config.access, which may refuse it, it reads instead.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -11,9 +11,15 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   {{- include "selvage.podBase" . | nindent 2 }}
+  {{- include "selvage.nodes" .Values.origin | nindent 2 }}
   restartPolicy: Never
   initContainers:
   {{- include "selvage.tool" (list . "origins" (list "cluster" "status" "--origin" (printf "%s:%v" (include "selvage.originsHost" .) .Values.origin.port))) | nindent 2 }}
+  {{- $check := list "cluster" "check" "--origin" }}
+  {{- range $ordinal := until (int .Values.origin.replicas) }}
+  {{- $check = append $check (include "selvage.originAddress" (list $ $ordinal)) }}
+  {{- end }}
+  {{- include "selvage.tool" (list . "voters" $check) | nindent 2 }}
   containers:
   {{- $edge := printf "%s-edge.%s.svc.%s:%v" (include "selvage.fullname" .) .Release.Namespace .Values.clusterDomain (first .Values.edge.service.tcp.rtmpPorts) }}
   {{- $url := printf "rtmp://%s/helm-test" $edge }}

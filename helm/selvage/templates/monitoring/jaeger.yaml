@@ -67,7 +67,7 @@ spec:
   - Ingress
   ingress:
   - from:
-    {{- range list "edge" "origin" }}
+    {{- range append (include "selvage.pools" . | splitList " ") "origin" }}
     - podSelector:
         matchLabels: {{- include "selvage.selector" (list $ .) | nindent 10 }}
     {{- end }}

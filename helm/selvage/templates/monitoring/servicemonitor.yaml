@@ -1,5 +1,5 @@
 {{- if .Values.monitoring.serviceMonitor.enabled -}}
-{{- range $role := list "origin" "edge" }}
+{{- range $role := prepend (include "selvage.pools" . | splitList " ") "origin" }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -13,12 +13,17 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "selvage.selector" (list $ $role) | nindent 6 }}
-      {{- if eq $role "edge" }}
+      {{- if ne $role "origin" }}
       selvage/service: http
       {{- end }}
   endpoints:
   - port: http
     path: /metrics
     interval: {{ $.Values.monitoring.serviceMonitor.interval }}
+    {{- if eq $role "ingest" }}
+    # The alerts find all edges by this label.
+    relabelings:
+    - {action: replace, targetLabel: service, replacement: {{ include "selvage.fullname" $ }}-edge-http}
+    {{- end }}
 {{- end }}
 {{- end }}

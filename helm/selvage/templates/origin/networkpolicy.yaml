@@ -15,7 +15,7 @@ spec:
   {{- end }}
   ingress:
   - from:
-    {{- range list "edge" "origin" "tool" }}
+    {{- range concat (include "selvage.pools" . | splitList " ") (list "origin" "tool") }}
     - podSelector:
         matchLabels: {{- include "selvage.selector" (list $ .) | nindent 10 }}
     {{- end }}

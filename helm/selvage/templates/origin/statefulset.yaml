@@ -7,6 +7,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "selvage.labels" (list . "origin") | nindent 4 }}
   annotations: {{- include "selvage.recorded" . | nindent 4 }}
+    selvage/rollback: retires-members
 spec:
   replicas: {{ $origin.replicas }}
   serviceName: {{ include "selvage.originName" . }}
@@ -31,7 +32,7 @@ spec:
         {{- end }}
     spec:
       {{- include "selvage.podBase" . | nindent 6 }}
-      {{- include "selvage.placement" (list . "origin" $origin.antiAffinity) | nindent 6 }}
+      {{- include "selvage.placement" (list . "origin" $origin.antiAffinity $origin) | nindent 6 }}
       # The drain, 2 s for a change of leader, 2 s for closing links, and a reserve.
       terminationGracePeriodSeconds: {{ add $origin.drainSeconds 20 }}
       containers:

@@ -1,0 +1,97 @@
+{{/*
+Pools of edges: "edge" serves viewers, and publishers unless there is a pool "ingest". They share their configuration.
+The values of an older release, kept by --reuse-values, have no `edge.ingest`, `edge.scaleJob` and `events`.
+*/}}
+
+{{/* The names of the pools, separated by spaces. */}}
+{{- define "selvage.pools" -}}
+edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}
+{{- end }}
+
+{{/* The values of a pool as JSON, in the form of `edge`. Takes (list $ "ingest"). */}}
+{{- define "selvage.pool" -}}
+{{- $pool := deepCopy (index . 0).Values.edge -}}
+{{- if eq (index . 1) "ingest" -}}
+{{- $own := $pool.ingest -}}
+{{- $_ := set $pool "replicas" ($own.replicas | default 2) -}}
+{{- $_ = set $pool.autoscaling "enabled" false -}}
+{{- $_ = set $pool "maxUnavailable" 1 -}}
+{{- range $key := list "resources" "nodeSelector" "tolerations" "podAnnotations" -}}
+{{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
+{{- end -}}
+{{- $service := $own.service | default dict -}}
+{{- with $service.type -}}
+{{- $_ = set $pool.service "type" . -}}
+{{- $_ = set $pool.service.udp "type" . -}}
+{{- end -}}
+{{- with $service.loadBalancerSourceRanges }}{{ $_ = set $pool.service "loadBalancerSourceRanges" . }}{{ end -}}
+{{- range list $pool.service.tcp $pool.service.udp -}}
+{{- $_ = set . "nodePort" ($service.nodePort | default 0) -}}
+{{- $_ = set . "annotations" (mergeOverwrite (.annotations | default dict) ($service.annotations | default dict)) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $pool -}}
+{{- end }}
+
+{{/*
+Whether a Job sets the number of edges: "true" or nothing. A manifest with `replicas` competes with the autoscaler and
+with `kubectl scale`: Helm 3 resets the number at each rollback, and Helm 4 fails with a conflict. Nor can the field
+come and go with autoscaling, because Kubernetes goes to one pod when it is taken away.
+*/}}
+{{- define "selvage.scalesByJob" -}}
+{{- if and (dig "scaleJob" true .Values.edge) (ne (include "selvage.installed" . | fromYaml).state "unknown") -}}
+true
+{{- end -}}
+{{- end }}
+
+{{/* The events as JSON, with `from` and `until` in seconds since 1970. */}}
+{{- define "selvage.events" -}}
+{{- $events := list -}}
+{{- if .Values.edge.autoscaling.enabled -}}
+{{- range .Values.edge.autoscaling.events -}}
+{{- $layout := "2006-01-02T15:04:05Z07:00" -}}
+{{- $events = append $events (dict "from" (mustToDate $layout .from | unixEpoch) "until" (mustToDate $layout .until | unixEpoch) "minReplicas" .minReplicas) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $events -}}
+{{- end }}
+
+{{/* The arguments of `selvage scale` for a pool, as JSON. Takes (list $ "edge"). */}}
+{{- define "selvage.scaleArgs" -}}
+{{- $root := index . 0 -}}
+{{- $name := printf "%s-%s" (include "selvage.fullname" $root) (index . 1) -}}
+{{- $pool := include "selvage.pool" . | fromJson -}}
+{{- $args := list (printf "--exactly=%s=%d" $name (int $pool.replicas)) -}}
+{{- if $pool.autoscaling.enabled -}}
+{{- $args = list (printf "--autoscaled=%s=%d" $name (int $pool.autoscaling.minReplicas)) -}}
+{{- range include "selvage.events" $root | fromJsonArray -}}
+{{- $args = append $args (printf "--event=%s,%s,%d" .from .until (int .minReplicas)) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $args -}}
+{{- end }}
+
+{{/* The spec of a Job that runs `selvage scale`. Takes (list $ args). */}}
+{{- define "selvage.scaleJob" -}}
+{{- $root := index . 0 -}}
+backoffLimit: 4
+activeDeadlineSeconds: 600
+template:
+  metadata:
+    labels: {{- include "selvage.selector" (list $root "tool") | nindent 6 }}
+  spec:
+    serviceAccountName: {{ include "selvage.fullname" $root }}-scale
+    automountServiceAccountToken: true
+    {{- include "selvage.podCommon" $root | nindent 4 }}
+    {{- include "selvage.nodes" $root.Values.edge | nindent 4 }}
+    restartPolicy: Never
+    containers:
+    - name: scale
+      image: {{ include "selvage.image" $root | quote }}
+      imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+      args: {{ prepend (index . 1) "scale" | toJson }}
+      resources:
+        requests: {cpu: 20m, memory: 32Mi}
+        limits: {memory: 128Mi}
+      securityContext: {{- toYaml $root.Values.containerSecurityContext | nindent 8 }}
+{{- end }}
