@@ -5,6 +5,11 @@ import os
 import pytest
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "long: runs only with helm/tests/run --long")
+    config.addinivalue_line("markers", "rehearsal: runs only with helm/tests/run --rehearsal")
+
+
 def pytest_sessionfinish(session: pytest.Session) -> None:
     is_required = os.environ.get("CI") or os.environ.get("SELVAGE_PODS") == "required"
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")

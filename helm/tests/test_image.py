@@ -1,4 +1,4 @@
-"""Checks the recipes of the image. pods/ runs the image if podman is available."""
+"""Checks the recipes of the image. kubernetes/ builds and runs it."""
 
 import re
 
@@ -27,15 +27,15 @@ def test_the_image_contains_only_the_program():
     compiled, ready = last_stage("Containerfile"), last_stage("Containerfile.program")
     for stage in (compiled, ready):
         assert stage[0] == "FROM scratch"
-        assert [line.split()[0] for line in stage[1:]] == ["COPY", "COPY", "USER", "ENTRYPOINT"]
-        assert [line.split()[-1] for line in stage[1:3]] == ["/usr/share/selvage/web", "/selvage"]
-        assert stage[4] == 'ENTRYPOINT ["/selvage"]'
-    assert compiled[3:] == ready[3:], "both Containerfiles must result in the same image"
+        assert [line.split()[0] for line in stage[1:]] == ["COPY", "COPY", "COPY", "USER", "ENTRYPOINT"]
+        assert [line.split()[-1] for line in stage[1:4]] == ["/usr/share/selvage/web", "/selvage", "/var/lib/selvage"]
+        assert stage[5] == 'ENTRYPOINT ["/selvage"]'
+    assert compiled[4:] == ready[4:], "both Containerfiles must result in the same image"
 
 
 def test_the_image_and_the_chart_have_the_same_user():
     pod = render().origins()["spec"]["template"]["spec"]
-    user, group = last_stage("Containerfile.program")[3].split()[1].split(":")
+    user, group = last_stage("Containerfile.program")[4].split()[1].split(":")
     assert int(user) == pod["securityContext"]["runAsUser"]
     assert int(group) == pod["securityContext"]["runAsGroup"]
 

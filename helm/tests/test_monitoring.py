@@ -176,7 +176,7 @@ def test_panels_do_not_overlap():
 
 def test_the_autoscaler_uses_metrics_of_the_adapter():
     served = {rule["name"]["as"] for rule in adapter()}
-    values = {"edge": {"autoscaling": {"enabled": True, "cpuPercent": 0, "connections": 5, "egressBytes": 5}}}
+    values = {"edge": {"autoscaling": {"enabled": True, "cpuPercent": 0, "viewers": 5, "connections": 5, "egressBytes": 5}}}
     metrics = render(values).one("HorizontalPodAutoscaler")["spec"]["metrics"]
     assert {each["pods"]["metric"]["name"] for each in metrics} == served
 
@@ -257,6 +257,7 @@ def well():
             f'up{{{ORIGIN}{pod}"}}': steady(1),
             f'selvage_raft_leader_known{{{ORIGIN}{pod}"}}': steady(1),
             f'selvage_raft_member{{{ORIGIN}{pod}"}}': steady(1),
+            f'selvage_raft_members{{{ORIGIN}{pod}",role="voter"}}': steady(3),
             f'selvage_raft_term{{{ORIGIN}{pod}"}}': steady(7),
             f'selvage_raft_follower_lag_entries{{{ORIGIN}{pod}"}}': steady(3 if pod == 0 else 0),
             f'selvage_origin_backlogs_shed_total{{{ORIGIN}{pod}"}}': steady(4),
@@ -315,6 +316,7 @@ ALERTS = {
     ),
     "SelvageOriginKnowsNoLeader": (broken("selvage_raft_leader_known", ORIGIN, 1, 0, 1), (1, 4), {"demo-selvage-origin-1"}),
     "SelvageOriginNotMember": (broken("selvage_raft_member", ORIGIN, 2, 0, 1), (4, 7), {"demo-selvage-origin-2"}),
+    "SelvageVotersDifferFromPods": (broken("selvage_raft_members", ORIGIN, 0, 5, 3, more=',role="voter"'), (4, 7), {""}),
     "SelvageLeaderChangesOften": (broken("selvage_raft_term", ORIGIN, 0, "7+0x40 8+1x80"), (1, 5), {""}),
     "SelvageLogSlow": (slow("selvage_raft_append_seconds", f"{ORIGIN}0"), (5, 17), {"demo-selvage-origin-0"}),
     "SelvageFollowerLags": (broken("selvage_raft_follower_lag_entries", ORIGIN, 0, 5000, 3), (4, 7), {""}),

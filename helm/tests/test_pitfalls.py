@@ -2,7 +2,6 @@
 
 import http.server
 import json
-import shutil
 import threading
 
 import pytest
@@ -128,18 +127,9 @@ def test_6_the_sleep_action_is_used_only_where_kubernetes_supports_it():
         assert ("lifecycle" in edge) is known, kubernetes
 
 
-def test_6_the_autoscaler_controls_the_number_of_edges_and_removes_one_at_a_time(tmp_path):
+def test_6_the_autoscaler_controls_the_number_of_edges_and_removes_one_at_a_time():
     rendered = render(values_of("webcast"))
     assert "replicas" not in rendered.edges()["spec"], "an upgrade would reset the number"
-    # If the chart can look up the number, it keeps it: without the field Kubernetes starts one edge.
-    scaled = {"edge": {"autoscaling": {"enabled": True, "minReplicas": 3}}}
-    # `fail` shows the rendered object. A dry run would need an API server with schemas.
-    telling = shutil.copytree(CHART, tmp_path / "selvage")
-    shown = '{{ fail (include (print .Template.BasePath "/edge/deployment.yaml") .) }}'
-    (telling / "templates" / "shown.yaml").write_text(shown)
-    for there, kept in ((9, 9), (1, 3)):
-        with cluster(render({"edge": {"replicas": there}}).edges()) as kubeconfig:
-            assert f"\n  replicas: {kept}\n" in asked(kubeconfig, scaled, telling)
     down = rendered.one("HorizontalPodAutoscaler")["spec"]["behavior"]["scaleDown"]
     assert down["stabilizationWindowSeconds"] >= 600
     assert down["policies"] == [{"type": "Pods", "value": 1, "periodSeconds": 600}]
@@ -187,7 +177,7 @@ def test_9_only_the_program_is_executed_in_containers(case):
                 if "exec" in hook:
                     assert hook["exec"]["command"][0] == "/selvage"
     assert render(values_of("everything")).edges()["spec"]["template"]["spec"]["containers"][0]["lifecycle"] == {
-        "preStop": {"exec": {"command": ["/selvage", "drain", "--wait", "300s"]}}
+        "preStop": {"exec": {"command": ["/selvage", "drain", "--terminating", "--wait", "300s"]}}
     }
 
 

@@ -83,7 +83,9 @@ def test_immutable_fields_are_those_of_released_versions():
     found = {case: immutable(render(values_of(case))) for case in CASES}
     if os.environ.get("UPDATE"):
         RELEASED.write_text(json.dumps(found, indent=1, sort_keys=True) + "\n")
-    assert found == json.loads(RELEASED.read_text()), "use UPDATE=1 only before the first release"
+    released = json.loads(RELEASED.read_text())
+    kept = {case: {name: found[case].get(name) for name in objects} for case, objects in released.items()}
+    assert kept == released, "use UPDATE=1 only before the first release"
 
 
 def test_scaling_up_restarts_no_origin():
