@@ -126,9 +126,12 @@ def test_an_old_edge_goes_first_if_it_would_keep_the_new_one_off_its_node(helm: 
         return rendered.edges()["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"]
 
     required = {"edge": {"antiAffinity": "required"}}
-    old = render(required, kubernetes="1.30")
-    assert unavailable(old) == unavailable(helm(required, old.edges())) == unavailable(helm({}, old.edges())) == 1
-    assert unavailable(helm(required, render(required).edges())) == unavailable(helm({})) == 0
+    old = render(required)
+    assert unavailable(old) == unavailable(helm({}, old.edges())) == 1
+    assert unavailable(helm({})) == 0
+    assert helm(required, old.edges()).edges()["spec"]["replicas"] == 2, "all edges would drain at once"
+    assert helm(merged(required, SCALED), old.edges()).edges()["spec"]["replicas"] == 3
+    assert "replicas" not in helm(required, helm(required).edges()).edges()["spec"]
 
 
 def test_the_notes_name_a_missing_source_of_metrics() -> None:

@@ -409,10 +409,6 @@ affinity:
     - topologyKey: kubernetes.io/hostname
       labelSelector:
         matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 10 }}
-      {{- if and (ne $role "origin") (not $values.hostNetwork) (semverCompare ">=1.31.0-0" $root.Capabilities.KubeVersion.Version) }}
-      {{- /* A new edge may start beside the one that it replaces. */}}
-      matchLabelKeys: [pod-template-hash]
-      {{- end }}
     {{- else }}
     preferredDuringSchedulingIgnoredDuringExecution:
     - weight: 100

@@ -78,7 +78,7 @@ def test_upgrades_complete_with_one_edge_on_every_node(release: Release, release
     for change in ({"image": NEW}, {"edge": {"podAnnotations": {"changed": "yes"}}}):
         old = set(release.pods("edge"))
         release.upgrade(**change)
-        until("three edges", lambda: release.edges() == 3)
+        assert len(release.pods("edge", terminating=True)) <= 1
         release.settle()
         new = release.pods("edge")
         assert not old & set(new)

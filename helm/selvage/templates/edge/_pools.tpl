@@ -33,13 +33,23 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}
 {{- toJson $pool -}}
 {{- end }}
 
+{{/* Whether the pods of a Deployment share no node: "true" or nothing. */}}
+{{- define "selvage.hasOwnNodes" -}}
+{{- if dig "spec" "template" "spec" "affinity" "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" list . -}}
+true
+{{- end -}}
+{{- end }}
+
 {{/*
 Whether a Job sets the number of edges: "true" or nothing. A manifest with `replicas` competes with the autoscaler and
 with `kubectl scale`: Helm 3 resets the number at each rollback, and Helm 4 fails with a conflict. Nor can the field
 come and go with autoscaling, because Kubernetes goes to one pod when it is taken away.
+So edges with nodes of their own keep a field that they have: their successors would wait for the end of the drain.
 */}}
 {{- define "selvage.scalesByJob" -}}
-{{- if and (dig "scaleJob" true .Values.edge) (ne (include "selvage.installed" . | fromYaml).state "unknown") -}}
+{{- $live := lookup "apps/v1" "Deployment" .Release.Namespace (printf "%s-edge" (include "selvage.fullname" .)) -}}
+{{- $keepsField := and (include "selvage.hasOwnNodes" $live) (ne (dig "metadata" "annotations" "selvage/replicas" "" $live) "job") -}}
+{{- if and (dig "scaleJob" true .Values.edge) (not $keepsField) (ne (include "selvage.installed" . | fromYaml).state "unknown") -}}
 true
 {{- end -}}
 {{- end }}

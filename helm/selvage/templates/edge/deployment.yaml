@@ -7,14 +7,9 @@
 {{- $command := eq $edge.drain.preStop "command" -}}
 {{- /* The preStop hook, the drain, and a reserve. */ -}}
 {{- $grace := add $edge.drain.seconds (ternary $edge.drain.preStopSeconds 0 (ne $edge.drain.preStop "none")) 15 -}}
-{{- /*
-Whether an old edge may keep a new one off its node. Without a free node, the old one then has to go first.
-Without a cluster, the running pods are not known.
-*/ -}}
-{{- $exclusive := and (eq $edge.antiAffinity "required") (or (semverCompare "<1.31.0-0" .Capabilities.KubeVersion.Version) (eq (include "selvage.installed" . | fromYaml).state "unknown")) -}}
-{{- range dig "spec" "template" "spec" "affinity" "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" list (lookup "apps/v1" "Deployment" .Release.Namespace $name) -}}
-{{- $exclusive = or $exclusive (not .matchLabelKeys) -}}
-{{- end }}
+{{- $live := lookup "apps/v1" "Deployment" .Release.Namespace $name -}}
+{{- /* If an old edge keeps a new one off its node and no node is free, the old one has to go first. */ -}}
+{{- $exclusive := or (eq $edge.antiAffinity "required") (ne (include "selvage.hasOwnNodes" $live) "") }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -27,8 +22,12 @@ metadata:
     selvage/replicas: job
     {{- end }}
 spec:
-  {{- if not (or $edge.autoscaling.enabled (include "selvage.scalesByJob" .)) }}
+  {{- if include "selvage.scalesByJob" . }}
+  {{- else if not $edge.autoscaling.enabled }}
   replicas: {{ $edge.replicas }}
+  {{- else if $live }}
+  {{- /* Without the field, turning autoscaling on would leave one edge. */}}
+  replicas: {{ max (int $live.spec.replicas) (int $edge.autoscaling.minReplicas) }}
   {{- end }}
   # A new edge may have to wait for the node of one that drains.
   progressDeadlineSeconds: {{ add $grace 600 }}
