@@ -76,7 +76,7 @@ class Audience:
 
     async def _watch_hls(self, viewer: Viewer) -> None:
         """Reloads the playlist once per segment, and downloads every segment from the newest on."""
-        session, following, init = _Session(self), None, None
+        session, following, init, pause = _Session(self), None, None, 2
         try:
             while True:
                 began = self.loop.time()
@@ -84,6 +84,7 @@ class Audience:
                     # An edge tells the viewers at one address apart by their queries.
                     playlist = (await session.get(f"live.m3u8?viewer={id(viewer)}")).decode()
                     first = int(re.search(r"#EXT-X-MEDIA-SEQUENCE:(\d+)", playlist)[1])
+                    pause = int(re.search(r"#EXT-X-TARGETDURATION:(\d+)", playlist)[1])
                     names = re.findall(r"^[^#\n].*", playlist, re.M)
                     if "#EXT-X-ENDLIST" in playlist:
                         raise ValueError("the playlist has ended")
@@ -102,7 +103,7 @@ class Audience:
                 except Exception as error:
                     self.errors.append(repr(error)[:600])
                     session.close()
-                await asyncio.sleep(began + 2 - self.loop.time())
+                await asyncio.sleep(began + pause - self.loop.time())
         finally:
             session.close()
 
@@ -118,8 +119,14 @@ class Audience:
                     await reader.readuntil(b"NetConnection.Connect.Success")
                     writer.write(_command(0, "createStream", 2, None) + _command(1, "play", 0, None, "a"))
                     await reader.readuntil(b"NetStream.Play.Start")
+                    total, acknowledged = 0, self.loop.time()
                     while data := await reader.read(65536):
                         viewer.received += len(data)
+                        total += len(data)
+                        # An edge closes clients that stay silent, and this one finds no pings in its bytes.
+                        if self.loop.time() > acknowledged + 15:
+                            acknowledged = self.loop.time()
+                            writer.write(struct.pack(">B3x3sB4xI", 2, b"\0\0\4", 3, total % 2**32))
             self.rtmp_reconnects += 1
             await asyncio.sleep(1)
 

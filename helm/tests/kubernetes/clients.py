@@ -92,9 +92,10 @@ class Clients:
             run(*FFMPEG, *SOURCES, "-t", seconds, *CODECS, file)
         return file
 
-    def encode(self, url: str) -> Client:
+    def encode(self, url: str, key_frame_seconds: int = 2) -> Client:
         """FFmpeg as a live encoder. It ends if it is disconnected."""
-        return self.start("encoder", *FFMPEG, "-re", *SOURCES[:4], "-re", *SOURCES[4:], *CODECS, "-f", "flv", url)
+        inputs = ["-re", *SOURCES[:4], "-re", *SOURCES[4:]]
+        return self.start("encoder", *FFMPEG, *inputs, *CODECS, "-g", 10 * key_frame_seconds, "-f", "flv", url)
 
     def publish(self, url: str) -> Client:
         """A publisher that follows reconnect requests."""

@@ -17,10 +17,11 @@ VIEWERS = int(os.environ.get("SELVAGE_VIEWERS", "2000"))
 def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clients: Clients) -> None:
     scaling = {"enabled": True, "minReplicas": 2, "maxReplicas": 6, "cpuPercent": 0, "viewers": VIEWERS // 5}
     scaling["scaleDown"] = {"stabilizationSeconds": 20, "pods": 1, "periodSeconds": 15}
-    edge = {"ingest": {"enabled": True}, "autoscaling": scaling, "drain": {"seconds": 20}}
-    release.install({"edge": edge | {"config": {"play": {"coalesce": "500ms"}}}})
+    edge = {"ingest": {"enabled": True}, "autoscaling": scaling, "drain": {"seconds": 24}}
+    release.install({"edge": edge | {"config": {"play": {"coalesce": "1s"}}}})
     clients.keep(Adapter(release, clients))
-    encoder = clients.encode(f"rtmp://{release.address('ingest')}/live/a?key={release.key()}")
+    # Long segments and coalescing let two cores carry the cluster and its audience.
+    encoder = clients.encode(f"rtmp://{release.address('ingest')}/live/a?key={release.key()}", key_frame_seconds=4)
     clients.play(f"rtmp://{release.address('edge')}/live/a").until_more()
     audience = clients.keep(Audience(release.address("edge")))
     ingest = set(release.pods("ingest"))
