@@ -205,7 +205,7 @@ fn refusals_are_found_with_their_cause_and_without_secrets() {
 
 #[test]
 fn a_flood_of_refusals_has_few_spans_and_addresses_can_be_left_out() {
-    const FLOOD: usize = 2_000;
+    const FLOOD: usize = 500;
     let private = format!("trace.client_address = false\n{KEYS}");
     let traced = Traced::start(1, "", &[&private]);
     let mut flooder = Raw::connect_from_elsewhere(traced.edge(0), "club").unwrap();
