@@ -138,7 +138,7 @@ impl<T: Told> Writer<T> {
         loop {
             match works.recv_timeout(clean_at.saturating_duration_since(Instant::now())) {
                 Ok(Work::Piece(key, finished, ending, trace)) => {
-                    self.write(key, finished, ending, trace)
+                    self.write(key, finished, ending, trace);
                 }
                 Ok(Work::End(key, epoch)) => self.told.ended(&key, epoch),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
