@@ -23,12 +23,12 @@ pub(super) fn read(
     let mut long_name = None;
     loop {
         let mut header = [0; BLOCK];
-        input
-            .read_exact(&mut header)
-            .map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => incomplete(),
-                _ => error,
-            })?;
+        input.read_exact(&mut header).map_err(|error| {
+            match error.kind() == io::ErrorKind::UnexpectedEof {
+                true => incomplete(),
+                false => error,
+            }
+        })?;
         if header == [0; BLOCK] {
             // The writer of a pipe fails if its padding is not read.
             return io::copy(&mut input.take(EXTENSION_MAX), &mut io::sink()).map(drop);
