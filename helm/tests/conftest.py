@@ -16,3 +16,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     if is_required and reporter and reporter.stats.get("skipped"):
         reporter.write_line("\nSkipped tests are failures, because CI or SELVAGE_PODS=required is set.", red=True)
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """The tests of the cluster come last, because they move the process into its network and set KUBECONFIG."""
+    items.sort(key=lambda item: item.path.parent.name == "kubernetes")

@@ -105,6 +105,11 @@ class Release:
         template = "go-template={{.data.key | base64decode}}"
         return self.kubectl("get", "secret", f"{NAME}-publish-key", "-o", template).stdout
 
+    def metrics(self, edge: str) -> str:
+        address = self.cluster.api(f"{self.path('pods')}/{edge}")["status"]["podIP"]
+        with self.cluster.opener.open(f"http://{address}:8080/metrics", timeout=60) as answer:
+            return answer.read().decode()
+
     def settle(self) -> None:
         """Waits until all workloads have exactly their number of ready pods, of their newest template."""
 

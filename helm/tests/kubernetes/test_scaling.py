@@ -35,7 +35,13 @@ def test_edges_and_origins_scale_and_roll_back_under_load(release: Release, clie
     first = {pod["metadata"]["uid"] for pod in release.pods("origin").values()}
     release.upgrade(edge={"replicas": 6}, origin={"replicas": 5})
     release.settle()
-    audience.resize(hls=30)
+
+    def have_all_viewers() -> bool:
+        # kube-proxy learns of a new edge some time after it is ready.
+        audience.resize(hls=min(len(audience.hls) + 3, 200))
+        return all(re.search(r"^selvage_viewers [1-9]", release.metrics(pod), re.M) for pod in release.pods("edge"))
+
+    until("every edge has a viewer", have_all_viewers)
     check(edges=6, origins=5)
     assert first < {pod["metadata"]["uid"] for pod in release.pods("origin").values()}, "no origin was restarted"
 
@@ -79,7 +85,7 @@ def test_helm_leaves_the_number_of_edges_to_the_autoscaler(release: Release) -> 
     release.rollback(scaled)
     assert set(release.pods("edge")) == pods and release.edges() == 4
     release.upgrade(edge={"autoscaling": {"enabled": False}})
-    assert release.edges() == 2
+    until("two edges", lambda: len(release.pods("edge")) == 2)
     pods = scale(3)
     release.rollback(scaled)
     assert set(release.pods("edge")) == pods and release.edges() == 3
@@ -105,7 +111,7 @@ def test_an_rtmfp_session_lasts_for_the_whole_drain(release: Release, clients: C
     assert name in release.pods("edge", terminating=True)
     release.settle()
     (successor,) = release.pods("edge")
-    metrics = release.kubectl("get", "--raw", f"{release.path('pods')}/{successor}:8080/proxy/metrics").stdout
+    metrics = release.metrics(successor)
     assert "selvage_viewers 0" in metrics
     assert not re.search(r'^selvage_connections_total\{protocol="rtmfp"\} [1-9]', metrics, re.M), "the client has moved"
 

@@ -13,7 +13,8 @@ use self::tracks::Tracks;
 use self::wall::Wall;
 use crate::cut::{Cut, Layout, target};
 use crate::limits::{
-    CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, HELD_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS, TARGET_MS,
+    CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, HELD_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS,
+    TARGET_MS,
 };
 use crate::mapping::{Mapping, Medium};
 

@@ -97,9 +97,7 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
 fn is_beyond_hls_js(name: &str, output: &str) -> bool {
     match name {
         "audio-ends-for-good" | "video-ends-for-good" | "runs-of-2s" => true,
-        "audio-ends" | "audio-3s-ahead" | "video-stamped-3s-ahead" => {
-            output == "live"
-        }
+        "audio-ends" | "audio-3s-ahead" | "video-stamped-3s-ahead" => output == "live",
         _ => false,
     }
 }
