@@ -342,7 +342,7 @@ export class SharedObject extends Emitter {
       changes.push({ code: "success", name });
     } else if (type === WIRE.remove) {
       const name = reader.text();
-      if (this.#awaitsOutcome(name)) {
+      if (name === NO_SLOT || this.#awaitsOutcome(name)) {
         this.#slots.delete(name);
         return;
       }
