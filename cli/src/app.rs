@@ -32,6 +32,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
+    /// List what an application uses and Selvage lacks, with file and line. Fails if there is anything.
+    Check {
+        /// Folder with main.asc or main.far, such as apps/chat.
+        folder: PathBuf,
+    },
     /// Take a new version of an application to all origins. Running instances go on with theirs.
     Deploy {
         /// Folder with main.asc or main.far, such as apps/chat; or - for a tar archive of it on standard input.
@@ -86,6 +91,16 @@ async fn run(command: &Command) -> Result<(), Failure> {
                 return exit::print(&answer);
             }
             exit::print(&table(&parse(&answer)?))
+        }
+        Command::Check { folder } => {
+            let name = folder.display();
+            let findings = origin::check_application(folder);
+            let findings = findings.map_err(|why| Failure::Usage(format!("{name}: {why}")))?;
+            if findings.is_empty() {
+                return exit::print(&format!("{name}: nothing is lacking\n"));
+            }
+            exit::print(&(findings.join("\n") + "\n"))?;
+            Err(Failure::Refused(format!("{name} uses what Selvage lacks")))
         }
         Command::Reload { app, admin } => reload(app, admin).await,
         Command::Deploy {

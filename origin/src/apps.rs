@@ -39,7 +39,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use fabric::v1::{self, AppState, AppsReport, InstanceState};
-use model::{AppInstance, AppName};
+use model::{AppInstance, AppName, InstanceName, VhostName};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tonic::Status;
@@ -54,6 +54,7 @@ pub(crate) use self::inbox::{Inbox, ToInstance};
 use self::instance::{Running, Watched};
 use self::journal::Journal;
 pub(crate) use self::library::Library;
+pub use self::library::check_application;
 use self::objects::Objects;
 use self::pipes::Pipes;
 use self::room::SharedRoom;
@@ -132,6 +133,36 @@ async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
     }
 }
 
+/// How often an origin tries to begin the instances that always run. The lease decides which origin does.
+const STARTUP_EVERY: Duration = Duration::from_secs(3);
+
+/// Begins the default instances of applications with `LoadOnStartup`, also after their origin was lost.
+async fn load_on_startup(apps: WeakApps) {
+    loop {
+        tokio::time::sleep(STARTUP_EVERY).await;
+        let Some(apps) = apps.upgrade() else { return };
+        if !*apps.0.is_known.borrow() || apps.library().names().borrow().is_empty() {
+            continue;
+        }
+        let library = apps.library().clone();
+        let wanted = node::task::spawn_blocking(move || library.always_running()).await;
+        for app in wanted.unwrap_or_default() {
+            let (vhost, instance) = (VhostName::default_vhost(), InstanceName::default_instance());
+            let at = AppInstance {
+                vhost,
+                app,
+                instance,
+            };
+            let mut instances = apps.instances();
+            if !instances.contains_key(&at) && !*apps.0.is_ending.borrow() {
+                let (inbox, events) = Inbox::new(&apps.0.room);
+                instances.insert(at.clone(), inbox.clone());
+                node::task::spawn(apps.clone().begin(at, inbox, events));
+            }
+        }
+    }
+}
+
 impl Apps {
     /// Must be called in a tokio runtime.
     pub(crate) fn new(
@@ -159,6 +190,7 @@ impl Apps {
             is_known: watch::Sender::default(),
         }));
         node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0)), lead));
+        node::task::spawn(load_on_startup(WeakApps(Arc::downgrade(&apps.0))));
         node::task::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
         apps
     }

@@ -1,4 +1,4 @@
-//! MP4 and FLV files that people have put into a folder (`vod.folder`), as recordings.
+//! MP4 and FLV files that people have put into `vod.folder` or into the folder of an application, as recordings.
 //!
 //! Files stay as they are: [`Film`] makes the pieces when edges read them. Indexes are kept while they are used.
 
@@ -37,7 +37,8 @@ const CHUNK: usize = 1 << 20;
 pub(crate) struct Films(Arc<Shelf>);
 
 struct Shelf {
-    folder: PathBuf,
+    folder: Option<PathBuf>,
+    apps: Option<PathBuf>,
     films: Cache<Stamp, Indexed, Weight>,
     indexing: Semaphore,
 }
@@ -77,9 +78,10 @@ pub(crate) enum Found {
 }
 
 impl Films {
-    pub(crate) fn new(folder: PathBuf) -> Self {
+    pub(crate) fn new(folder: Option<PathBuf>, apps: Option<PathBuf>) -> Self {
         Self(Arc::new(Shelf {
             folder,
+            apps,
             films: Cache::with_weighter(1_000, FILMS_BYTES, Weight),
             indexing: Semaphore::new(INDEXED),
         }))
@@ -87,22 +89,21 @@ impl Films {
 
     /// The film that a stream names.
     pub(crate) async fn find(&self, key: &StreamKey) -> Found {
-        let path = key.path();
-        let Some(name) = name(&path).map(str::to_owned) else {
+        if self.0.apps.is_none() && name(&key.path()).is_none() {
             return Found::Nothing;
-        };
+        }
         // It goes on if the edge does not wait.
-        let films = self.clone();
-        let found = node::task::spawn(async move { films.open(name).await });
+        let (films, key) = (self.clone(), key.clone());
+        let found = node::task::spawn(async move { films.open(key).await });
         match tokio::time::timeout(PATIENCE, found).await {
             Ok(found) => found.unwrap_or(Found::Nothing),
             Err(_) => Found::Preparing,
         }
     }
 
-    async fn open(&self, name: String) -> Found {
+    async fn open(&self, key: StreamKey) -> Found {
         let shelf = self.0.clone();
-        let located = node::task::spawn_blocking(move || locate(&shelf.folder, &name));
+        let located = node::task::spawn_blocking(move || shelf.locate(&key));
         let Ok(Some(stamp)) = located.await else {
             return Found::Nothing;
         };
@@ -128,11 +129,10 @@ impl Films {
             return None;
         };
         let range = film.range(&piece)?;
-        let (shelf, path) = (self.0.clone(), key.path());
+        let (shelf, key) = (self.0.clone(), key.clone());
         let read = move || {
             let missing = || io::Error::from(io::ErrorKind::NotFound);
-            let name = name(&path).ok_or_else(missing)?;
-            let stamp = locate(&shelf.folder, name).ok_or_else(missing)?;
+            let stamp = shelf.locate(&key).ok_or_else(missing)?;
             let file = File::open(stamp.path)?;
             // The frames are read one by one, which disks do not expect.
             let len = (range.end - range.start).try_into().ok();
@@ -147,6 +147,38 @@ impl Films {
         let read = node::task::spawn_blocking(read).await;
         Some(read.unwrap_or_else(|error| Err(io::Error::other(error))))
     }
+}
+
+impl Shelf {
+    fn locate(&self, key: &StreamKey) -> Option<Stamp> {
+        let path = key.path();
+        let film = self.folder.as_deref().zip(name(&path));
+        let film = film.and_then(|(folder, name)| locate(folder, name));
+        film.or_else(|| in_application(self.apps.as_deref()?, key))
+    }
+}
+
+/// The file in `APP/streams/INSTANCE`, or in a virtual directory of the application.
+fn in_application(apps: &Path, key: &StreamKey) -> Option<Stamp> {
+    let (app, path) = (key.at.app.as_str(), key.path());
+    let folder = Some(apps.join(app)).filter(|it| !app.starts_with('.') && it.is_dir())?;
+    // A path does not say where the instance ends and the name begins.
+    let whole = path.strip_prefix(app)?.strip_prefix('/')?;
+    let mapped = script::Settings::in_folder(&folder).stream_folders;
+    let mut mapped = mapped
+        .iter()
+        .flat_map(|it| [(it, whole), (it, key.name.as_str())]);
+    let found = mapped.find_map(|((prefix, to), name)| {
+        let name = match prefix.is_empty() {
+            true => name,
+            false => name.strip_prefix(prefix.as_str())?.strip_prefix('/')?,
+        };
+        locate(&folder.join(to), name)
+    });
+    let streams = folder.join("streams");
+    found
+        .or_else(|| locate(&streams.join("_definst_"), whole))
+        .or_else(|| locate(&streams, whole).filter(|_| whole.contains('/')))
 }
 
 /// The name of a film, if this is the path of one.

@@ -54,6 +54,7 @@ pub mod service;
 mod status;
 pub mod stream;
 
+pub use apps::check_application;
 pub use assembly::{BuildError, Origin, Parts, RunError};
 pub use config::Config;
 pub use flags::{Flags, main};

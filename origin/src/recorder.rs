@@ -234,7 +234,8 @@ impl Recorder {
             keep_free: config.record.keep_free,
             max_size: config.record.max_size,
             remote,
-            films: config.vod.folder.clone().map(Films::new),
+            films: (config.vod.folder.is_some() || config.apps.folder.is_some())
+                .then(|| Films::new(config.vod.folder.clone(), config.apps.folder.clone())),
             threads: Arc::new(Mutex::new(vec![thread, writer])),
             sending: Arc::new(Mutex::new(Some(sending))),
             files: Arc::new(Mutex::new(writer_of_files)),

@@ -2,6 +2,7 @@
 
 mod bandwidth;
 mod bounds;
+mod cases;
 mod deploy;
 mod destinations;
 mod finding;

@@ -67,6 +67,8 @@ pub(crate) struct Entering {
 pub(crate) enum Wish {
     /// Accepts the client, which may use these folders of shared objects.
     Accept(Folders),
+    /// Comes before that if the script calls `onBWDone` itself.
+    OmitBandwidthDone,
     /// Changes these folders.
     Grant(Folders),
     /// Rejects the client.

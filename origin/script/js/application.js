@@ -15,7 +15,7 @@
     const clients = [];
     const classes = new Map();
     const proxies = new Map();
-    const { setTimeout } = globalThis;
+    const { setTimeout } = api;
     // Whether the script has loaded `components.asc`.
     let hasComponents = false;
     const totals = { total_connects: 0, total_disconnects: 0, accepted: 0, rejected: 0, msg_in: 0, msg_out: 0 };
@@ -228,8 +228,16 @@
         // What `load("components.asc")` does.
         __components() {
             hasComponents = true;
+            api.global("gFrameworkFC", api.hide({}, { getClientGlobals, getClientID: (client) => of(client).number }));
         },
     });
+
+    /** What all components know of a client, such as its `username`. */
+    function getClientGlobals(client) {
+        const own = of(client);
+        own.globals = Object.hasOwn(own, "globals") ? own.globals : {};
+        return own.globals;
+    }
 
     /** Makes an object of a registered class from what a peer has sent. */
     api.revive = function (name, members) {
@@ -324,6 +332,10 @@
             own.in += 1;
             totals.msg_in += 1;
             const fail = (why) => request > 0 && host("fail", number, request, why);
+            if (!api.mayCall("client", name)) {
+                fail("Method not found (" + name + ").");
+                return LATER;
+            }
             const proxy = proxies.get(name);
             if (proxy !== undefined) {
                 const responder = request > 0 && {
@@ -343,10 +355,10 @@
             const value = method.call.apply(method.owner, args);
             return typeof value === "symbol" ? undefined : value;
         },
-        // Commands that every server answers. Scripts may define methods for them; what they return does not matter.
+        // Commands that an edge of release e8653ef3 has answered itself.
         command(number, name, args) {
             const client = byNumber.get(number);
-            const method = client && api.method(client, name);
+            const method = client && api.mayCall("client", name) && api.method(client, name);
             if (method) {
                 method.call.apply(method.owner, args);
             }
@@ -372,6 +384,8 @@
     api.later("bandwidth", []);
     api.later("bytes", ["ByteArray", "SHA256"]);
     api.later("config", []);
+    api.later("legacy", []);
+    api.later("proxy", []);
     api.later("object", ["SharedObject"]);
     api.later("stream", ["Stream", "NetConnection", "NetStream"]);
     api.later("file", ["File"]);

@@ -2,7 +2,6 @@
 (function (host, api) {
     "use strict";
 
-    const { escape, unescape } = globalThis;
     const hidden = new WeakMap();
     const of = (array) => hidden.get(array);
 

@@ -19,13 +19,16 @@
         return Object.fromEntries(elements.map((element) => [element.nodeName, read(element)]));
     }
 
-    api.configuration = function () {
+    /** A deployment may lack the file that the folder has. */
+    function readFile() {
         const file = new api.File("Application.xml");
-        if (!file.open("text", "read")) {
-            return {};
-        }
-        const text = file.readAll().join("\n");
+        const text = file.open("text", "read") ? file.read(file.length) : "";
         file.close();
+        return text;
+    }
+
+    api.configuration = function () {
+        const text = host("settings") ?? readFile();
         const engine = inside(inside(new api.XML(text), "Application"), "JSEngine", "ScriptEngine");
         const config = inside(inside(engine, "ApplicationObject"), "config");
         const found = config === null ? {} : read(config);

@@ -98,6 +98,11 @@
         return path;
     }
 
+    const { methods } = host("about");
+
+    /** Whether `Application.xml` lets peers call this method of a class, which is given in lower case. */
+    api.mayCall = (kind, name) => methods === undefined || (Object.hasOwn(methods, kind) && methods[kind].includes(name));
+
     /**
      * The method that a peer means: `name` may be a path, such as `chat/say`. Returns it with its `this`, or undefined.
      */
@@ -239,6 +244,19 @@
         answer: api.answer,
     };
 
+    api.setTimeout = (first, second, ...rest) => start(false, first, second, rest);
+
+    /** An object with the methods of another one. Its data, and the source of its methods, cannot be reached. */
+    function protectObject(object) {
+        const wrapper = {};
+        for (const name in object) {
+            if (typeof object[name] === "function") {
+                api.hide(wrapper, { [name]: (...args) => object[name](...args) });
+            }
+        }
+        return Object.freeze(wrapper);
+    }
+
     api.hide(globalThis, {
         trace(...values) {
             host("trace", values.map(String).join(" "));
@@ -247,11 +265,11 @@
             host("load", String(file));
         },
         setInterval: (first, second, ...rest) => start(true, first, second, rest),
-        setTimeout: (first, second, ...rest) => start(false, first, second, rest),
+        setTimeout: api.setTimeout,
         clearInterval: stop,
         clearTimeout: stop,
         getGlobal: () => globalThis,
-        protectObject: (object) => object,
+        protectObject,
         setAttributes(object, name, isEnumerable, isReadOnly, isPermanent) {
             Object.defineProperty(object, name, {
                 value: object[name],
@@ -262,6 +280,9 @@
         },
         // `for each (v in o)` is rewritten to `for (v of __values(o))`.
         __values: (object) => (object === null || object === undefined ? [] : Object.values(object)),
+        // An assignment to a constant is rewritten to `__constant(NAME).value = …`.
+        __constant: (value) => ({ value }),
+        __legacy: () => api.part("legacy"),
     });
 
     // ----- searches that the engine does in quadratic time, and cannot be interrupted in
@@ -313,4 +334,7 @@
             return whole.slice(0, at) + replace.call(sought, sought, by) + whole.slice(at + sought.length);
         },
     });
+    for (const name of ["indexOf", "includes", "split", "replace"]) {
+        api.keep(text, name, text[name]);
+    }
 })

@@ -4,7 +4,55 @@
 
     const hidden = new WeakMap();
     const of = (file) => hidden.get(file);
-    const about = (file) => host("fileAbout", of(file).path) || {};
+
+    // ----- recordings, which are the files `/streams/INSTANCE/NAME.flv` unless the folder has such a file
+
+    /** What follows `/streams/` in a path, or undefined. */
+    function inStreams(path) {
+        const parts = path.replace(/\\/g, "/").split("/").filter((part) => part !== "" && part !== ".");
+        return parts[0] === "streams" && !parts.includes("..") ? parts.slice(1).join("/") : undefined;
+    }
+
+    /** The stream whose recording a path would be. Names of MP4 streams include their ending. */
+    function streamOf(path) {
+        return /^(.+\/.+)(?:\.flv|(\.(?:mp4|f4v|mov|m4v)))$/i.exec(inStreams(path) ?? "")?.slice(1).join("");
+    }
+
+    /** The stream, if the path is a recording that exists, with its size and times. */
+    function recording(path) {
+        const stream = streamOf(path);
+        const found = stream !== undefined && !host("fileAbout", path) && host("recordingAbout", stream);
+        return found ? { stream, exists: true, isFile: true, length: found[0], created: found[1], modified: found[2] } : undefined;
+    }
+
+    /** The paths of the recordings below a folder, relative to it. */
+    function recordingsIn(path) {
+        const folder = inStreams(path);
+        if (folder === undefined || streamOf(path) !== undefined) {
+            return [];
+        }
+        const prefix = folder === "" ? "" : folder + "/";
+        const below = host("recordingList").filter((stream) => stream.startsWith(prefix));
+        return below.map((stream) => stream.slice(prefix.length) + (/\.(mp4|f4v|mov|m4v)$/i.test(stream) ? "" : ".flv"));
+    }
+
+    function copy(from, to) {
+        const source = recording(from);
+        if (source === undefined) {
+            return host("fileCopy", from, to);
+        }
+        if (streamOf(to) === undefined) {
+            host("warn", "a recording can only be copied to /streams/INSTANCE/NAME.flv, not to " + to);
+            return false;
+        }
+        return host("recordingCopy", source.stream, streamOf(to));
+    }
+
+    function about(file) {
+        const { path } = of(file);
+        const found = host("fileAbout", path) || recording(path);
+        return found || (recordingsIn(path).length > 0 ? { exists: true, isDirectory: true } : {});
+    }
 
     class File {
         constructor(path) {
@@ -115,10 +163,14 @@
             return host("fileWriteByte", of(this).handle, Number(value) & 255);
         }
         copyTo(path) {
-            return host("fileCopy", of(this).path, String(path));
+            return copy(of(this).path, String(path));
         }
         renameTo(path) {
-            const isDone = host("fileRename", of(this).path, String(path));
+            const from = of(this).path;
+            const source = recording(from);
+            const isDone = source === undefined
+                ? host("fileRename", from, String(path))
+                : !new File(path).exists && copy(from, String(path)) && host("recordingRemove", source.stream);
             if (isDone) {
                 of(this).path = String(path);
             }
@@ -126,7 +178,14 @@
         }
         remove(isRecursive) {
             this.close();
-            return host("fileRemove", of(this).path, Boolean(isRecursive));
+            const { path } = of(this);
+            const source = recording(path);
+            if (source !== undefined) {
+                return host("recordingRemove", source.stream);
+            }
+            const inside = isRecursive ? recordingsIn(path) : [];
+            const removed = inside.filter((name) => host("recordingRemove", streamOf(path + "/" + name)));
+            return (host("fileRemove", path, Boolean(isRecursive)) || inside.length > 0) && removed.length === inside.length;
         }
         mkdir(name) {
             const path = name === undefined ? of(this).path : of(this).path + "/" + name;
@@ -134,7 +193,8 @@
         }
         list(filter) {
             const { path } = of(this);
-            const files = host("fileList", path).map((name) => new File(path.replace(/\/$/, "") + "/" + name));
+            const names = new Set([...host("fileList", path), ...recordingsIn(path).map((name) => name.split("/")[0])]);
+            const files = [...names].map((name) => new File(path.replace(/\/$/, "") + "/" + name));
             return typeof filter === "function" ? files.filter((file) => filter(file.name)) : files;
         }
         toString() {

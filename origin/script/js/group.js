@@ -2,7 +2,6 @@
 (function (host, api) {
     "use strict";
 
-    const { parseInt, unescape } = globalThis;
 
     const hex = (bytes) => bytes.map((byte) => (byte & 0xff).toString(16).padStart(2, "0")).join("");
     const unhex = (text) => (text.match(/../g) || []).map((pair) => parseInt(pair, 16));
@@ -139,5 +138,6 @@
             return encode.posting(given);
         }
     }
+    api.multicastOption = encode.address;
     api.define("GroupSpecifier", GroupSpecifier);
 })

@@ -8,7 +8,7 @@
     const byKey = new Map();
     const byNumber = new Map();
     const hidden = new WeakMap();
-    const { setTimeout } = globalThis;
+    const { setTimeout } = api;
 
     const of = (object) => hidden.get(object);
 
@@ -117,6 +117,9 @@
         close() {
             api.leave(of(this).membership, this);
         }
+        get info() {
+            return ask(this, null, "info");
+        }
         get neighborCount() {
             return ask(this, 0, "neighborCount");
         }
@@ -131,7 +134,7 @@
             ask(this, undefined, "replicationStrategy", String(strategy));
         }
     }
-    api.lacking(NetGroup, ["info", "localCoverageFrom", "localCoverageTo", "receiveMode"]);
+    api.lacking(NetGroup, ["localCoverageFrom", "localCoverageTo", "receiveMode"]);
     api.define("NetGroup", NetGroup);
 
     /** A stream of a group, for `Stream.playFromGroup`. */
@@ -147,15 +150,7 @@
             }
         }
     }
-    api.lacking(MulticastStreamIngest, [
-        "multicastInfo",
-        "multicastWindowDuration",
-        "multicastPushNeighborLimit",
-        "multicastRelayMarginDuration",
-        "multicastFetchPeriod",
-        "multicastAvailabilityUpdatePeriod",
-        "multicastAvailabilitySendToAll",
-    ]);
+    api.multicast(MulticastStreamIngest, of);
     api.define("MulticastStreamIngest", MulticastStreamIngest);
 
     /** A stream begins to play this. Returns the number of the membership, and the name of the stream there. */

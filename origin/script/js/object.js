@@ -5,6 +5,8 @@
     const hidden = new WeakMap();
     const byName = new Map();
     const byNumber = new Map();
+    // Objects of other servers, by their own numbers.
+    const proxies = new Map();
     let last = 0;
 
     const of = (object) => hidden.get(object);
@@ -23,17 +25,58 @@
         }
     }
 
+    /** `undefined` removes the slot. */
+    function set(own, name, value) {
+        if (value === undefined) {
+            own.slots.delete(name);
+        } else {
+            own.slots.set(name, value);
+        }
+        write(own, name, value);
+    }
+
+    /** Makes an object stand for the one at the other end of a connection, if there is one. */
+    function link(object, isPersistent, connection) {
+        const own = of(object);
+        if (connection && own.proxy?.connection !== connection) {
+            unlink(own);
+            api.part("proxy");
+            last += 1;
+            own.proxy = new api.Proxied(last, connection, [own.key, Boolean(isPersistent)], {
+                object,
+                slots: () => own.slots,
+                write: (name, value) => set(own, name, value),
+                send: (handler, args) => host("objectSend", own.number, handler, args),
+            });
+            proxies.set(last, own.proxy);
+        }
+        return object;
+    }
+
+    function unlink(own) {
+        own.proxy?.close();
+        proxies.delete(own.proxy?.number);
+        own.proxy = undefined;
+    }
+
+    api.handleConnection = function (connection) {
+        for (const proxy of proxies.values()) {
+            if (proxy.connection === connection) {
+                proxy.handleConnection();
+            }
+        }
+    };
+
     class SharedObject {
         static get(name, isPersistent, connection) {
-            const through = connection ? api.connection(connection) : 0;
-            const key = through + " " + name;
+            const key = String(name);
             const known = byName.get(key);
             if (known !== undefined) {
-                return known;
+                return link(known, isPersistent, connection);
             }
             last += 1;
             const object = new SharedObject();
-            const own = { number: last, key, through, slots: new Map(), changes: [], locks: 0, isOpen: true };
+            const own = { number: last, key, proxy: undefined, slots: new Map(), changes: [], locks: 0, isOpen: true };
             // Slots that the script has changed, until the log has done so. What others did before does not count.
             own.unanswered = new Map();
             own.known = 0;
@@ -41,11 +84,11 @@
             api.hide(object, { name: String(name), isDirty: false, autoCommit: true, resyncDepth: -1, version: 0 });
             byName.set(key, object);
             byNumber.set(last, object);
-            const found = host("objectOpen", last, String(name), Boolean(isPersistent), through);
+            const found = host("objectOpen", last, String(name), Boolean(isPersistent));
             for (const [slot, value] of found) {
                 own.slots.set(slot, value);
             }
-            return object;
+            return link(object, isPersistent, connection);
         }
         static commit() {
             // Every change is committed at once.
@@ -56,13 +99,8 @@
         }
         setProperty(name, value) {
             const own = of(this);
-            if (value === null || value === undefined) {
-                own.slots.delete(String(name));
-                write(own, String(name), undefined);
-            } else {
-                own.slots.set(String(name), value);
-                write(own, String(name), value);
-            }
+            set(own, String(name), value ?? undefined);
+            own.proxy?.write(String(name), value ?? undefined);
         }
         getPropertyNames() {
             return [...of(this).slots.keys()];
@@ -72,7 +110,7 @@
         }
         lock() {
             const own = of(this);
-            if (own.through !== 0) {
+            if (own.proxy !== undefined) {
                 return -1;
             }
             if (own.locks === 0) {
@@ -86,7 +124,7 @@
         }
         unlock() {
             const own = of(this);
-            if (own.through !== 0) {
+            if (own.proxy !== undefined) {
                 return -1;
             }
             if (own.locks > 0) {
@@ -100,6 +138,9 @@
         }
         send(handler, ...args) {
             const own = of(this);
+            if (own.proxy !== undefined) {
+                return own.proxy.send(String(handler), args);
+            }
             commit(own);
             host("objectSend", own.number, String(handler), args);
             return own.isOpen;
@@ -125,6 +166,7 @@
             if (own.isOpen) {
                 commit(own);
                 own.isOpen = false;
+                unlink(own);
                 byName.delete(own.key);
                 byNumber.delete(own.number);
                 host("objectClose", own.number);
@@ -136,6 +178,7 @@
     api.on.object = function (number, version, events) {
         const object = byNumber.get(number);
         if (object === undefined) {
+            proxies.get(number)?.handle(events);
             return;
         }
         const own = of(object);
@@ -158,8 +201,9 @@
         for (const [code, name, value] of events) {
             if (code === "send") {
                 report();
+                own.proxy?.handleMessage(name, value);
                 // Handlers belong to one object.
-                const method = Object.hasOwn(object, name) ? object[name] : undefined;
+                const method = Object.hasOwn(object, name) && api.mayCall("sharedobject", name) ? object[name] : undefined;
                 if (typeof method === "function") {
                     method.apply(object, value);
                 }
@@ -176,6 +220,7 @@
                 api.tell(object, "onStatus", api.status(name, "error"));
             } else if (code === "clear") {
                 if (!isOld) {
+                    slots.forEach((_, slot) => own.proxy?.write(slot, undefined));
                     slots.clear();
                 }
                 changes.push({ code });
@@ -185,8 +230,10 @@
                     // The script knows better.
                 } else if (code === "delete") {
                     slots.delete(name);
+                    own.proxy?.write(name, undefined);
                 } else {
                     slots.set(name, value);
+                    own.proxy?.write(name, value);
                 }
                 changes.push({ code, name, oldValue });
             }

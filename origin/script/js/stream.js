@@ -30,13 +30,14 @@
         static destroy(stream) {
             stream.play(false);
             stream.record(false);
+            receive(stream, { audio: true, video: true });
             streams.delete(of(stream).key);
         }
         static length(name) {
-            return host("streamLength", parse(String(name))[1]);
+            return host("recordingLength", parse(String(name))[1]);
         }
         static size(name) {
-            return host("streamSize", parse(String(name))[1]);
+            return host("recordingSize", parse(String(name))[1]);
         }
         play(name, start, length, reset, connection) {
             const own = of(this);
@@ -60,6 +61,9 @@
             return true;
         }
         playFromGroup(ingest) {
+            if (ingest === false) {
+                return of(this).ingest === undefined || this.play(false);
+            }
             api.part("netgroup");
             const own = of(this);
             leaveGroup(own);
@@ -94,11 +98,28 @@
         getOnMetaData() {
             return of(this).metadata;
         }
+        get receiveAudio() {
+            return of(this).audio;
+        }
+        set receiveAudio(isWanted) {
+            receive(this, { audio: Boolean(isWanted) });
+        }
+        get receiveVideo() {
+            return of(this).video;
+        }
+        set receiveVideo(isWanted) {
+            receive(this, { video: Boolean(isWanted) });
+        }
         get time() {
             return host("streamTime", of(this).number);
         }
     }
     api.define("Stream", Stream);
+
+    function receive(stream, change) {
+        const own = Object.assign(of(stream), change);
+        host("streamReceive", own.number, own.audio, own.video);
+    }
 
     /** Something else is played than a stream of a group. */
     function leaveGroup(own) {
@@ -116,7 +137,7 @@
         if (stream === undefined) {
             const number = api.number();
             stream = new Stream();
-            hidden.set(stream, { number, name, key, metadata: undefined, ingest: undefined });
+            hidden.set(stream, { number, name, key, metadata: undefined, ingest: undefined, audio: true, video: true });
             api.hide(stream, { name, type, bufferTime: 0, syncWrite: false, maxQueueSize: 0, maxQueueDelay: 0 });
             streams.set(key, stream);
             outgoing.set(number, stream);
@@ -149,6 +170,7 @@
             const own = of(this);
             host("connectionClose", own.number);
             own.isConnected = false;
+            api.tell(api, "handleConnection", this);
             api.abandon(own);
         }
         call(method, responder, ...args) {
@@ -175,6 +197,41 @@
     api.define("NetConnection", NetConnection);
     api.NetConnection = NetConnection;
     api.connection = (connection) => of(connection).number;
+
+    /** How a stream is passed on in a group, with the defaults of Flash Player. The host reads them in this order. */
+    const MULTICAST = {
+        multicastWindowDuration: 8,
+        multicastRelayMarginDuration: 2,
+        multicastFetchPeriod: 2.5,
+        multicastAvailabilityUpdatePeriod: 0.1,
+        multicastAvailabilitySendToAll: false,
+        multicastPushNeighborLimit: 4,
+    };
+
+    function tellMulticast({ membership, name, multicast }) {
+        if (membership && name && multicast) {
+            host("groupAsk", membership.number, "multicastSettings", [name, ...Object.values(multicast)]);
+        }
+    }
+
+    /** Gives these properties to a class. `of` returns the `membership` and the `name` of an object. */
+    api.multicast = function (constructor, of) {
+        const define = (name, get, set) => Object.defineProperty(constructor.prototype, name, { get, set, configurable: true });
+        for (const name of Object.keys(MULTICAST)) {
+            const get = function () {
+                return (of(this)?.multicast ?? MULTICAST)[name];
+            };
+            define(name, get, function (value) {
+                const own = of(this);
+                own.multicast = { ...(own.multicast ?? MULTICAST), [name]: typeof MULTICAST[name] === "number" ? Number(value) : Boolean(value) };
+                tellMulticast(own);
+            });
+        }
+        define("multicastInfo", function () {
+            const { membership, name } = of(this) ?? {};
+            return (membership && host("groupAsk", membership.number, "multicastInfo", [name ?? ""])) ?? null;
+        });
+    };
 
     class NetStream {
         /** With a groupspec, what is published goes to the members of that group. */
@@ -208,6 +265,19 @@
         setBufferTime(seconds) {
             api.hide(this, { bufferTime: Number(seconds) });
         }
+        setIPMulticastPublishAddress(address) {
+            const own = of(this);
+            api.part("group");
+            const option = address && own.spec ? api.multicastOption(String(address)) : "";
+            // Members send to the addresses of their groupspec. One more address does not make it another group.
+            if (option !== "" && !String(own.spec).includes(option)) {
+                const { name } = own;
+                this.close();
+                own.spec = String(own.spec) + option;
+                target(this);
+                this.publish(name);
+            }
+        }
         close() {
             const own = of(this);
             this.publish(false);
@@ -217,7 +287,8 @@
             }
         }
     }
-    api.lacking(NetStream, ["info", "multicastInfo", "dataReliable", "audioReliable", "videoReliable"]);
+    api.lacking(NetStream, ["info", "dataReliable", "audioReliable", "videoReliable"]);
+    api.multicast(NetStream, of);
     api.define("NetStream", NetStream);
 
     /** The number of the connection or group that gets what a `NetStream` publishes. */
@@ -239,6 +310,7 @@
         const own = of(stream);
         if (own.name !== undefined && own.source !== undefined) {
             host("publish", own.number, target(stream), own.source, own.name, mode);
+            tellMulticast(own);
         } else {
             host("streamStop", own.number);
         }
@@ -269,6 +341,7 @@
             if (info.code === "NetConnection.Connect.Closed") {
                 own.isConnected = false;
             }
+            api.tell(api, "handleConnection", connection);
             if (!own.isConnected) {
                 api.abandon(own);
             }
@@ -277,7 +350,7 @@
         // The other server calls a function of the connection.
         connectionCall(number, request, name, args) {
             const connection = connections.get(number);
-            const method = connection && api.method(connection, name);
+            const method = connection && api.mayCall("netconnection", name) && api.method(connection, name);
             const answer = (isResult, value) => request > 0 && host("connectionAnswer", number, request, isResult, value);
             if (!method) {
                 answer(false, "Method not found (" + name + ").");

@@ -5,7 +5,7 @@
     api.part("http");
 
     const SOAP = "http://schemas.xmlsoap.org/wsdl/soap/";
-    const { Date, setTimeout } = globalThis;
+    const { setTimeout } = api;
 
     const local = (name) => String(name).replace(/^.*:/, "");
     const attribute = (node, name) => node.attributes[Object.keys(node.attributes).find((key) => local(key) === name)];

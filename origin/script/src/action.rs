@@ -115,6 +115,17 @@ pub enum Action {
         /// Its arguments.
         args: Vec<Value>,
     },
+    /// Begins to use a shared object of another server. Writes, messages and events name it by this number.
+    Proxy {
+        /// The object.
+        object: u32,
+        /// The connection to the server.
+        connection: u32,
+        /// Its name there.
+        name: String,
+        /// Its kind.
+        is_persistent: bool,
+    },
     /// Releases the lock of an object.
     Unlock {
         /// The object.
@@ -145,6 +156,15 @@ pub enum Action {
         to: u32,
         /// `live`, `record` or `append`.
         mode: String,
+    },
+    /// Chooses the tracks that [`Action::Play`] passes on.
+    Receive {
+        /// See [`Action::Play`].
+        stream: u32,
+        /// Whether audio is passed on.
+        audio: bool,
+        /// Whether video is.
+        video: bool,
     },
     /// Ends what [`Action::Play`] has begun.
     Stop {
@@ -281,6 +301,7 @@ impl Action {
             Self::Http { .. } | Self::CallServer { .. } | Self::Record { .. } => Some(TASK_COST),
             Self::Play { .. }
             | Self::SendData { .. }
+            | Self::Proxy { .. }
             | Self::Join { .. }
             | Self::Connect { .. }
             | Self::AnswerServer { .. }
@@ -304,6 +325,7 @@ impl Action {
             | Self::Fail { .. }
             | Self::Unlock { .. }
             | Self::CloseObject { .. }
+            | Self::Receive { .. }
             | Self::Stop { .. }
             | Self::Leave { .. }
             | Self::CloseConnection { .. }

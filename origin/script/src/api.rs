@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
 use std::rc::Rc;
+use std::time::Instant;
 
 use amf::Value as Amf;
 use rquickjs::function::Rest;
@@ -21,7 +22,7 @@ use crate::meter::{Charge, Meter};
 use crate::source::decode;
 use crate::timers::Timers;
 use crate::value::{Helpers, packed, text_of, to_js, unpacked};
-use crate::{Action, Scripts, parts};
+use crate::{Action, Scripts, Settings, parts};
 
 /// Where a script wants to connect to. Each kind is parsed by another client, so each is checked in its own way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,11 +38,21 @@ pub enum Destination<'a> {
 /// Slots of a shared object.
 pub type Slots = Vec<(String, Amf)>;
 
+/// A recording, as `File` shows it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RecordingFile {
+    /// Its size.
+    pub bytes: f64,
+    /// When it began, in milliseconds since 1970.
+    pub began_ms: f64,
+    /// When it ended.
+    pub ended_ms: f64,
+}
+
 /// Answers questions that a script must have answered at once. The script's thread waits meanwhile.
 pub trait Host {
-    /// Begins to use a shared object, and returns its slots. `from` is the connection to the server that has it; 0 for this
-    /// cluster.
-    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool, from: u32) -> Slots;
+    /// Begins to use a shared object, and returns its slots.
+    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool) -> Slots;
     /// Locks a shared object. Returns its version and its slots; `None` if that is not possible now.
     fn lock_object(&mut self, object: u32) -> Option<(u32, Slots)>;
     /// Removes the persistent shared objects that a pattern stands for.
@@ -50,6 +61,22 @@ pub trait Host {
     fn clear_streams(&mut self, pattern: &str) -> bool;
     /// Seconds and bytes of a recording; `None` if there is none.
     fn recording(&mut self, name: &str) -> Option<(f64, f64)>;
+    /// The recording with this path in the application, such as `_definst_/a`.
+    fn recording_file(&mut self, _path: &str) -> Option<RecordingFile> {
+        None
+    }
+    /// Copies a recording, over another one if need be. It may take long.
+    fn copy_recording(&mut self, _from: &str, _to: &str) -> bool {
+        false
+    }
+    /// Deletes a recording.
+    fn remove_recording(&mut self, _path: &str) -> bool {
+        false
+    }
+    /// The paths of all recordings of the application.
+    fn list_recordings(&mut self) -> Vec<String> {
+        Vec::new()
+    }
     /// Seconds that a stream of the script has played.
     fn stream_time(&mut self, stream: u32) -> f64;
     /// Checks whether scripts may connect there.
@@ -71,7 +98,7 @@ pub trait Host {
 pub struct Idle;
 
 impl Host for Idle {
-    fn open_object(&mut self, _: u32, _: &str, _: bool, _: u32) -> Slots {
+    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Slots {
         Vec::new()
     }
     fn lock_object(&mut self, _: u32) -> Option<(u32, Slots)> {
@@ -111,6 +138,10 @@ pub(crate) struct About {
 pub(crate) struct Api {
     pub(crate) about: About,
     pub(crate) scripts: Scripts,
+    pub(crate) settings: Settings,
+    /// When the script must have finished with the event.
+    pub(crate) deadline: Rc<Cell<Option<Instant>>>,
+    pub(crate) calls_bandwidth_done: Cell<bool>,
     pub(crate) host: RefCell<Box<dyn Host>>,
     pub(crate) files: RefCell<Files>,
     pub(crate) timers: RefCell<Timers>,
@@ -137,6 +168,19 @@ impl Api {
             self.call(&name, self.args(&ctx, rest.into_inner(), reserve))
         };
         Function::new(ctx.clone(), call)
+    }
+
+    /// Evaluates a file of the application.
+    pub(crate) fn evaluate<'js>(
+        &self,
+        ctx: &Ctx<'js>,
+        file: &str,
+        text: String,
+    ) -> Result<Value<'js>> {
+        if text.contains("onBWDone") {
+            self.calls_bandwidth_done.set(true);
+        }
+        evaluate(ctx, file, text)
     }
 
     pub(crate) fn args<'a, 'js>(
@@ -223,7 +267,7 @@ impl Api {
                     read.map_err(|failure| Exception::throw_message(&ctx, &failure.message))?;
                 // The text is held during the evaluation, which may load it again.
                 args.charge.add(&ctx, text.len())?;
-                evaluate(&ctx, &file, text)
+                self.evaluate(&ctx, &file, text)
             }
             "part" => parts::evaluate(&ctx, &args.text()),
             "gc" => {
@@ -264,6 +308,7 @@ impl Api {
                 found.set(1, length)?;
                 Ok(found.into_value())
             }
+            "settings" => self.scripts.settings_file().map(decode).into_js(&ctx),
             "about" => self.describe(&ctx),
             "find" => find(&ctx, &args.text(), &args.text(), false),
             "findLast" => find(&ctx, &args.text(), &args.text(), true),
@@ -276,7 +321,33 @@ impl Api {
                 Ok(parts.into_value())
             }
             "socketOpen" | "connect" | "http" => self.connect(name, args),
+            _ if name.starts_with("recording") => {
+                // The time that other origins take is not the script's.
+                let began = Instant::now();
+                let answer = self.ask_recordings(name, args);
+                self.deadline.update(|it| it.map(|it| it + began.elapsed()));
+                answer
+            }
             _ => self.ask(name, args),
+        }
+    }
+
+    fn ask_recordings<'js>(&self, name: &str, mut args: Args<'_, 'js>) -> Result<Value<'js>> {
+        let (ctx, path, other) = (args.ctx.clone(), args.text(), args.text());
+        let mut host = self.host.borrow_mut();
+        match name {
+            "recordingLength" => host.recording(&path).map_or(0.0, |it| it.0).into_js(&ctx),
+            "recordingSize" => host.recording(&path).map_or(0.0, |it| it.1).into_js(&ctx),
+            "recordingAbout" => {
+                let about = host.recording_file(&path);
+                about
+                    .map(|it| vec![it.bytes, it.began_ms, it.ended_ms])
+                    .into_js(&ctx)
+            }
+            "recordingCopy" => host.copy_recording(&path, &other).into_js(&ctx),
+            "recordingRemove" => host.remove_recording(&path).into_js(&ctx),
+            "recordingList" => host.list_recordings().into_js(&ctx),
+            _ => Err(Exception::throw_message(&ctx, name)),
         }
     }
 
@@ -288,7 +359,7 @@ impl Api {
         match name {
             "objectOpen" => {
                 let (object, name) = (args.id(), args.name()?);
-                let slots = host().open_object(object, &name, args.flag(), args.id());
+                let slots = host().open_object(object, &name, args.flag());
                 self.show_slots(&ctx, &slots)
             }
             "objectLock" => {
@@ -303,14 +374,6 @@ impl Api {
             }
             "clearSharedObjects" => host().clear_objects(&args.text()).into_js(&ctx),
             "clearStreams" => host().clear_streams(&args.text()).into_js(&ctx),
-            "streamLength" => {
-                let found = host().recording(&args.text());
-                found.map_or(0.0, |(seconds, _)| seconds).into_js(&ctx)
-            }
-            "streamSize" => {
-                let found = host().recording(&args.text());
-                found.map_or(0.0, |(_, bytes)| bytes).into_js(&ctx)
-            }
             "streamTime" => host().stream_time(args.id()).into_js(&ctx),
             "groupAsk" => {
                 let (group, method, values) = (args.id(), args.text(), args.list()?);
@@ -407,6 +470,13 @@ impl Api {
         about.set("name", self.about.name.as_str())?;
         about.set("hostname", self.about.hostname.as_str())?;
         about.set("server", self.about.server.as_str())?;
+        if let Some(methods) = &self.settings.methods {
+            let classes = Object::new(ctx.clone())?;
+            for (class, names) in methods {
+                classes.set(class, Vec::from_iter(names))?;
+            }
+            about.set("methods", classes)?;
+        }
         Ok(about.into_value())
     }
 

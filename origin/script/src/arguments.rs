@@ -203,6 +203,17 @@ pub(crate) fn action(name: &str, args: &mut Args<'_, '_>) -> Result<Option<Actio
             method: args.name()?,
             args: args.list()?,
         },
+        "objectProxy" => Action::Proxy {
+            object: args.id(),
+            connection: args.id(),
+            name: args.name()?,
+            is_persistent: args.flag(),
+        },
+        "streamReceive" => Action::Receive {
+            stream: args.id(),
+            audio: args.flag(),
+            video: args.flag(),
+        },
         "objectUnlock" => Action::Unlock { object: args.id() },
         "objectClose" => Action::CloseObject { object: args.id() },
         "streamPlay" => Action::Play {

@@ -169,7 +169,7 @@ pub enum ObjectChange {
     /// The script's own change of a slot was made.
     Written(String),
     /// A request has failed, with this code.
-    Status(&'static str),
+    Status(String),
 }
 
 impl Event {

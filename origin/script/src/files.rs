@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::SETTINGS_FILE;
 use crate::limits::{FILES_MAX, READ_MAX};
 use crate::quota::Quota;
 use crate::source::decode;
@@ -85,6 +86,14 @@ impl Files {
         known.starts_with(root).then_some(path)
     }
 
+    /// The path of a file that is changed. The settings grant access to other folders, so only operators write them.
+    fn resolve_writable(&self, name: &str) -> Option<PathBuf> {
+        let path = self.resolve(name)?;
+        let is_settings = path.parent() == self.root.as_deref()
+            && path.file_name()?.eq_ignore_ascii_case(SETTINGS_FILE);
+        (!is_settings).then_some(path)
+    }
+
     /// Opens a file; 0 if that fails.
     pub(crate) fn open(&mut self, name: &str, mode: &str) -> u32 {
         let mut options = OpenOptions::new();
@@ -95,7 +104,11 @@ impl Files {
             "append" => (Mode::Append, options.append(true)),
             _ => return 0,
         };
-        let Some(path) = self.resolve(name).filter(|path| !path.is_dir()) else {
+        let path = match mode {
+            Mode::Read => self.resolve(name),
+            Mode::Update | Mode::Replace | Mode::Append => self.resolve_writable(name),
+        };
+        let Some(path) = path.filter(|path| !path.is_dir()) else {
             return 0;
         };
         if self.open.len() >= FILES_MAX {
@@ -211,7 +224,7 @@ impl Files {
     }
 
     pub(crate) fn copy(&mut self, from: &str, to: &str) -> bool {
-        let paths = self.resolve(from).zip(self.resolve(to));
+        let paths = self.resolve(from).zip(self.resolve_writable(to));
         let Some((from, to)) = paths.filter(|(from, to)| from != to) else {
             return false;
         };
@@ -222,13 +235,13 @@ impl Files {
     }
 
     pub(crate) fn rename(&self, from: &str, to: &str) -> bool {
-        let paths = self.resolve(from).zip(self.resolve(to));
+        let paths = self.resolve_writable(from).zip(self.resolve_writable(to));
         paths.is_some_and(|(from, to)| !to.exists() && fs::rename(from, to).is_ok())
     }
 
     pub(crate) fn remove(&self, name: &str, with_content: bool) -> bool {
         let path = self
-            .resolve(name)
+            .resolve_writable(name)
             .filter(|path| Some(path) != self.root.as_ref());
         path.is_some_and(|path| {
             let removed = match path.is_dir() {
@@ -289,6 +302,7 @@ mod tests {
                 "{name}"
             );
         }
+        assert_eq!(files.open("/./APPLICATION.xml", "write"), 0);
         assert!(!files.remove("/", true), "the folder itself stays");
         assert_eq!(fs::read(folder.path().join("secret")).unwrap(), b"1");
         let inside = files.open("/new", "write");

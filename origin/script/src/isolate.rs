@@ -18,7 +18,7 @@ use crate::limits::{ACTIONS_MAX, EVENT_TIME, MEMORY, RESERVE_BYTES, STACK, TIMER
 use crate::meter::Meter;
 use crate::timers::Timers;
 use crate::value::{Helpers, to_js};
-use crate::{Action, Event, Quota, Scripts, parts};
+use crate::{Action, Event, Quota, Scripts, Settings, parts};
 
 /// What an instance is made of.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ const STARTING: u32 = 10;
 const TIMERS_BYTES: u64 = 1 << 20;
 
 /// Makes and recognizes special objects; see [`Helpers`].
-const SPECIAL: &str = "(function (api) { const { Date } = globalThis; return [
+const SPECIAL: &str = "(function (api) { const { Date, String } = globalThis; return [
     Object.prototype,
     (what, value) => {
         if (what === 'XML') { api.part('http'); return new api.XML(value); }
@@ -100,7 +100,12 @@ impl Isolate {
         let Some(main) = setup.scripts.main(app) else {
             return Err(Failure::new("there is no main.asc"));
         };
-        let text = setup.scripts.read(&main)?;
+        let files = setup.scripts.secure().map(str::to_owned).into_iter();
+        let texts = files
+            .chain([main])
+            .map(|file| Ok((setup.scripts.read(&file)?, file)));
+        let texts: Vec<(String, String)> = texts.collect::<Result<_, Failure>>()?;
+        let settings = setup.scripts.settings()?;
         let engine = |error: rquickjs::Error| Failure::new(error.to_string());
         let runtime = Runtime::new().map_err(engine)?;
         runtime.set_memory_limit(setup.memory);
@@ -118,6 +123,9 @@ impl Isolate {
                 server: setup.server,
             },
             scripts: setup.scripts,
+            settings,
+            deadline: deadline.clone(),
+            calls_bandwidth_done: Cell::new(false),
             host: RefCell::new(host),
             files: RefCell::new(Files::new(setup.folder, setup.quota)),
             timers: RefCell::new(Timers::default()),
@@ -140,8 +148,10 @@ impl Isolate {
         isolate.deadline.set(Some(Instant::now() + start_time));
         let started = isolate.context.with(|ctx| {
             let on = isolate.prepare(&ctx).map_err(|_| Failure::caught(&ctx))?;
-            let evaluated = evaluate(&ctx, &main, text).map(|_| ());
-            evaluated.map_err(|_| Failure::caught(&ctx))?;
+            for (text, file) in texts {
+                let evaluated = isolate.api.evaluate(&ctx, &file, text);
+                evaluated.map_err(|_| Failure::caught(&ctx))?;
+            }
             Ok(on)
         });
         isolate.deadline.set(None);
@@ -153,11 +163,7 @@ impl Isolate {
     /// Sets up the API.
     fn prepare(&self, ctx: &Ctx<'_>) -> rquickjs::Result<Persistent<Object<'static>>> {
         let host = self.api.clone().function(ctx)?;
-        let shared = Object::new(ctx.clone())?;
-        for part in parts::FIRST {
-            let part: Function<'_> = parts::evaluate(ctx, part)?.get()?;
-            part.call::<_, ()>((host.clone(), shared.clone()))?;
-        }
+        let shared = parts::begin(ctx, &host)?;
         let special: Function<'_> = evaluate(ctx, &format!("{OURS}special"), SPECIAL)?.get()?;
         let special: Array<'_> = special.call((shared.clone(),))?;
         let helpers = Helpers {
@@ -222,6 +228,18 @@ impl Isolate {
     #[must_use]
     pub fn deadline(&self) -> Option<u64> {
         self.api.timers.borrow_mut().next()
+    }
+
+    /// What `Application.xml` says.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.api.settings
+    }
+
+    /// Whether the script names `onBWDone`. Clients then get none from the server when they connect.
+    #[must_use]
+    pub fn calls_bandwidth_done(&self) -> bool {
+        self.api.calls_bandwidth_done.get()
     }
 
     /// Bytes of its heap.

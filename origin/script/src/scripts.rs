@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::limits::SOURCE_MAX;
-use crate::{Failure, archive, source};
+use crate::{Failure, Finding, SETTINGS_FILE, Settings, archive, check, dialect, source};
 
 /// The script files of an application, by their paths. Clones are the same.
 #[derive(Clone, Debug)]
@@ -19,13 +19,15 @@ const BUILT_IN: [(&str, &str); 5] = [
     ("webservices/webservices.asc", ""),
 ];
 
-/// Whether a file can be part of an application's scripts: source text, an archive (`.far`), or bytecode (`.ase`).
+/// Whether a file can be part of an application's scripts: source text, an archive (`.far`), bytecode (`.ase`), or its
+/// settings.
 #[must_use]
 pub fn is_script(path: &str) -> bool {
-    ["asc", "js", "as", "far", "ase"]
-        .iter()
-        .any(|extension| has_extension(path, extension))
+    let mut extensions = SOURCES.iter().chain(&["far", "ase"]);
+    path.eq_ignore_ascii_case(SETTINGS_FILE) || extensions.any(|it| has_extension(path, it))
 }
+
+const SOURCES: [&str; 3] = ["asc", "js", "as"];
 
 fn has_extension(path: &str, extension: &str) -> bool {
     let found = path.rsplit_once('.');
@@ -113,6 +115,35 @@ impl Scripts {
         main_script(app, self.paths()).map(str::to_owned)
     }
 
+    /// The path of `secure.asc`, which is evaluated before the main script.
+    pub(crate) fn secure(&self) -> Option<&str> {
+        let mut paths = ["secure.asc", "scripts/secure.asc"].into_iter();
+        paths.find_map(|path| find(path, &self.paths()))
+    }
+
+    /// The content of `Application.xml`.
+    pub(crate) fn settings_file(&self) -> Option<&[u8]> {
+        Some(self.0.get(find(SETTINGS_FILE, &self.paths())?)?)
+    }
+
+    /// What `Application.xml` says.
+    ///
+    /// # Errors
+    /// See [`Settings::read`].
+    pub fn settings(&self) -> Result<Settings, Failure> {
+        Settings::read(self.settings_file().unwrap_or_default())
+    }
+
+    /// What the source files use and Selvage lacks.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        let sources = self.0.iter().filter(|(path, bytes)| {
+            bytes.len() <= SOURCE_MAX && SOURCES.iter().any(|it| has_extension(path, it))
+        });
+        let found = sources.flat_map(|(path, bytes)| check::script(path, &source::decode(bytes)));
+        found.collect()
+    }
+
     /// Reads a file, in the language of the engine.
     pub(crate) fn read(&self, name: &str) -> Result<String, Failure> {
         let failure = |why: &str| Failure::new(format!("{name}: {why}"));
@@ -146,7 +177,7 @@ impl Scripts {
         if bytes.len() > SOURCE_MAX {
             return Err(failure(&format!("it is larger than {SOURCE_MAX} bytes")));
         }
-        Ok(source::modernize(&source::decode(bytes)))
+        Ok(dialect::modernize(&source::decode(bytes)))
     }
 }
 

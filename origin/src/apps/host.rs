@@ -14,7 +14,7 @@ use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
 use model::{
     AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version,
 };
-use script::{Destination, Host, Slots};
+use script::{Destination, Host, RecordingFile, Slots};
 use tokio::runtime::Handle;
 use tracing::warn;
 
@@ -203,6 +203,8 @@ pub(super) struct AppHost {
     pub(super) allowed: Allowed,
     pub(super) pending: Pending,
     pub(super) recordings: Recordings,
+    /// Says that a long request goes on.
+    pub(super) progress: Arc<dyn Fn() + Send + Sync>,
     pub(super) clearing: Clearing,
     pub(super) times: Times,
     pub(super) members: Members,
@@ -302,15 +304,11 @@ impl AppHost {
 }
 
 impl Host for AppHost {
-    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool, from: u32) -> Slots {
+    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool) -> Slots {
         let Ok(name) = ObjectName::new(name) else {
             warn!(instance = %self.at, object = name, "no shared object can have this name");
             return Slots::new();
         };
-        if from != 0 {
-            warn!(instance = %self.at, object = %name, "objects of other servers are not supported");
-            return Slots::new();
-        }
         let key = ObjectKey {
             name,
             at: self.at.clone(),
@@ -372,6 +370,26 @@ impl Host for AppHost {
 
     fn recording(&mut self, name: &str) -> Option<(f64, f64)> {
         self.runtime.block_on(self.recordings.measure(name))
+    }
+
+    fn recording_file(&mut self, path: &str) -> Option<RecordingFile> {
+        self.runtime.block_on(self.recordings.file(path))
+    }
+
+    fn copy_recording(&mut self, from: &str, to: &str) -> bool {
+        let copied = self
+            .runtime
+            .block_on(self.recordings.copy(from, to, &*self.progress));
+        let log = |why: &tonic::Status| warn!(instance = %self.at, from, to, why = why.message(), "cannot copy a recording");
+        copied.inspect_err(log).is_ok()
+    }
+
+    fn remove_recording(&mut self, path: &str) -> bool {
+        self.runtime.block_on(self.recordings.remove(path))
+    }
+
+    fn list_recordings(&mut self) -> Vec<String> {
+        self.runtime.block_on(self.recordings.paths())
     }
 
     fn stream_time(&mut self, stream: u32) -> f64 {

@@ -2,39 +2,41 @@
 
 mod acting;
 mod changes;
+mod clients;
 mod pages;
 mod priority;
+mod roster;
 mod voice;
 mod watch;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use fabric::v1::to_app;
-use model::AppInstance;
-use node::telemetry::{Kind, Phase, SpanPlace};
+use model::{AppInstance, InstanceName};
+use node::telemetry::Phase;
 use script::limits::{STACK, STACK_REST};
 use script::{Event, Isolate, ObjectChange, Setup};
 use tokio::runtime::Handle;
 use tracing::{error, info};
 
 use self::changes::changes;
+use self::clients::{first_events, returning};
+use self::roster::{Roster, id_of};
 use self::voice::Voice;
 use self::watch::Seen;
 pub(super) use self::watch::{Watched, watch};
 use super::homes::{Tenure, until_usable};
-use super::host::{AppHost, Used, read};
+use super::host::{AppHost, Used};
 use super::idle::IdleEntry;
 use super::outside::Outside;
 use super::recordings::Recordings;
 use super::traffic::Traffic;
+use super::writer::LOG_TIMEOUT;
 use super::{Apps, ClientRef, Inbox, ToInstance};
-use crate::config::Takeover;
 
 /// An instance that runs here.
 pub(super) struct Running {
@@ -46,12 +48,14 @@ pub(super) struct Running {
     inbox: Inbox,
     seen: Arc<Seen>,
     since: Instant,
-    /// Clients by the numbers that the script knows.
-    clients: BTreeMap<u64, ClientRef>,
-    numbers: HashMap<(u64, u64), u64>,
-    last: u64,
+    roster: Roster,
+    /// Events that were taken from the inbox, and come before the rest of it.
+    early: VecDeque<ToInstance>,
     /// Who publishes what.
-    published: HashMap<String, u64>,
+    published: BTreeMap<String, ClientRef>,
+    recordings: Recordings,
+    /// The script calls `onBWDone` itself.
+    calls_bandwidth_done: bool,
     outside: Outside,
     traffic: Traffic,
     voice: Voice,
@@ -93,6 +97,7 @@ impl Running {
             &apps.0.settings,
         );
         Self {
+            recordings: Recordings::new(apps.0.raft.clone(), at.clone()),
             apps,
             at,
             tenure,
@@ -100,10 +105,10 @@ impl Running {
             inbox,
             seen: Arc::default(),
             since: Instant::now(),
-            clients: BTreeMap::new(),
-            numbers: HashMap::new(),
-            last: 0,
-            published: HashMap::new(),
+            roster: Roster::default(),
+            early: VecDeque::new(),
+            published: BTreeMap::new(),
+            calls_bandwidth_done: false,
             outside,
             traffic: Traffic::default(),
             voice: Voice::new(Instant::now()),
@@ -142,6 +147,15 @@ impl Running {
 
     fn run(mut self, events: &Receiver<ToInstance>) {
         priority::go_behind_streams();
+        self.early = first_events(events);
+        let is_takeover = self.early.front().and_then(returning).is_some();
+        let clearing = self.apps.clearing(&self.at);
+        let clearing = async {
+            tokio::time::timeout(LOG_TIMEOUT, clearing.clear_leftovers(is_takeover)).await
+        };
+        if !matches!(self.outside.runtime().block_on(clearing), Ok(Ok(()))) {
+            self.warn("temporary objects may still have slots of the instance before".to_owned());
+        }
         let (mut isolate, host) = match self.start() {
             Ok(started) => started,
             Err(failure) => {
@@ -153,6 +167,9 @@ impl Running {
             }
         };
         info!(instance = %self.at, "application started");
+        self.calls_bandwidth_done = isolate.calls_bandwidth_done();
+        let stays = isolate.settings().loads_on_startup
+            && self.at.instance == InstanceName::default_instance();
         self.busy(true);
         isolate.handle(Event::Start, self.now());
         self.carry_out(&mut isolate, &host);
@@ -164,14 +181,15 @@ impl Running {
                 let due = self.since + Duration::from_millis(at);
                 due.saturating_duration_since(Instant::now())
             });
-            let idle = self.clients.is_empty().then(|| match self.is_evicted {
+            let idle = (self.roster.is_empty() && !stays).then(|| match self.is_evicted {
                 true => Duration::ZERO,
                 false => (idle_since + idle_after).saturating_duration_since(Instant::now()),
             });
             let wait = timer.into_iter().chain(idle).min();
-            let event = match wait {
-                Some(wait) => events.recv_timeout(wait),
-                None => events.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            let event = match (self.early.pop_front(), wait) {
+                (Some(event), _) => Ok(event),
+                (None, Some(wait)) => events.recv_timeout(wait),
+                (None, None) => events.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             // It need not wait for its lease in order to end.
             let ends = matches!(event, Ok(ToInstance::Lost(_) | ToInstance::End));
@@ -206,11 +224,13 @@ impl Running {
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if !self.clients.is_empty() {
+            if !self.roster.is_empty() {
                 idle_since = Instant::now();
             }
             self.carry_out(&mut isolate, &host);
-            self.note_idle();
+            if !stays {
+                self.note_idle();
+            }
             // It ends the span, too.
             self.phase = Phase::default();
             if let Some(began) = began {
@@ -243,7 +263,7 @@ impl Running {
 
     /// Keeps the instance on the origin's list of idle ones while it has no clients.
     fn note_idle(&mut self) {
-        if !self.clients.is_empty() {
+        if !self.roster.is_empty() {
             (self.idle, self.is_evicted) = (None, false);
         } else if self.idle.is_none() {
             let (entry, evicted) = self.apps.0.idle.add(self.inbox.clone(), self.has_accepted);
@@ -252,10 +272,6 @@ impl Running {
                 evicted.send(ToInstance::Evict);
             }
         }
-    }
-
-    fn recordings(&self) -> Recordings {
-        Recordings::new(self.apps.0.raft.clone(), self.at.clone())
     }
 
     fn busy(&self, is_busy: bool) {
@@ -270,13 +286,15 @@ impl Running {
         let (noted, inbox) = (used.clone(), self.inbox.clone());
         let objects = &self.apps.0.objects;
         let member = objects.join(move |news| noted.note(&news, &inbox));
+        let (seen, since) = (self.seen.clone(), self.since);
         let host = AppHost {
             at: self.at.clone(),
             used,
             member: Arc::new(member),
             allowed: self.outside.allowed(),
             pending: self.inbox.rooms.pending.clone(),
-            recordings: self.recordings(),
+            recordings: self.recordings.clone(),
+            progress: Arc::new(move || seen.note_progress(since)),
             clearing: self.apps.clearing(&self.at),
             times: self.outside.times(),
             members: self.outside.members(),
@@ -297,9 +315,15 @@ impl Running {
         Ok((isolate, host))
     }
 
+    /// The next event of an instance that ends. Without one, it is forgotten.
+    fn next_at_end(&mut self, events: &Receiver<ToInstance>) -> Option<ToInstance> {
+        let early = self.early.pop_front();
+        early.or_else(|| self.apps.end_if_idle(&self.at, events))
+    }
+
     /// The script does not work: nobody can connect.
-    fn refuse_all(&self, events: &Receiver<ToInstance>) {
-        while let Some(event) = self.apps.end_if_idle(&self.at, events) {
+    fn refuse_all(&mut self, events: &Receiver<ToInstance>) {
+        while let Some(event) = self.next_at_end(events) {
             if let ToInstance::Enter { client, .. } = event {
                 client.reject("The application does not work. The log of its server says why.");
             }
@@ -322,12 +346,12 @@ impl Running {
             None => client.close("The application has ended."),
         };
         // No client can enter any more when this has returned nothing.
-        while let Some(event) = self.apps.end_if_idle(&self.at, events) {
+        while let Some(event) = self.next_at_end(events) {
             if let ToInstance::Enter { client, .. } = event {
                 client.moved(self.apps.origin());
             }
         }
-        self.clients.values().for_each(tell);
+        self.roster.connections().for_each(tell);
         info!(instance = %self.at, "application ended");
     }
 
@@ -339,14 +363,7 @@ impl Running {
             ToInstance::Enter {
                 client, entered, ..
             } => self.enter(isolate, client, &entered),
-            ToInstance::Client(client, event, _room) => {
-                let id = (client.link.number, client.number);
-                if let Some(number) = self.numbers.get(&id).copied() {
-                    self.handle_client(isolate, number, event);
-                } else if let to_app::Event::Call(call) = event {
-                    client.fail(&call, "The application does not know this client.");
-                }
-            }
+            ToInstance::Client(client, event, _room) => self.handle_client(isolate, &client, event),
             ToInstance::Object {
                 object,
                 update,
@@ -379,14 +396,13 @@ impl Running {
             ToInstance::Evict => self.is_evicted = true,
             ToInstance::Event(event, _account) => drop(isolate.handle(event, now)),
             ToInstance::EdgeLost(link) => {
-                let gone: Vec<u64> = self
-                    .clients
-                    .iter()
-                    .filter(|(_, client)| client.link.number == link)
-                    .map(|(number, _)| *number)
-                    .collect();
-                for number in gone {
-                    self.leave(isolate, number);
+                let gone = self
+                    .roster
+                    .connections()
+                    .map(id_of)
+                    .filter(|it| it.0 == link);
+                for connection in gone.collect::<Vec<_>>() {
+                    self.leave(isolate, connection);
                 }
             }
             ToInstance::Lost(origin) => self.end = Some(End::Moved(origin)),
@@ -398,99 +414,5 @@ impl Running {
             }
             ToInstance::End => self.end = Some(End::Moved(String::new())),
         }
-    }
-
-    fn enter(&mut self, isolate: &mut Isolate, client: ClientRef, entered: &to_app::Entered) {
-        if entered.continued && self.apps.0.settings.takeover == Takeover::Disconnect {
-            return client.close("The application was started again. Connect again.");
-        }
-        self.last += 1;
-        let id = (client.link.number, client.number);
-        if let Some(before) = self.numbers.insert(id, self.last) {
-            self.leave(isolate, before);
-            self.numbers.insert(id, self.last);
-        }
-        self.seen.clients().insert(id, client.clone());
-        self.clients.insert(self.last, client);
-        self.traffic.enter(self.last);
-        self.count();
-        let event = Event::Connect {
-            client: self.last,
-            about: read(&entered.about),
-            args: amf::amf0::read_all(&entered.args).unwrap_or_default(),
-            is_continued: entered.continued,
-        };
-        isolate.handle(event, self.now());
-    }
-
-    fn count(&self) {
-        let count = u32::try_from(self.clients.len()).unwrap_or(u32::MAX);
-        self.inbox.clients.store(count, Ordering::Relaxed);
-    }
-
-    fn leave(&mut self, isolate: &mut Isolate, number: u64) {
-        if let Some(client) = self.clients.remove(&number) {
-            self.count();
-            let id = (client.link.number, client.number);
-            self.numbers.remove(&id);
-            self.seen.clients().remove(&id);
-            isolate.handle(Event::Disconnect { client: number }, self.now());
-            self.traffic.leave(number);
-        }
-    }
-
-    fn handle_client(&mut self, isolate: &mut Isolate, client: u64, event: to_app::Event) {
-        let values = |bytes: &Bytes| {
-            self.traffic.received(client, bytes.len());
-            amf::amf0::read_all(bytes).unwrap_or_default()
-        };
-        let event = match event {
-            to_app::Event::Call(call) if call.answered => Event::Command {
-                client,
-                args: values(&call.args),
-                method: call.method,
-            },
-            to_app::Event::Call(call) => {
-                if !call.traceparent.is_empty() {
-                    let parent = SpanPlace::parse(call.traceparent.as_bytes());
-                    self.phase = Phase::child("app.call", Kind::Server, parent);
-                    self.phase.show("selvage.app.instance", &self.at);
-                }
-                Event::Call {
-                    client,
-                    request: call.request,
-                    args: values(&call.args),
-                    method: call.method,
-                }
-            }
-            to_app::Event::Answer(answer) => Event::Answer {
-                call: u32::try_from(answer.request).unwrap_or_default(),
-                is_result: answer.result,
-                value: values(&answer.value).into_iter().next().unwrap_or_default(),
-            },
-            to_app::Event::Published(published) => {
-                self.published.insert(published.name.clone(), client);
-                Event::Publish {
-                    client,
-                    name: published.name,
-                    query: published.query,
-                    mode: match published.mode.as_str() {
-                        "record" => "record",
-                        "append" => "append",
-                        _ => "live",
-                    },
-                }
-            }
-            to_app::Event::Unpublished(unpublished) => {
-                let name = unpublished.name;
-                if self.published.get(&name) == Some(&client) {
-                    self.published.remove(&name);
-                }
-                Event::Unpublish { client, name }
-            }
-            to_app::Event::Left(_) => return self.leave(isolate, client),
-            to_app::Event::Entered(_) => return,
-        };
-        isolate.handle(event, self.now());
     }
 }

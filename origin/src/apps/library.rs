@@ -24,6 +24,9 @@ use crate::limits::APP_DEPTH;
 /// How often the folder is looked at.
 const EVERY: Duration = Duration::from_secs(2);
 
+/// `selvage app check` lists all.
+const FINDINGS_LOGGED: usize = 20;
+
 /// The applications. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Library(Arc<Inner>);
@@ -179,6 +182,32 @@ impl Library {
         Some(folder)
     }
 
+    /// The applications that work and have `LoadOnStartup`.
+    pub(super) fn always_running(&self) -> Vec<AppName> {
+        let names = self.0.names.borrow().clone();
+        let says_so = |app: &AppName| {
+            let deployed = self.deployed().get(app.as_str()).map(|it| {
+                let own = it
+                    .files
+                    .iter()
+                    .filter(|(path, _)| path.eq_ignore_ascii_case(script::SETTINGS_FILE));
+                Scripts::files(own.map(|(path, bytes)| (path.clone(), bytes.clone())))
+            });
+            let settings = match deployed {
+                Some(scripts) => scripts.settings().ok(),
+                None => self.folder(app).map(|it| script::Settings::in_folder(&it)),
+            };
+            settings.is_some_and(|it| it.loads_on_startup)
+        };
+        let works = |app: &AppName| {
+            self.scripts(app)
+                .and_then(|it| it.settings())
+                .is_ok_and(|it| it.loads_on_startup)
+        };
+        let apps = names.iter().filter_map(|name| AppName::new(name).ok());
+        apps.filter(says_so).filter(works).collect()
+    }
+
     /// The newest version of an application that works.
     ///
     /// # Errors
@@ -218,7 +247,12 @@ impl Library {
             known.stamp = files.stamp();
             known.failure = None;
             match load(app, files.all) {
-                Ok(scripts) => known.scripts = Some(scripts),
+                Ok(scripts) => {
+                    for finding in scripts.findings().iter().take(FINDINGS_LOGGED) {
+                        warn!(%app, %finding, "the script may not work as in Flash Media Server");
+                    }
+                    known.scripts = Some(scripts);
+                }
                 Err(failure) => {
                     if known.scripts.is_some() {
                         warn!(%app, error = %failure, "the new version does not work: the one before goes on");
@@ -238,6 +272,27 @@ pub(super) fn load(app: &AppName, files: BTreeMap<String, Vec<u8>>) -> Result<Sc
     let setup = Setup::new(&format!("{app}/_check_"), scripts.clone());
     Isolate::start(setup, Box::new(Idle))?;
     Ok(scripts)
+}
+
+/// What the application in a folder uses and Selvage lacks, one line for each finding. The main script is evaluated without
+/// access to files or the network.
+///
+/// # Errors
+/// The folder cannot be read, or its name is none of an application.
+pub fn check_application(folder: &Path) -> io::Result<Vec<String>> {
+    let folder = folder.canonicalize()?;
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    let app = AppName::new(&name).map_err(io::Error::other)?;
+    let mut files = Files::default();
+    files.read(&folder, "", 0)?;
+    let scripts = Scripts::of(app.as_str(), files.all.clone());
+    let findings = scripts
+        .iter()
+        .flat_map(Scripts::findings)
+        .map(|it| it.to_string());
+    Ok(findings
+        .chain(load(&app, files.all).err().map(|it| it.to_string()))
+        .collect())
 }
 
 /// The folders with a script. One that cannot be read counts, so that its application refuses clients.
@@ -304,7 +359,13 @@ impl Files {
                 continue;
             }
             let named = |error| io::Error::other(format!("{prefix}{name}: {error}"));
-            let about = fs::metadata(&path).map_err(named)?;
+            let about = match fs::metadata(&path) {
+                // A link to nothing, or a file that was just removed.
+                Err(error) if error.kind() == ErrorKind::NotFound && !script::is_script(&name) => {
+                    continue;
+                }
+                about => about.map_err(named)?,
+            };
             if about.is_dir() {
                 if depth < APP_DEPTH {
                     self.read(&path, &format!("{prefix}{name}/"), depth + 1)?;

@@ -25,6 +25,9 @@ use crate::limits::{ATTACHMENT_BYTES, ATTACHMENT_MESSAGES};
 use crate::now;
 use crate::raft::{Input, Queue, QueueEnd, RaftHandle};
 
+/// How the sessions of scripts begin. The log keeps the session of the last write with each slot.
+pub(super) const SCRIPTS: u32 = u32::from_be_bytes(*b".asc");
+
 /// What a subscriber learns.
 pub(super) enum News {
     /// An object has changed, or a request is answered.
@@ -183,6 +186,7 @@ impl Task {
             return;
         };
         let mut setup = Setup::new(name, crate::chance());
+        setup.session_prefix = Some(SCRIPTS);
         setup.born = u32::try_from(node::clock::since_1970().as_secs()).unwrap_or(u32::MAX);
         let mut task = Self {
             replica: Replica::new(setup, now()),

@@ -6,10 +6,13 @@ mod address;
 mod calls;
 mod ends;
 mod groups;
+mod multicast;
 mod objects;
+mod proxies;
 mod relay;
 mod reporter;
 mod socket;
+mod tracks;
 mod web;
 
 use std::collections::HashMap;
@@ -17,7 +20,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use amf::Value;
-use model::AppInstance;
+use model::{AppInstance, ObjectKind, ObjectName};
 use script::{Action, Event};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -48,6 +51,10 @@ pub(super) struct Outside {
     /// Where connections lead. An RTMP connection stays here when it ends, for the streams that use it.
     connections: HashMap<u32, (Connection, Held)>,
     calls: HashMap<u32, Running<Order>>,
+    /// The connection of each shared object of another server.
+    proxies: HashMap<u32, u32>,
+    /// Whether streams pass on audio and video, unless they pass on both.
+    tracks: HashMap<u32, (bool, bool)>,
     slots: Slots,
     streams: HashMap<u32, Running<relay::Order>>,
     sockets: HashMap<u32, Running<String>>,
@@ -142,6 +149,8 @@ impl Outside {
             web: Web::new(allowed.clone()),
             allowed,
             calls: HashMap::new(),
+            proxies: HashMap::new(),
+            tracks: HashMap::new(),
             slots: Slots {
                 connections: slots(settings.connections),
                 streams: slots(settings.connections),
@@ -202,6 +211,48 @@ impl Outside {
         let pending = self.inbox.rooms.pending.clone();
         let hold = || pending.hold(bytes);
         match action {
+            Action::Proxy {
+                object,
+                connection,
+                name,
+                is_persistent,
+            } => {
+                let kind = if is_persistent {
+                    ObjectKind::Persistent
+                } else {
+                    ObjectKind::Temporary
+                };
+                let open = proxies::Request::Open(ObjectName::new(&name).ok()?, kind);
+                self.proxies.insert(object, connection);
+                self.tell_proxy(object, open, hold());
+            }
+            Action::Write { object, changes } if self.proxies.contains_key(&object) => {
+                self.tell_proxy(object, proxies::Request::Write(changes), hold());
+            }
+            Action::Send {
+                object,
+                method,
+                args,
+            } if self.proxies.contains_key(&object) => {
+                self.tell_proxy(object, proxies::Request::Send(method, args), hold());
+            }
+            Action::CloseObject { object } if self.proxies.contains_key(&object) => {
+                self.tell_proxy(object, proxies::Request::Close, hold());
+                self.proxies.remove(&object);
+            }
+            Action::Receive {
+                stream,
+                audio,
+                video,
+            } => {
+                match audio && video {
+                    true => self.tracks.remove(&stream),
+                    false => self.tracks.insert(stream, (audio, video)),
+                };
+                self.streams
+                    .get(&stream)?
+                    .send(relay::Order::Receive { audio, video }, hold());
+            }
             Action::Connect {
                 connection,
                 address,
@@ -367,6 +418,12 @@ impl Outside {
         None
     }
 
+    fn tell_proxy(&self, object: u32, request: proxies::Request, held: Held) {
+        if let Some(running) = self.proxies.get(&object).and_then(|it| self.calls.get(it)) {
+            running.send(Order::Object(object, request), held);
+        }
+    }
+
     fn connect(
         &mut self,
         connection: u32,
@@ -463,6 +520,7 @@ impl Outside {
                 to: self.end(to),
                 name: name.to_owned(),
                 mode: mode.to_owned(),
+                tracks: self.tracks.get(&stream).copied().unwrap_or((true, true)),
             };
             let played = (stream, self.times.begin(stream));
             let task = |orders| relay::run(played, target, pipes, orders, reporter);

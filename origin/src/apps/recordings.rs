@@ -1,7 +1,10 @@
 //! The recordings of an instance, as all origins have them.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+mod files;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use fabric::convert;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -9,6 +12,7 @@ use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, Recording
 use futures_util::future::join_all;
 use model::{AppInstance, StreamKey};
 use node::metrics::Timed;
+use recording::Timeline;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -18,6 +22,9 @@ use crate::recorder::{Elsewhere, Order};
 /// How long origins may take.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// How often origins are asked whether a recording is complete.
+const EVERY: Duration = Duration::from_millis(50);
+
 type Client = RecordingsClient<Timed<Channel>>;
 
 /// Finds, orders and removes recordings.
@@ -25,11 +32,56 @@ type Client = RecordingsClient<Timed<Channel>>;
 pub(super) struct Recordings {
     raft: RaftHandle,
     at: AppInstance,
+    /// Streams that have just ended. Scripts use their recordings at once, before the last segment is stored.
+    ended: Arc<Mutex<VecDeque<(StreamKey, Instant)>>>,
 }
 
 impl Recordings {
-    pub(super) const fn new(raft: RaftHandle, at: AppInstance) -> Self {
-        Self { raft, at }
+    pub(super) fn new(raft: RaftHandle, at: AppInstance) -> Self {
+        let ended = Arc::default();
+        Self { raft, at, ended }
+    }
+
+    fn ended(&self) -> MutexGuard<'_, VecDeque<(StreamKey, Instant)>> {
+        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        while ended
+            .pop_front_if(|(_, at)| at.elapsed() > PATIENCE)
+            .is_some()
+        {}
+        ended
+    }
+
+    /// A stream is no longer published, or no longer recorded.
+    pub(super) fn note_end(&self, name: &str) {
+        self.ended()
+            .extend(self.key(name).map(|key| (key, Instant::now())));
+    }
+
+    /// A recording. If its stream has just ended, this waits for the last segment.
+    async fn timeline(&self, key: &StreamKey) -> Timeline {
+        let is_recording = |mut client: Client| async move {
+            let query = RecordingQuery {
+                key: Some(key.into()),
+                since_ms: u64::MAX,
+                ..RecordingQuery::default()
+            };
+            let first = client.list(query).await?.into_inner().message().await?;
+            Ok(first.is_some_and(|list| list.recording))
+        };
+        let has_ended = || self.ended().iter().any(|(ended, _)| ended == key);
+        while has_ended() && self.everywhere(is_recording).await.contains(&true) {
+            tokio::time::sleep(EVERY).await;
+        }
+        Elsewhere::new(self.raft.clone()).timeline(key).await
+    }
+
+    fn clients(&self) -> impl Iterator<Item = Client> {
+        Elsewhere::new(self.raft.clone())
+            .origins()
+            .filter_map(|address| {
+                let channel = self.raft.connector().channel(&address).ok()?;
+                Some(RecordingsClient::new(channel))
+            })
     }
 
     /// Asks all origins. Those that do not answer have nothing.
@@ -37,13 +89,9 @@ impl Recordings {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let clients = Elsewhere::new(self.raft.clone())
-            .origins()
-            .filter_map(|address| {
-                let channel = self.raft.connector().channel(&address).ok()?;
-                Some(RecordingsClient::new(channel))
-            });
-        let asked = clients.map(|client| tokio::time::timeout(PATIENCE, ask(client)));
+        let asked = self
+            .clients()
+            .map(|client| tokio::time::timeout(PATIENCE, ask(client)));
         let answers = join_all(asked).await;
         answers.into_iter().filter_map(|it| it.ok()?.ok()).collect()
     }
@@ -56,7 +104,7 @@ impl Recordings {
     /// Seconds and bytes of a recording; `None` if there is none.
     pub(super) async fn measure(&self, name: &str) -> Option<(f64, f64)> {
         let key = self.key(name)?;
-        let timeline = Elsewhere::new(self.raft.clone()).timeline(&key).await;
+        let timeline = self.timeline(&key).await;
         timeline.entries().first()?;
         #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
         let (seconds, bytes) = (
@@ -89,8 +137,8 @@ impl Recordings {
         .await;
     }
 
-    /// Removes the recordings that a pattern stands for. Returns whether there were any.
-    pub(super) async fn clear(&self, pattern: &str) -> bool {
+    /// The streams of the cluster that have a recording.
+    async fn keys(&self) -> BTreeSet<StreamKey> {
         let list = |mut client: Client| async move {
             let mut lists = client.names(RecordingNamesQuery {}).await?.into_inner();
             let mut keys = Vec::new();
@@ -100,17 +148,28 @@ impl Recordings {
             Ok(keys)
         };
         let keys = self.everywhere(list).await.into_iter().flatten();
-        let keys = keys.filter_map(|key| convert::key(Some(key), "key").ok());
-        let meant: BTreeSet<StreamKey> = keys.filter(|key| self.means(pattern, key)).collect();
+        keys.filter_map(|key| convert::key(Some(key), "key").ok())
+            .collect()
+    }
+
+    /// Returns whether an origin has confirmed it.
+    async fn delete(&self, key: &StreamKey) -> bool {
+        let delete = |mut client: Client| {
+            let query = RecordingQuery {
+                key: Some(key.into()),
+                ..RecordingQuery::default()
+            };
+            async move { client.delete(query).await }
+        };
+        !self.everywhere(delete).await.is_empty()
+    }
+
+    /// Removes the recordings that a pattern stands for. Returns whether there were any.
+    pub(super) async fn clear(&self, pattern: &str) -> bool {
+        let mut meant = self.keys().await;
+        meant.retain(|key| self.means(pattern, key));
         for key in &meant {
-            self.everywhere(|mut client| {
-                let query = RecordingQuery {
-                    key: Some(key.into()),
-                    ..RecordingQuery::default()
-                };
-                async move { client.delete(query).await }
-            })
-            .await;
+            self.delete(key).await;
         }
         !meant.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Writes persistent shared objects, and waits for the log.
+//! Writes shared objects, and waits for the log.
 
 use model::object::{ObjectAsk, ObjectEvent};
 use model::{ObjectKey, ObjectKind, Policy, SlotOp, Version};
@@ -27,10 +27,19 @@ impl Writer {
 
     /// Changes an object, whatever others do with it.
     pub(super) async fn write(&mut self, key: &ObjectKey, ops: Vec<SlotOp>) -> Result<(), Status> {
+        self.write_as(key, ObjectKind::Persistent, ops).await
+    }
+
+    /// The same for an object of either kind.
+    pub(super) async fn write_as(
+        &mut self,
+        key: &ObjectKey,
+        kind: ObjectKind,
+        ops: Vec<SlotOp>,
+    ) -> Result<(), Status> {
         let how = (Version(u32::MAX), Policy::LastWriterWins);
         for ask in [ObjectAsk::Use, ObjectAsk::Write(ops)] {
-            self.member
-                .ask(key.clone(), ObjectKind::Persistent, how, vec![ask]);
+            self.member.ask(key.clone(), kind, how, vec![ask]);
             self.answered().await?;
         }
         Ok(())

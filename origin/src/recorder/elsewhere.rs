@@ -35,20 +35,29 @@ impl Elsewhere {
 
     /// The recording of a stream, without what only origins have that do not answer.
     pub(crate) async fn timeline(&self, key: &StreamKey) -> Timeline {
-        let pieces = self.pieces(key).await;
+        let (pieces, is_file) = self.lists(key).await;
+        if is_file {
+            return Timeline::new(pieces);
+        }
         let row = super::catalog::read(&self.0, key).await.ok().flatten();
         Timeline::of(&row.map(|row| row.catalog).unwrap_or_default(), pieces)
     }
 
     /// The pieces of a stream. Those of origins that do not answer are missing.
     pub(crate) async fn pieces(&self, key: &StreamKey) -> Vec<Piece> {
+        self.lists(key).await.0
+    }
+
+    /// The pieces, and whether they are those of a VOD file.
+    async fn lists(&self, key: &StreamKey) -> (Vec<Piece>, bool) {
         let origins = self.origins();
         let asked = origins.map(|address| {
             let listed = self.list(address, key);
             async move { tokio::time::timeout(PATIENCE, listed).await }
         });
         let answers = join_all(asked).await.into_iter();
-        answers.flatten().flatten().flatten().collect()
+        let (lists, files): (Vec<_>, Vec<_>) = answers.flatten().flatten().unzip();
+        (lists.concat(), files.contains(&true))
     }
 
     /// The segment that the origin of this name is making of a stream, if it records it.
@@ -82,7 +91,7 @@ impl Elsewhere {
     }
 
     /// The file of a piece, from any origin that has it.
-    pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Vec<u8>, Status> {
+    pub(crate) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Vec<u8>, Status> {
         let mut refused = Status::not_found("no origin has this piece");
         for address in self.origins() {
             let read = tokio::time::timeout(PIECE_PATIENCE, self.load(address, key, piece)).await;
@@ -119,7 +128,7 @@ impl Elsewhere {
         Ok(file)
     }
 
-    async fn list(&self, address: Address, key: &StreamKey) -> Result<Vec<Piece>, Status> {
+    async fn list(&self, address: Address, key: &StreamKey) -> Result<(Vec<Piece>, bool), Status> {
         let channel = self.0.connector().channel(&address);
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let query = RecordingQuery {
@@ -130,14 +139,15 @@ impl Elsewhere {
             .list(query)
             .await?
             .into_inner();
-        let mut pieces = Vec::new();
+        let (mut pieces, mut is_file) = (Vec::new(), false);
         while let Some(list) = lists.message().await? {
+            is_file |= list.is_file;
             pieces.extend(
                 list.pieces
                     .iter()
                     .filter_map(|name| name.parse::<Piece>().ok()),
             );
         }
-        Ok(pieces)
+        Ok((pieces, is_file))
     }
 }

@@ -166,7 +166,7 @@ impl Replica {
             // Random bits distinguish lives that begin in the same second, or without a clock.
             incarnation: u64::from(setup.born) << 32 | random.draw() >> 32,
         };
-        let own = random.family();
+        let own = random.family(setup.session_prefix);
         let mut replica = Self {
             setup,
             random,

@@ -2,6 +2,7 @@
 
 mod bandwidth;
 mod calls;
+mod offer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,21 +12,20 @@ use amf::Value;
 use model::{AppInstance, Kind};
 use rtmp::{Message, MessageKind, StreamId, UserControl};
 
-use crate::command::{Command, is_command, whole};
+use crate::command::{Command, Transaction, is_command, whole};
 use crate::early::EarlyBudget;
 use crate::error::{Error, Misbehaviour};
 use crate::event::{Capabilities, Event, Notice, Reply, RequestId};
 use crate::limits::{PEER_ADDRESSES_MAX, STREAMS_MAX};
 use crate::name::{self, Address};
+use crate::offer::Offer;
 use crate::outbox::Outbox;
 use crate::ping::{Due, Ping};
 use crate::requests::Requests;
 use crate::status::{Code, Status};
 use crate::stream::{End, MediaResult, SampleAccess, Stream, StreamContext};
 use bandwidth::Measurement;
-use calls::{
-    call, respond, respond_always, respond_and_call_back, respond_error, resume, send_error,
-};
+use calls::{call, respond, respond_always, respond_error, resume, send_error};
 
 /// One accepted connection.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ pub(crate) struct Connection {
     sample_access: SampleAccess,
     /// See [`ServerSetup`](crate::ServerSetup).
     pub(crate) takes_reserved: bool,
+    /// An application may answer [offers](Offer).
+    pub(crate) has_application: bool,
     pub(crate) ping: Ping,
     /// Start of the clock of PingRequest, which counts milliseconds.
     since: Instant,
@@ -64,6 +66,7 @@ impl Connection {
             capabilities,
             sample_access,
             takes_reserved: false,
+            has_application: false,
             ping,
             since,
             streams: BTreeMap::new(),
@@ -234,12 +237,6 @@ impl Connection {
         requests: &mut Requests,
         now: Instant,
     ) -> Result<(), Error> {
-        if is_told(&command.name) {
-            out.event(Event::Command {
-                name: command.name.clone(),
-                args: command.args.clone(),
-            });
-        }
         match command.name.as_str() {
             "connect" => return Err(Error::PeerMisbehaved(Misbehaviour::SecondConnect)),
             "createStream" => self.create_stream(stream, command, out),
@@ -254,33 +251,26 @@ impl Connection {
             "setPeerInfo" => out.event(Event::PeerInfo {
                 addresses: peer_addresses(command),
             }),
-            "FCPublish" => {
-                respond_and_call_back(stream, command, out, "onFCPublish", Code::PublishStart);
-            }
-            "FCUnpublish" => {
-                respond_and_call_back(
+            name if offer::is_offered(name) => {
+                let offer = Offer {
                     stream,
-                    command,
-                    out,
-                    "onFCUnpublish",
-                    Code::UnpublishSuccess,
-                );
-                self.unpublish(command, out, requests);
+                    transaction: command.transaction.map(Transaction::number),
+                    name: command.name.clone(),
+                    args: command.args.clone(),
+                };
+                match self.has_application {
+                    true => out.event(Event::Command(Box::new(offer))),
+                    false => self.settle_offer(&offer, None, out, requests),
+                }
+                if name == "FCUnpublish" {
+                    self.unpublish(command, out, requests);
+                }
             }
-            "FCSubscribe" => {
-                respond_and_call_back(stream, command, out, "onFCSubscribe", Code::PlayStart);
-            }
-            "FCUnsubscribe" => {
-                respond_and_call_back(stream, command, out, "onFCUnsubscribe", Code::PlayStop);
-            }
-            // Encoders release a name that an earlier connection of theirs may still hold. The
-            // log decides who holds it, so this only sends the expected response.
-            "releaseStream" | "_checkbw" => respond(stream, command, out, Value::Null),
+            "_checkbw" => respond(stream, command, out, Value::Null),
             "checkBandwidth" => {
                 respond(stream, command, out, Value::Null);
                 out.event(Event::BandwidthCheck);
             }
-            "getStreamLength" => self.ask_length(stream, command, out, requests),
             "selvage.resume" if stream == StreamId::CONNECTION => {
                 resume(stream, command, out, requests);
             }
@@ -446,14 +436,6 @@ fn is_stream_command(name: &str) -> bool {
             | "receiveAudio"
             | "receiveVideo"
             | "closeStream"
-    )
-}
-
-/// Commands that applications are told of.
-fn is_told(name: &str) -> bool {
-    matches!(
-        name,
-        "releaseStream" | "FCPublish" | "FCUnpublish" | "FCSubscribe" | "FCUnsubscribe"
     )
 }
 

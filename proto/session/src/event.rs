@@ -12,6 +12,7 @@ use rtmp::{Message, StreamId};
 
 pub use crate::encoding::ObjectEncoding;
 use crate::object::ObjectRequest;
+use crate::offer::Offer;
 
 /// Identifies a request to the shell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,14 +56,8 @@ pub enum Event {
         /// The arguments after the command object.
         args: Vec<Value>,
     },
-    /// A command that encoders and players send to any server, such as `FCPublish`. The session has answered it.
-    /// Applications may want to know.
-    Command {
-        /// The command.
-        name: String,
-        /// The arguments after the command object.
-        args: Vec<Value>,
-    },
+    /// A command such as `FCPublish`, after [`ServerSession::offer_commands`](crate::ServerSession::offer_commands).
+    Command(Box<Offer>),
     /// The response to a call of ours, [`ServerSession::ask`](crate::ServerSession::ask).
     Answer {
         /// The call.

@@ -126,6 +126,7 @@ pub mod fuzzing;
 pub mod limits;
 pub mod name;
 pub mod object;
+mod offer;
 mod outbox;
 mod ping;
 mod refusal;
@@ -140,4 +141,5 @@ pub use event::{
     Capabilities, CloseReason, Connect, Event, Notice, ObjectEncoding, Output, PlayStart,
     PlayWindow, Playback, PublishMode, Recording, Refusal, Reply, RequestId,
 };
+pub use offer::Offer;
 pub use server::{SampleAccess, ServerSession, ServerSetup};

@@ -66,6 +66,8 @@ struct Instance {
 struct Client {
     entering: Entering,
     is_accepted: bool,
+    /// Its place among the clients of the instance.
+    order: u64,
     /// Calls without a response.
     open: BTreeSet<u64>,
     published: BTreeMap<String, Published>,
@@ -190,6 +192,7 @@ impl Table {
             about: client.entering.about.clone(),
             args: client.entering.args.clone(),
             continued: client.is_accepted,
+            order: client.order,
         });
         let published = client.published.values().cloned().map(Event::Published);
         for event in std::iter::once(entered).chain(published) {
@@ -228,6 +231,7 @@ impl Table {
                 let client = Client {
                     entering: *entering,
                     is_accepted: false,
+                    order: 0,
                     open: BTreeSet::new(),
                     published: BTreeMap::new(),
                 };
@@ -347,7 +351,16 @@ impl Table {
                     continue;
                 }
                 Action::Accepted(folders) => {
-                    instance.moves = 0;
+                    (instance.moves, client.order) = (0, folders.order);
+                    if folders.calls_bandwidth_done {
+                        let (wish, held) = (Wish::OmitBandwidthDone, Held::default());
+                        let event = ClientEvent {
+                            client: number,
+                            wish,
+                            held,
+                        };
+                        self.outputs.push_back(Output::ToClient(event));
+                    }
                     let folders = Folders {
                         read: folders.read.clone(),
                         write: folders.write.clone(),

@@ -84,6 +84,7 @@ impl Visitors {
             }
             Wish::Call { .. }
             | Wish::Grant(_)
+            | Wish::OmitBandwidthDone
             | Wish::Limit(_)
             | Wish::Answer { .. }
             | Wish::Insert { .. }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fabric::v1::{Answer, Call, to_app};
 use model::{AppInstance, RecordMode, StreamKey};
 use rtmp::{Message, MessageKind};
-use session::{Connect, Refusal, Reply, RequestId};
+use session::{Connect, Offer, Refusal, Reply, RequestId};
 use tracing::info;
 
 use super::Client;
@@ -27,6 +27,12 @@ const CALLS: u32 = 0x3fff_ffff;
 
 /// The number of a call of `checkBandwidth`, which requests of the client do not reach.
 const BANDWIDTH: u64 = 1 << 52;
+
+/// Commands such as `FCPublish` have the numbers after it.
+const OFFERS: u64 = BANDWIDTH + 1;
+
+/// Such commands that wait for the script. The session answers further ones itself.
+const OFFERS_MAX: usize = 16;
 
 /// What the client has to do with a script.
 #[derive(Default)]
@@ -49,6 +55,9 @@ pub(super) struct Member {
     last: u32,
     /// Calls of the script, by the numbers that the client knows.
     calls: BTreeMap<u32, u64>,
+    /// Commands that the script has not answered, by the numbers that it knows.
+    offers: BTreeMap<u64, Offer>,
+    offered: u64,
 }
 
 impl Application {
@@ -158,6 +167,7 @@ impl State {
             about: write(&[about]),
             args: write(&connect.args),
         };
+        self.session.offer_commands();
         let enter = Request::Enter(Box::new(entering));
         own.context.apps.send(own.number, enter);
         self.application = Application::Asked {
@@ -222,18 +232,23 @@ impl State {
         self.tell_application(own, to_app::Event::Call(call));
     }
 
-    /// Tells the script of a command that the session has answered.
-    pub(super) fn report_command(&self, own: &Client, method: String, args: &[Value]) {
-        if self.application.is_some() {
-            let call = Call {
-                request: 0,
-                method,
-                args: write(args),
-                answered: true,
-                ..Call::default()
-            };
-            self.tell_application(own, to_app::Event::Call(call));
-        }
+    /// Lets the script answer a command such as `FCPublish`. If it has no such method, the session does.
+    pub(super) fn offer_command(&mut self, own: &Client, offer: Offer, now: Instant) {
+        let member = match &mut self.application {
+            Application::Member(member) if member.offers.len() < OFFERS_MAX => member,
+            Application::Member(_) | Application::Asked { .. } | Application::None => {
+                return self.session.settle_offer(&offer, None, now);
+            }
+        };
+        let call = Call {
+            request: OFFERS + member.offered,
+            method: offer.name().to_owned(),
+            args: write(offer.args()),
+            ..Call::default()
+        };
+        member.offered += 1;
+        member.offers.insert(call.request, offer);
+        self.tell_application(own, to_app::Event::Call(call));
     }
 
     /// The client has answered a call of the script.
@@ -289,6 +304,8 @@ impl State {
                 let member = Application::Member(Member {
                     last: 0,
                     calls: BTreeMap::new(),
+                    offers: BTreeMap::new(),
+                    offered: 0,
                 });
                 let before = std::mem::replace(&mut self.application, member);
                 if let Application::Asked {
@@ -350,6 +367,19 @@ impl State {
                     self.session.measure_bandwidth(now);
                 }
             }
+            Wish::Answer {
+                request: request @ OFFERS..,
+                is_result,
+                value,
+            } => {
+                if let Application::Member(member) = &mut self.application
+                    && let Some(offer) = member.offers.remove(&request)
+                {
+                    let result = is_result.then(|| read_one(&value));
+                    self.session.settle_offer(&offer, result, now);
+                }
+            }
+            Wish::OmitBandwidthDone => self.session.omit_bandwidth_done(),
             Wish::Answer {
                 request,
                 is_result,

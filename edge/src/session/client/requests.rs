@@ -35,7 +35,7 @@ impl State {
                 name,
                 args,
             } => self.call(own, request, &name, &args, now),
-            Event::Command { name, args } => self.report_command(own, name, &args),
+            Event::Command(offer) => self.offer_command(own, *offer, now),
             Event::Answer {
                 call,
                 is_result,

@@ -9,6 +9,7 @@
 mod bytes;
 mod corpus;
 mod groupspecs;
+mod language;
 mod limits;
 mod manual;
 mod netgroups;

@@ -108,3 +108,20 @@ fn the_table_has_every_member() {
         );
     }
 }
+
+#[test]
+fn the_check_finds_what_the_table_lists_as_lacking() {
+    let table = MANUAL.split("## Supported members").nth(1).unwrap();
+    let lacking = table
+        .lines()
+        .filter_map(|line| match line.starts_with('|') {
+            true => line.split('|').nth(3),
+            false => Some(line).filter(|line| line.starts_with("Never called")),
+        });
+    let mut lacking: BTreeSet<&str> = lacking
+        .flat_map(|it| it.split('`').skip(1).step_by(2))
+        .collect();
+    // Scripts use this name for all kinds of things.
+    lacking.remove("info");
+    assert_eq!(lacking, selvage_script::LACKING_MEMBERS.into());
+}

@@ -62,8 +62,8 @@ fn a_script_posts_and_hears_what_others_post() {
         "var nc = new NetConnection();
          var group = new NetGroup(nc, 'G:1');
          group.onStatus = function (info) { trace(info.code, info.message, group.post('hi')); };
-         group.info = 5;
-         trace(group.sendToAllNeighbors(1), group.neighborCount, group.info);
+         group.receiveMode = 5;
+         trace(group.sendToAllNeighbors(1), group.neighborCount, group.receiveMode);
          application.onDisconnect = null;
          application.onAppStop = function () { group.close(); trace(group.post('late'), group.neighborCount); };",
     );

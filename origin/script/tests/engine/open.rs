@@ -7,7 +7,7 @@ use selvage_script::{Destination, Host, Slots};
 pub(crate) struct Open;
 
 impl Host for Open {
-    fn open_object(&mut self, _: u32, _: &str, _: bool, _: u32) -> Slots {
+    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Slots {
         Slots::new()
     }
     fn lock_object(&mut self, _: u32) -> Option<(u32, Slots)> {

@@ -56,7 +56,7 @@ fn an_idle_instance_is_small() {
     isolate.handle(Event::Start, 0);
     isolate.handle(Event::connect(1, ["amy".into()]), 0);
     // The engine itself has 166 kB.
-    assert!(isolate.memory() < 260_000, "{}", isolate.memory());
+    assert!(isolate.memory() < 310_000, "{}", isolate.memory());
 }
 
 #[test]

@@ -20,52 +20,87 @@ type Changes = Vec<(String, Option<Value>)>;
 impl Running {
     pub(super) fn carry_out(&mut self, isolate: &mut Isolate, host: &AppHost) {
         // Changes of an object that follow each other are one.
-        let mut written: Option<(u32, Changes)> = None;
+        let mut written: Option<(u32, Changes, usize)> = None;
         while let Some((action, bytes)) = isolate.poll_action_with_size() {
             if self.seen.is_given_up() || !self.may_act(host) {
                 return;
             }
             if let Action::Write { object, changes } = action {
                 match &mut written {
-                    Some((before, all)) if *before == object => all.extend(changes),
-                    _ => {
-                        if let Some((object, changes)) = written.replace((object, changes)) {
-                            host.write(object, changes);
-                        }
+                    Some((before, all, sum)) if *before == object => {
+                        all.extend(changes);
+                        *sum += bytes;
                     }
+                    _ => self.write(written.replace((object, changes, bytes)), host),
                 }
                 continue;
             }
-            if let Some((object, changes)) = written.take() {
-                host.write(object, changes);
-            }
+            self.write(written.take(), host);
             self.act(action, bytes, host);
         }
-        if let Some((object, changes)) = written {
-            host.write(object, changes);
+        self.write(written, host);
+    }
+
+    fn write(&mut self, written: Option<(u32, Changes, usize)>, host: &AppHost) {
+        if let Some((object, changes, bytes)) = written {
+            self.act(Action::Write { object, changes }, bytes, host);
         }
     }
 
-    fn tell(&self, client: u64, action: ToClients) {
-        if let Some(client) = self.clients.get(&client) {
-            self.send(&client.link, vec![client.number], action);
+    /// Tells all connections of a client, or only the first one.
+    fn tell(&mut self, client: u64, action: &ToClients) {
+        let connections = self.roster.get(client).map(|it| it.connections.clone());
+        let count = if matches!(action, ToClients::Call(_)) {
+            1
+        } else {
+            usize::MAX
+        };
+        for connection in connections.iter().flatten().take(count) {
+            self.send(&connection.link, vec![connection.number], action.clone());
         }
     }
 
-    fn send(&self, link: &EdgeLink, clients: Vec<u64>, action: ToClients) {
+    fn reject(&mut self, client: u64, rejected: Rejected) {
+        self.roster.end_session(client);
+        self.tell(client, &ToClients::Rejected(rejected));
+    }
+
+    /// Notes what a client may use, for its later connections, too.
+    fn grant(&mut self, client: u64, read: String, write: String) -> Accepted {
+        let client = self.roster.get(client);
+        let accepted = Accepted {
+            read,
+            write,
+            order: client.as_ref().map_or(0, |client| client.order),
+            calls_bandwidth_done: self.calls_bandwidth_done,
+        };
+        if let Some(client) = client {
+            client.accepted = Some(accepted.clone());
+        }
+        accepted
+    }
+
+    pub(super) fn send(&self, link: &EdgeLink, clients: Vec<u64>, action: ToClients) {
         if link.send_paced(clients, action, &self.outside.runtime()) {
             // Waiting for an edge is no hang of the script.
             self.busy(true);
         }
     }
 
-    fn answer(&self, client: u64, request: u64, result: bool, value: Bytes) {
+    fn answer(&mut self, client: u64, request: u64, result: bool, value: Bytes) {
+        let Some((connection, request)) = self.roster.end_call(client, request) else {
+            return;
+        };
         let answer = Answer {
             request,
             result,
             value,
         };
-        self.tell(client, ToClients::Answer(answer));
+        self.send(
+            &connection.link,
+            vec![connection.number],
+            ToClients::Answer(answer),
+        );
     }
 
     /// Whether the script may write a line to the log.
@@ -105,7 +140,11 @@ impl Running {
                 name: name.clone(),
                 data: write(&values),
             };
-            return self.tell(*publisher, ToClients::Inserted(inserted));
+            return self.send(
+                &publisher.link,
+                vec![publisher.number],
+                ToClients::Inserted(inserted),
+            );
         }
         let Some(action) = self.outside.act(action, bytes) else {
             return;
@@ -144,13 +183,17 @@ impl Running {
                 write,
             } => {
                 self.has_accepted = true;
-                self.tell(client, ToClients::Accepted(Accepted { read, write }));
+                let accepted = self.grant(client, read, write);
+                self.tell(client, &ToClients::Accepted(accepted));
             }
             Action::Access {
                 client,
                 read,
                 write,
-            } => self.tell(client, ToClients::Access(Accepted { read, write })),
+            } => {
+                let accepted = self.grant(client, read, write);
+                self.tell(client, &ToClients::Access(accepted));
+            }
             Action::Reject {
                 client,
                 description,
@@ -166,7 +209,7 @@ impl Running {
                     application,
                     redirect: String::new(),
                 };
-                self.tell(client, ToClients::Rejected(rejected));
+                self.reject(client, rejected);
             }
             Action::Redirect {
                 client,
@@ -178,12 +221,23 @@ impl Running {
                     application: Bytes::new(),
                     redirect: address,
                 };
-                self.tell(client, ToClients::Rejected(rejected));
+                self.reject(client, rejected);
             }
-            Action::Limit { client, bytes } => self.tell(client, ToClients::Limit(bytes)),
+            Action::Limit { client, bytes } => {
+                if let Some(client) = self.roster.get(client) {
+                    client.limit = Some(bytes);
+                }
+                self.tell(client, &ToClients::Limit(bytes));
+            }
             Action::Disconnect { client } => {
-                if let Some(client) = self.clients.get(&client) {
-                    client.close("The application has closed the connection.");
+                self.roster.end_session(client);
+                for connection in self
+                    .roster
+                    .get(client)
+                    .iter()
+                    .flat_map(|it| &it.connections)
+                {
+                    connection.close("The application has closed the connection.");
                 }
             }
             Action::Call {
@@ -194,11 +248,15 @@ impl Running {
             } => {
                 let call = call_of(call, method, &args);
                 self.traffic.sent(client, call.args.len());
-                self.tell(client, ToClients::Call(call));
+                self.tell(client, &ToClients::Call(call));
             }
             Action::Broadcast { method, args } => {
                 let mut by_link: BTreeMap<u64, (&EdgeLink, Vec<u64>)> = BTreeMap::new();
-                for client in self.clients.values() {
+                for client in self
+                    .roster
+                    .clients()
+                    .filter_map(|it| it.connections.first())
+                {
                     let entry = by_link.entry(client.link.number);
                     let (_, numbers) = entry.or_insert_with(|| (&client.link, Vec::new()));
                     numbers.push(client.number);
@@ -233,7 +291,10 @@ impl Running {
             Action::Unlock { object } => host.unlock(object),
             Action::CloseObject { object } => host.close(object),
             Action::Record { name, mode, .. } => {
-                let recordings = self.recordings();
+                let recordings = self.recordings.clone();
+                if mode.is_empty() {
+                    recordings.note_end(&name);
+                }
                 let held = self.inbox.rooms.pending.hold(bytes);
                 let order = async move {
                     recordings.order(&name, !mode.is_empty()).await;
@@ -242,6 +303,8 @@ impl Running {
                 self.outside.runtime().spawn(node::task::boxed(order));
             }
             Action::Play { .. }
+            | Action::Proxy { .. }
+            | Action::Receive { .. }
             | Action::Stop { .. }
             | Action::SendData { .. }
             | Action::Join { .. }

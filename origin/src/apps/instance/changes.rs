@@ -29,7 +29,9 @@ pub(super) fn changes(update: &ObjectUpdate, is_answer: bool) -> Vec<ObjectChang
                     changes.push(ObjectChange::Send(method.to_owned(), values.collect()));
                 }
             }
-            ObjectEvent::Status(status) => changes.push(ObjectChange::Status(code(*status))),
+            ObjectEvent::Status(status) => {
+                changes.push(ObjectChange::Status(code(*status).to_owned()));
+            }
             ObjectEvent::UseSuccess | ObjectEvent::Sent { .. } => {}
         }
     }

@@ -27,6 +27,12 @@ impl Seen {
         self.is_given_up.load(Ordering::Relaxed)
     }
 
+    /// A long request of the script goes on: it does not hang.
+    pub(super) fn note_progress(&self, since: Instant) {
+        let now = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.busy.store(now.saturating_add(1), Ordering::Relaxed);
+    }
+
     pub(super) fn clients(&self) -> MutexGuard<'_, HashMap<(u64, u64), ClientRef>> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -8,6 +8,7 @@ use script::Event;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::proxies::{self, Proxies};
 use super::relay::{PATIENCE, Place};
 use super::reporter::{Reporter, status};
 use crate::apps::pipes::Pipes;
@@ -24,6 +25,7 @@ pub(super) enum Order {
         request: u32,
         answer: Result<Value, String>,
     },
+    Object(u32, proxies::Request),
 }
 
 /// Calls of the other server that the script has not answered. More are refused.
@@ -50,14 +52,18 @@ pub(super) async fn run(
     let mut calls: BTreeMap<CallId, u32> = BTreeMap::new();
     let mut requests: BTreeMap<u32, RequestId> = BTreeMap::new();
     let mut last = 0_u32;
+    let mut proxies = Proxies::default();
     loop {
+        for event in proxies.drain(open.session()) {
+            reporter.say_in_turn(event).await;
+        }
         let event = tokio::select! {
             event = open.next_event() => event,
             order = orders.recv() => {
                 let Some((order, _held)) = order else {
                     return;
                 };
-                follow(&mut open, order, &mut calls, &mut requests, &reporter);
+                follow(&mut open, order, (&mut calls, &mut requests), &mut proxies, &reporter);
                 // If the connection fails, the next event says why.
                 if open.unsent() > UNSENT_MAX && timeout(PATIENCE, open.flush()).await.is_err() {
                     let why = "The server does not read what is sent to it.";
@@ -119,6 +125,7 @@ pub(super) async fn run(
                     .say_in_turn(Event::Connection { connection, info })
                     .await;
             }
+            Ok((FromServer::Object(message), _)) => proxies.handle_message(&message),
             Ok(_) => {}
             Err(error) => {
                 let closed = "NetConnection.Connect.Closed";
@@ -131,8 +138,8 @@ pub(super) async fn run(
 fn follow(
     open: &mut Connection,
     order: Order,
-    calls: &mut BTreeMap<CallId, u32>,
-    requests: &mut BTreeMap<u32, RequestId>,
+    (calls, requests): (&mut BTreeMap<CallId, u32>, &mut BTreeMap<u32, RequestId>),
+    proxies: &mut Proxies,
     reporter: &Reporter,
 ) {
     match order {
@@ -153,6 +160,17 @@ fn follow(
                 value: status("NetConnection.Call.Failed", "error", &error.to_string()),
             }),
         },
+        Order::Object(object, request) => {
+            let is_closed = matches!(request, proxies::Request::Close);
+            proxies.handle_request(object, request);
+            proxies
+                .drain(open.session())
+                .into_iter()
+                .for_each(|it| reporter.say(it));
+            if is_closed {
+                proxies.forget(object);
+            }
+        }
         Order::Answer { request, answer } => {
             if let Some(request) = requests.remove(&request) {
                 let _ = open.session().answer(request, answer);

@@ -6,7 +6,7 @@ use amf::Value;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use client::{
     Error, Item, Message, MessageKind, NetGroup, NetStream, NetStreamEvents, PlayRequest, Player,
-    PublishMode, Publisher, StreamEvent, StreamId, StreamSettings,
+    PublishMode, Publisher, StreamEvent, StreamId,
 };
 
 use super::groups::Member;
@@ -52,7 +52,7 @@ impl End {
                 Ok(Source::Server(Box::new(player)))
             }
             Self::Group(member) => {
-                let opened = InGroup::open(member).await?;
+                let opened = InGroup::open(member, name).await?;
                 opened.stream.play(name, request).await?;
                 Ok(Source::Group(opened))
             }
@@ -78,7 +78,7 @@ impl End {
                 Ok(Sink::Server(Box::new(publisher)))
             }
             Self::Group(member) => {
-                let opened = InGroup::open(member).await?;
+                let opened = InGroup::open(member, name).await?;
                 opened.stream.publish(name, mode).await?;
                 Ok(Sink::Group(opened))
             }
@@ -87,9 +87,9 @@ impl End {
 }
 
 impl InGroup {
-    async fn open(member: &Member) -> Result<Self, Error> {
+    async fn open(member: &Member, name: &str) -> Result<Self, Error> {
         let group = member.joined().await?;
-        let (stream, events) = NetStream::open_in_group(&group, StreamSettings::default()).await?;
+        let (stream, events) = NetStream::open_in_group(&group, member.settings(name)).await?;
         Ok(Self {
             stream,
             events,

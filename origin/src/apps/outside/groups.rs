@@ -13,7 +13,7 @@ use amf::Value;
 use bytes::Bytes;
 use client::{
     Error, Fallback, GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, NetGroupEvents,
-    NotSent, Options, PeerId, PeerKeys, Scheme, Side, Strategy, Target,
+    NotSent, Options, PeerId, PeerKeys, Scheme, Side, Strategy, StreamSettings, Target,
 };
 use script::Event;
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::address::Allowed;
+use super::multicast;
 use super::objects::{Change, Objects};
 use super::relay::{ATTEMPTS, PATIENCE, PAUSE, Place};
 use super::reporter::{Reporter, status};
@@ -41,16 +42,28 @@ struct Entry {
     /// `None` until the script has left the handler in which it joined.
     member: Option<Member>,
     objects: Objects,
+    settings: Settings,
 }
+
+/// The settings of streams by their names, where the script has changed them.
+type Settings = Arc<Mutex<HashMap<String, StreamSettings>>>;
+
+/// Names with settings, of one membership.
+const SETTINGS_MAX: usize = 1024;
 
 /// The group while the script is in it.
 type Joined = Option<Arc<NetGroup>>;
 
 /// A membership.
 #[derive(Clone)]
-pub(super) struct Member(watch::Receiver<Joined>);
+pub(super) struct Member(watch::Receiver<Joined>, Settings);
 
 impl Member {
+    pub(super) fn settings(&self, name: &str) -> StreamSettings {
+        let all = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(name).copied().unwrap_or_default()
+    }
+
     /// Waits until the script is in the group.
     pub(super) async fn joined(&self) -> Result<Arc<NetGroup>, Error> {
         let mut joined = self.0.clone();
@@ -71,7 +84,7 @@ impl Members {
         let (sender, joined) = watch::channel(None);
         let mut entries = self.lock();
         let entry = entries.entry(group).or_default();
-        entry.member = Some(Member(joined));
+        entry.member = Some(Member(joined, entry.settings.clone()));
         (sender, entry.objects.clone())
     }
 
@@ -85,7 +98,20 @@ impl Members {
 
     /// Has a member do something. `Undefined` if it is not in the group now.
     pub(in crate::apps) async fn ask(&self, group: u32, method: &str, args: Vec<Value>) -> Value {
-        let Entry { member, objects } = self.lock().entry(group).or_default().clone();
+        let Entry {
+            member,
+            objects,
+            settings,
+        } = self.lock().entry(group).or_default().clone();
+        if let ("multicastSettings", [name, values @ ..]) = (method, &args[..]) {
+            let mut all = settings.lock().unwrap_or_else(PoisonError::into_inner);
+            let name = name
+                .as_str()
+                .filter(|it| it.len() <= script::limits::NAME_MAX);
+            let name = name.filter(|it| all.len() < SETTINGS_MAX || all.contains_key(*it));
+            all.extend(name.map(|name| (name.to_owned(), multicast::settings(values))));
+            return Value::Undefined;
+        }
         if !tell(&objects, method, &args) {
             return false.into();
         }
@@ -408,6 +434,14 @@ async fn ask(group: &NetGroup, method: &str, args: Vec<Value>) -> Value {
             let strategy = strategy(Some(&first));
             done(group.set_replication_strategy(strategy).await)
         }
+        "info" => group
+            .traffic()
+            .await
+            .map_or(Value::Undefined, |it| multicast::group_info(&it)),
+        "multicastInfo" => match group.stream_info(first.as_str().unwrap_or_default()).await {
+            Ok(Some(info)) => multicast::stream_info(&info),
+            Ok(None) | Err(_) => Value::Undefined,
+        },
         "neighborCount" | "estimatedMemberCount" => {
             let Ok(info) = group.info().await else {
                 return Value::Undefined;

@@ -22,6 +22,7 @@ use tracing::debug;
 use super::address::Allowed;
 use super::ends::{End, Sink, Source};
 use super::reporter::{Reporter, status};
+use super::tracks::Tracks;
 use crate::apps::pipes::Pipes;
 use crate::apps::room::Held;
 
@@ -41,6 +42,8 @@ pub(super) struct Target {
     pub(super) to: End,
     pub(super) name: String,
     pub(super) mode: String,
+    /// Whether it begins with audio, and with video.
+    pub(super) tracks: (bool, bool),
 }
 
 /// A source.
@@ -61,6 +64,8 @@ pub(super) enum Order {
     Play(Piece),
     /// Sends data to the players.
     Data { method: String, args: Vec<Value> },
+    /// Chooses the tracks.
+    Receive { audio: bool, video: bool },
     /// Ends the stream.
     Stop,
 }
@@ -167,7 +172,10 @@ pub(super) async fn run(
     mut orders: mpsc::UnboundedReceiver<(Order, Held)>,
     reporter: Reporter,
 ) {
+    let mut tracks = Tracks::default();
+    tracks.set(target.tracks.0, target.tracks.1);
     let mut relay = Relay {
+        tracks,
         stream,
         target,
         pipes,
@@ -198,6 +206,7 @@ struct Relay {
     /// How far it has got, for the script.
     time: Arc<AtomicU32>,
     clock: Clock,
+    tracks: Tracks,
     /// In a row.
     failures: u32,
     token: String,
@@ -276,6 +285,10 @@ impl Relay {
                 }
                 true
             }
+            Some(Order::Receive { audio, video }) => {
+                self.tracks.set(audio, video);
+                true
+            }
             Some(Order::Stop) | None => {
                 self.say("NetStream.Unpublish.Success", "status", &self.target.name);
                 false
@@ -286,7 +299,7 @@ impl Relay {
     /// Publishes the stream, if it is not yet.
     async fn publish(&mut self) -> bool {
         while self.publisher.is_none() {
-            let Target { to, name, mode } = &self.target;
+            let Target { to, name, mode, .. } = &self.target;
             let mode = match mode.as_str() {
                 "record" => PublishMode::Record,
                 "append" => PublishMode::Append,
@@ -373,14 +386,16 @@ impl Relay {
                     let stream = self.stream;
                     self.reporter.say_or_drop(Event::Metadata { stream, value });
                 }
-                let payload = arrival.message.payload;
+                let payloads = self.tracks.pass(kind, arrival.message.payload);
                 let Some(publisher) = &mut self.publisher else {
                     return self.publish().await;
                 };
-                if let Err(error) = publisher.send(kind, time, payload).await {
-                    debug!(%error, "a published stream of an application is interrupted");
-                    self.publisher = None;
-                    return self.retry(&error).await && self.publish().await;
+                for payload in payloads.into_iter().flatten() {
+                    if let Err(error) = publisher.send(kind, time, payload).await {
+                        debug!(%error, "a published stream of an application is interrupted");
+                        self.publisher = None;
+                        return self.retry(&error).await && self.publish().await;
+                    }
                 }
                 true
             }

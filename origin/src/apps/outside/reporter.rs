@@ -1,7 +1,7 @@
 //! Tells a script what happens outside.
 
 use amf::Value;
-use script::Event;
+use script::{Event, ObjectChange};
 
 use crate::apps::inbox::{Inbox, ToInstance};
 use crate::apps::room::{Account, Held, Room, weight};
@@ -77,6 +77,7 @@ fn size(event: &Event) -> usize {
         Event::CalledByServer { method, args, .. } => {
             method.len() + args.iter().map(weight).sum::<usize>()
         }
+        Event::Object { changes, .. } => changes.iter().map(size_of_change).sum(),
         Event::Http { body, .. } => body.as_ref().map_or(0, String::len),
         Event::SocketData { text, .. } => text.len(),
         Event::SocketOpened { .. } | Event::SocketClosed { .. } => 0,
@@ -89,7 +90,18 @@ fn size(event: &Event) -> usize {
         | Event::Call { .. }
         | Event::Command { .. }
         | Event::Publish { .. }
-        | Event::Unpublish { .. }
-        | Event::Object { .. } => 0,
+        | Event::Unpublish { .. } => 0,
+    }
+}
+
+fn size_of_change(change: &ObjectChange) -> usize {
+    let slot = |name: &str, value| name.len() + weight(value);
+    match change {
+        ObjectChange::Set(name, value) => slot(name, value),
+        ObjectChange::All(slots) => slots.iter().map(|(name, value)| slot(name, value)).sum(),
+        ObjectChange::Send(method, args) => method.len() + args.iter().map(weight).sum::<usize>(),
+        ObjectChange::Remove(name) | ObjectChange::Written(name) => name.len(),
+        ObjectChange::Status(code) => code.len(),
+        ObjectChange::Clear => 0,
     }
 }

@@ -94,6 +94,11 @@ impl Snapshot {
         self.objects.slots(key)
     }
 
+    /// The slots of a shared object that a session with this [prefix](crate::replica::Setup::session_prefix) wrote last.
+    pub fn written_by(&self, key: &ObjectKey, prefix: u32) -> impl Iterator<Item = &SlotName> {
+        self.objects.written_by(key, prefix)
+    }
+
     /// All of it in one piece.
     #[must_use]
     pub fn encode(&self) -> Bytes {

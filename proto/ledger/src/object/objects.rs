@@ -471,6 +471,16 @@ impl Saved {
             .map(|(name, slot)| (name, &slot.value))
     }
 
+    pub(crate) fn written_by(
+        &self,
+        key: &ObjectKey,
+        prefix: u32,
+    ) -> impl Iterator<Item = &SlotName> {
+        let slots = self.table.get(key).into_iter().flat_map(|it| &it.slots);
+        let own = slots.filter(move |(_, slot)| slot.stamp.by.0 >> 96 == u128::from(prefix));
+        own.map(|(name, _)| name)
+    }
+
     pub(crate) fn summaries(&self) -> impl Iterator<Item = Summary<'_>> {
         self.table.iter().map(|(key, object)| Summary {
             key,

@@ -26,6 +26,8 @@ pub struct Setup {
     pub open_wait: Duration,
     /// How long an object stays open after its last subscriber here left.
     pub linger: Duration,
+    /// The first 32 bits of its sessions, if their writes must be recognizable.
+    pub session_prefix: Option<u32>,
 }
 
 impl Setup {
@@ -39,6 +41,7 @@ impl Setup {
             write_wait: Duration::from_secs(5),
             open_wait: Duration::from_secs(10),
             linger: Duration::from_secs(5),
+            session_prefix: None,
         }
     }
 }

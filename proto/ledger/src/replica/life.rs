@@ -36,8 +36,10 @@ impl Random {
     }
 
     /// The first session of a life of an edge, its own. The IDs of the others are counted from it.
-    pub(super) fn family(&mut self) -> SessionId {
-        SessionId(u128::from(self.draw()) << 64)
+    pub(super) fn family(&mut self, prefix: Option<u32>) -> SessionId {
+        let random = u128::from(self.draw());
+        // A life counts its sessions in the bits below.
+        SessionId(prefix.map_or(random << 64, |it| u128::from(it) << 96 | random >> 8 << 40))
     }
 }
 
@@ -221,7 +223,7 @@ impl Replica {
         self.registered = false;
         self.timers.cancel(&Timer::Register);
         self.drop_session(self.own);
-        self.own = self.random.family();
+        self.own = self.random.family(self.setup.session_prefix);
         self.begun = 0;
         let own = self.own;
         self.sessions.insert(own, Session::new(false, None, 1));

@@ -28,6 +28,8 @@ pub(super) struct Connecting {
     /// Commands, user control and object requests that arrived before the reply to `connect`.
     pub(super) waiting: VecDeque<Message>,
     pub(super) waiting_bytes: usize,
+    pub(super) has_application: bool,
+    pub(super) calls_bandwidth_done: bool,
 }
 
 impl Connecting {
@@ -85,11 +87,40 @@ impl ServerSession {
             capabilities: connect.capabilities.clone(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            has_application: false,
+            calls_bandwidth_done: true,
         }));
         self.out.event(Event::Connect {
             request,
             connect: Box::new(connect),
         });
+    }
+
+    /// Lets an application answer commands such as `FCPublish`: they become [`Event::Command`]. Call it before `connect`
+    /// is accepted.
+    pub fn offer_commands(&mut self) {
+        if let Phase::Connecting(connecting) = &mut self.phase {
+            connecting.has_application = true;
+        }
+    }
+
+    /// Leaves `onBWDone` to the application. Call it before `connect` is accepted.
+    pub fn omit_bandwidth_done(&mut self) {
+        if let Phase::Connecting(connecting) = &mut self.phase {
+            connecting.calls_bandwidth_done = false;
+        }
+    }
+
+    /// Answers a command with the application's result. Without one, the session answers as it does without applications.
+    pub fn settle_offer(
+        &mut self,
+        offer: &crate::offer::Offer,
+        result: Option<Value>,
+        _now: Instant,
+    ) {
+        if let Phase::Connected(connection) = &self.phase {
+            connection.settle_offer(offer, result, &mut self.out, &mut self.requests);
+        }
     }
 
     /// Sends the response in the order of Flash Media Server. The carrier sends what precedes
@@ -117,7 +148,9 @@ impl ServerSession {
             properties,
             info,
         );
-        self.out.command(StreamId::CONNECTION, "onBWDone", []);
+        if connecting.calls_bandwidth_done {
+            self.out.command(StreamId::CONNECTION, "onBWDone", []);
+        }
         let ping = Ping::new(self.setup.ping_interval, self.setup.ping_timeout, now);
         let mut connection = Connection::new(
             connecting.at,
@@ -128,6 +161,7 @@ impl ServerSession {
             now,
         );
         connection.takes_reserved = self.setup.takes_reserved;
+        connection.has_application = connecting.has_application;
         self.phase = Phase::Connected(Box::new(connection));
         for message in connecting.waiting {
             self.handle_message(message, now)?;

@@ -65,6 +65,7 @@ fn seen(table: &mut Table) -> Vec<String> {
                 request, is_result, ..
             } => format!("{client} answer {request} {is_result}"),
             other @ (Wish::Close(_)
+            | Wish::OmitBandwidthDone
             | Wish::Limit(_)
             | Wish::Call { .. }
             | Wish::Insert { .. }

@@ -167,8 +167,6 @@ fn a_pair_publishes_and_closes() {
     pair.at_server.clear();
     pair.client.close();
     pair.drive();
-    let is_told = |event: &ServerEvent| matches!(event, ServerEvent::Command { .. });
-    pair.at_server.retain(|event| !is_told(event));
     assert_eq!(pair.at_server, [ServerEvent::Finished { stream }]);
     assert_eq!(
         pair.at_client.pop(),

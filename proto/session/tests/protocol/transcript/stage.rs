@@ -476,10 +476,7 @@ fn show_event(event: &Event) -> String {
             let args: String = args.iter().map(|v| format!(" {}", show(v))).collect();
             format!("Call {request} {name}{args}")
         }
-        Event::Command { name, args } => {
-            let args: String = args.iter().map(|v| format!(" {}", show(v))).collect();
-            format!("Command {name}{args}")
-        }
+        Event::Command(offer) => format!("Command {}", offer.name()),
         Event::Answer {
             call,
             is_result,

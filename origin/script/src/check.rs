@@ -1,0 +1,160 @@
+//! Finds what an application uses and Selvage lacks, without running it.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+
+use crate::tokens::Tokens;
+
+/// Something that does not work as in Flash Media Server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Finding {
+    /// The path in the application.
+    pub file: String,
+    /// The line, from 1.
+    pub line: usize,
+    /// What is lacking.
+    pub message: String,
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}: {}", self.file, self.line, self.message)
+    }
+}
+
+/// Members that do nothing, and handlers that are never called. A test compares them with the manual.
+pub const LACKING_MEMBERS: [&str; 20] = [
+    "audioReliable",
+    "compress",
+    "dataReliable",
+    "denyPeerLookup",
+    "farNonce",
+    "introducePeer",
+    "localCoverageFrom",
+    "localCoverageTo",
+    "nearNonce",
+    "onFarAddressChange",
+    "onGroupJoin",
+    "onGroupLeave",
+    "onPeerLookup",
+    "receiveMode",
+    "rtmfpBindAddresses",
+    "rtmfpEndpointName",
+    "sendPeerRedirect",
+    "setVirtualPath",
+    "uncompress",
+    "videoReliable",
+];
+
+const E4X: &str = "XML in scripts (E4X) is not supported";
+
+/// The findings in a script, at most one of a kind for each line.
+pub(crate) fn script(file: &str, text: &str) -> Vec<Finding> {
+    let tokens = Tokens::of(text);
+    let unordered = unordered(&tokens);
+    let (mut findings, mut line, mut counted) = (Vec::new(), 1, 0);
+    for index in tokens.indices() {
+        let (word, is_member) = (tokens.get(index), tokens.before(index, 1) == ".");
+        let is_own = tokens.before(index, 1) == "function";
+        let message = match word {
+            _ if is_member && LACKING_MEMBERS.contains(&word) => format!("{word} is not supported"),
+            "ProxyStream" | "GroupControl" if !is_own => format!("{word} is not supported"),
+            "XMLList" | "QName" if !is_own && !is_member => E4X.to_owned(),
+            _ if is_e4x(&tokens, index) => E4X.to_owned(),
+            "in" => match enumerated(&tokens, index).filter(|it| unordered.contains(it)) {
+                Some(name) => format!(
+                    "the numeric keys of {name} are listed in ascending order, not in the order in which they were set"
+                ),
+                None => continue,
+            },
+            _ => continue,
+        };
+        let start = tokens.span(index).start;
+        line += text[counted..start].matches('\n').count();
+        counted = start;
+        findings.push(Finding {
+            file: file.to_owned(),
+            line,
+            message,
+        });
+    }
+    findings.dedup();
+    findings
+}
+
+/// `<tag>`, `xml..tag`, `xml.@name`, `xml.(filter)`, `xml.*` or `space::name`.
+fn is_e4x(tokens: &Tokens<'_>, index: usize) -> bool {
+    let (rest, before) = (tokens.rest(index), tokens.before(index, 1));
+    let is_number = before.starts_with(|c: char| c.is_ascii_digit());
+    match tokens.get(index) {
+        "<" => tokens.expects_operand(index) && before != "<" && tokens.is_name(index + 1),
+        "." if is_number || before == "." || before == "?" || rest.starts_with("...") => false,
+        "." => matches!(tokens.get(index + 1), "." | "@" | "(" | "*"),
+        ":" => rest.starts_with("::"),
+        _ => false,
+    }
+}
+
+/// The last name of what `for (… in a.b)` enumerates.
+fn enumerated<'a>(tokens: &Tokens<'a>, within: usize) -> Option<&'a str> {
+    let is_loop = (3..=5).any(|count| tokens.before(within, count) == "for");
+    let mut path = (within + 1..).take_while(|it| tokens.is_name(*it) || tokens.get(*it) == ".");
+    let last = path.find(|it| tokens.get(it + 1) == ")");
+    last.filter(|_| is_loop).map(|last| tokens.get(last))
+}
+
+/// The names of objects that get numeric keys out of order: `a[30] = …; a[10] = …`, or `a = {30: …, 10: …}`.
+fn unordered<'a>(tokens: &Tokens<'a>) -> HashSet<&'a str> {
+    let number = |index: usize| tokens.get(index).trim_matches(['"', '\'']).parse::<u32>();
+    let mut keys: HashMap<&str, Vec<u32>> = HashMap::new();
+    for name in tokens.indices().filter(|it| tokens.is_name(*it)) {
+        let found: Vec<u32> = match [1, 2, 3, 4, 5].map(|it| tokens.get(name + it)) {
+            ["[", _, "]", "=", after] if after != "=" => number(name + 2).into_iter().collect(),
+            ["=", "{", ..] => {
+                let members = tokens.siblings(name + 3);
+                let members = members.filter(|it| tokens.get(it + 1) == ":");
+                members.filter_map(|it| number(it).ok()).collect()
+            }
+            _ => continue,
+        };
+        keys.entry(tokens.get(name)).or_default().extend(found);
+    }
+    keys.retain(|_, keys| {
+        let mut known = HashSet::new();
+        !keys.iter().filter(|key| known.insert(**key)).is_sorted()
+    });
+    keys.into_keys().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_lacking_is_found_with_its_line() {
+        for (text, expected) in [
+            ("x = <a b='c'/>;", "E4X"),
+            ("return doc..item;", "E4X"),
+            ("id = node.@id;", "E4X"),
+            ("s = ProxyStream.get('a');", "ProxyStream"),
+            ("application.onPeerLookup = f;", "onPeerLookup"),
+            ("q[30] = 1; q[10] = 2; for (var id in this.q) f();", "of q"),
+            ("q = {2: 1, '1': 2}; for (id in q) f();", "of q"),
+        ] {
+            let found = script("main.asc", &format!("// <a> x.@y\n\n{text}"));
+            let [finding] = &found[..] else {
+                panic!("{text}: {found:?}");
+            };
+            let line = finding.to_string();
+            assert!(line.starts_with("main.asc:3: ") && line.contains(expected));
+        }
+    }
+
+    #[test]
+    fn usual_code_has_no_findings() {
+        let text =
+            "if (a < b && c << d < e || i++ < n) f(1..toString(), ...g, '<a>', /<b>/, h?.(1));
+            q[0] = 1; q[1] = 2; q[0] = 3; for (k in q) x = k ? y : z; function QName() {}";
+        assert_eq!(script("main.asc", text), []);
+    }
+}

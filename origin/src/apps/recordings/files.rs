@@ -1,0 +1,127 @@
+//! Recordings as the files under `/streams` of an application.
+
+use bytes::BytesMut;
+use fabric::pieces;
+use fabric::v1::piece_query::Purpose;
+use flv::file::Tag;
+use model::{Class, Frame, Kind, StreamKey};
+use recording::{Content, Finished, Importer};
+use script::RecordingFile;
+use tonic::Status;
+
+use super::Recordings;
+use crate::recorder::Elsewhere;
+
+impl Recordings {
+    /// The stream at a path such as `_definst_/a`, in the application.
+    fn file_key(&self, path: &str) -> Option<StreamKey> {
+        StreamKey::at_path(self.at.vhost.clone(), &format!("{}/{path}", self.at.app)).ok()
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
+    pub(in crate::apps) async fn file(&self, path: &str) -> Option<RecordingFile> {
+        let timeline = self.timeline(&self.file_key(path)?).await;
+        let (first, last) = (timeline.entries().first()?, timeline.entries().last()?);
+        Some(RecordingFile {
+            bytes: timeline.bytes() as f64,
+            began_ms: first.piece.wall_ms as f64,
+            ended_ms: (last.piece.wall_ms + last.piece.duration_ms) as f64,
+        })
+    }
+
+    pub(in crate::apps) async fn paths(&self) -> Vec<String> {
+        let own = self.keys().await.into_iter();
+        let own = own.filter(|key| (&key.at.vhost, &key.at.app) == (&self.at.vhost, &self.at.app));
+        own.map(|key| format!("{}/{}", key.at.instance, key.name))
+            .collect()
+    }
+
+    pub(in crate::apps) async fn remove(&self, path: &str) -> bool {
+        match self.file_key(path) {
+            Some(key) => self.delete(&key).await,
+            None => false,
+        }
+    }
+
+    /// Imports one recording as another. `progress` is called for each segment.
+    pub(in crate::apps) async fn copy(
+        &self,
+        from: &str,
+        to: &str,
+        progress: impl Fn(),
+    ) -> Result<(), Status> {
+        let keys = self.file_key(from).zip(self.file_key(to));
+        let (from, to) = keys
+            .filter(|(from, to)| from != to)
+            .ok_or_else(|| Status::invalid_argument("the names are invalid or equal"))?;
+        let timeline = self.timeline(&from).await;
+        if timeline.entries().is_empty() {
+            return Err(Status::not_found("there is no such recording"));
+        }
+        let mut importer =
+            Importer::new(node::clock::now_ms().saturating_sub(timeline.duration_ms()));
+        for entry in timeline.entries() {
+            let file = Elsewhere::new(self.raft.clone())
+                .read(&from, &entry.piece)
+                .await?;
+            let content = Content::read(&entry.piece, BytesMut::from(&file[..]));
+            let content = content.map_err(|damage| Status::data_loss(damage.to_string()))?;
+            // A segment that continues another one has its configurations.
+            let configs = content
+                .in_force
+                .iter()
+                .filter(|_| entry.position_ms == 0 || entry.piece.first == 0);
+            let configs = configs.map(|frame| (entry.position_ms, frame));
+            let frames = content.frames.iter().filter(|it| it.at.seq >= entry.from);
+            let frames = frames.map(|it| (entry.position_of(it.frame.time), &it.frame));
+            for tag in configs
+                .chain(frames)
+                .filter_map(|(time, frame)| tag(time, frame))
+            {
+                for finished in importer.push(tag) {
+                    self.store(&to, &finished).await?;
+                }
+            }
+            progress();
+        }
+        match importer.end() {
+            Some(finished) => self.store(&to, &finished).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Stores a segment at as many origins as keep the segments of a publish.
+    async fn store(&self, key: &StreamKey, finished: &Finished) -> Result<(), Status> {
+        let origins: Vec<_> = self.clients().collect();
+        let (mut missing, mut stored) = (
+            pieces::copies(origins.len()),
+            Err(Status::unavailable("no origin answers")),
+        );
+        for mut origin in origins {
+            let name = finished.piece.to_string();
+            let messages = pieces::store(key, name, &finished.data, Purpose::Unspecified);
+            let storing = origin.store(futures_util::stream::iter(messages));
+            if let Ok(answer) = tokio::time::timeout(super::PATIENCE, storing).await {
+                missing -= usize::from(answer.is_ok());
+                stored = stored.or(answer.map(drop));
+            }
+            if missing == 0 {
+                break;
+            }
+        }
+        stored
+    }
+}
+
+/// A frame as a tag of a file. The import makes its own stamps.
+fn tag(time: u64, frame: &Frame) -> Option<Tag> {
+    (frame.class != Class::Cut).then(|| Tag {
+        type_id: match frame.kind {
+            Kind::Audio => 8,
+            Kind::Video => 9,
+            Kind::Data => 18,
+        },
+        time: u32::try_from(time & 0xffff_ffff).unwrap_or_default(),
+        payload: frame.payload.clone(),
+    })
+}
