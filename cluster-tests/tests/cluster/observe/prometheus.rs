@@ -267,7 +267,7 @@ fn autoscaling() -> Vec<(String, String)> {
         Some(("autoscaling".to_owned(), query))
     });
     let asked: Vec<_> = asked.collect();
-    assert_eq!(asked.len(), 2);
+    assert_eq!(asked.len(), 3);
     asked
 }
 
@@ -401,6 +401,9 @@ mod needs_system {
             prometheus.ask(query);
             assert_ne!(state, "firing", "{name}, of a cluster that is well");
             for selector in selectors(query) {
+                // Edges of the ingest pool have the same metrics, and this cluster has one pool.
+                let pool = |name| format!("pod=~\"{RELEASE}-{name}-");
+                let selector = selector.replace(&pool("ingest"), &pool("edge"));
                 let found = prometheus.ask(&format!("count({selector})"));
                 assert!(!numbers(&found).is_empty(), "{name}: {selector} is nothing");
             }
