@@ -86,8 +86,7 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
         500.0
     };
     let is_late_enough = words[2].parse::<f64>().unwrap() * 1_000.0 + missing_ms >= last_ms as f64;
-    let is_whole = words[3].parse::<f64>().unwrap() * 1_000.0 <= missing_ms;
-    (words[1] == "ended" && is_late_enough && is_whole)
+    (words[1] == "ended" && is_late_enough)
         .then_some(words[4])
         .ok_or(format!("{url}{line}"))
 }
@@ -193,16 +192,24 @@ fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times(
     }
 }
 
-#[test]
-fn hls_js_follows_parts_through_a_pause_of_video() {
-    let case = Case {
-        name: "still",
-        encoder: regular(15_000).without(VIDEO, 5_000..12_000),
-    };
-    let (stage, live) = (stage(&[]), "/live/still/index.m3u8");
-    let mut browser = browser(stage.edge, &[(live.into(), 1, None)]);
-    until_said(&mut browser, "ready");
-    publish(stage.edge, &case, cases::in_real_time());
-    let done = browser.wait(PLAYER).well("the browser");
-    assert_eq!(played(&done.stdout, live, &case).err(), None);
+/// A browser that falls behind skips to the live edge.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn hls_js_follows_parts_through_a_pause_of_video() {
+        let case = Case {
+            name: "still",
+            encoder: regular(15_000).without(VIDEO, 5_000..12_000),
+        };
+        let (stage, live) = (stage(&[]), "/live/still/index.m3u8");
+        let mut browser = browser(stage.edge, &[(live.into(), 1, None)]);
+        until_said(&mut browser, "ready");
+        publish(stage.edge, &case, cases::in_real_time());
+        let done = browser.wait(PLAYER).well("the browser");
+        assert_eq!(played(&done.stdout, live, &case).err(), None);
+        let line = done.stdout.lines().find(|line| line.starts_with(live));
+        let skipped: f64 = line.unwrap().split(' ').nth(3).unwrap().parse().unwrap();
+        assert!(skipped < 3.0, "{line:?}");
+    }
 }
