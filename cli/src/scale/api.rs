@@ -69,7 +69,7 @@ impl Api {
         format!("/apis/{group}/namespaces/{}/{object}", self.namespace)
     }
 
-    /// Applies the merge patch that `change` makes of an object, unless somebody else has changed the object meanwhile:
+    /// Applies the merge patch that `change` makes of an object, unless another client has changed the object meanwhile:
     /// then it starts again. Returns the resulting object.
     pub(super) async fn update(
         &self,

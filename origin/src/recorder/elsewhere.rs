@@ -48,7 +48,7 @@ impl Elsewhere {
         self.lists(key).await.0
     }
 
-    /// The pieces, and whether they are those of a VOD file.
+    /// The recording segments, and whether they are those of a VOD file.
     async fn lists(&self, key: &StreamKey) -> (Vec<Piece>, bool) {
         let origins = self.origins();
         let asked = origins.map(|address| {

@@ -122,7 +122,7 @@ impl RequestTrace {
 
     // ----- from the gate
 
-    /// The gate has asked somebody since then, and has the answer.
+    /// Since then the gate has waited for an external decision, which has arrived.
     pub(crate) fn note_step(&self, name: &'static str, since: SystemTime) {
         if let Some(mut state) = self.state() {
             state.steps.push((name, since, SystemTime::now()));

@@ -31,7 +31,7 @@ pub(super) fn remove_session(args: &mut Vec<Value>) -> bool {
 pub(super) struct Client {
     /// The script's calls take the first one.
     pub(super) connections: Vec<ClientRef>,
-    /// Its encoded arguments of `connect`, if they include a session. Whoever has the same is this client.
+    /// Its encoded arguments of `connect`, if they include a session. Connections with equal ones join it.
     session: Option<Bytes>,
     /// Its place among the clients of all lives of the instance.
     pub(super) order: u64,
