@@ -33,6 +33,16 @@ def test_the_image_contains_only_the_program():
     assert compiled[4:] == ready[4:], "both Containerfiles must result in the same image"
 
 
+def test_the_image_with_ffmpeg_has_the_files_and_the_user_of_the_plain_one():
+    plain, stage = last_stage("Containerfile.program"), last_stage("Containerfile.ffmpeg")
+    (run,) = [line for line in stage if line.startswith("RUN ")]
+    assert "--no-install-recommends ca-certificates ffmpeg" in run
+    copies = [line.split() for line in stage if line.startswith("COPY --from=plain ")]
+    assert [words[-2:] for words in copies] == [[line.split()[-1]] * 2 for line in plain[1:4]]
+    assert "--chown=65532:65532" in copies[-1]
+    assert stage[-2:] == plain[-2:], "the same user and entrypoint"
+
+
 def test_the_image_and_the_chart_have_the_same_user():
     pod = render().origins()["spec"]["template"]["spec"]
     user, group = last_stage("Containerfile.program")[4].split()[1].split(":")
@@ -58,7 +68,7 @@ def test_the_image_is_compiled_with_the_toolchain_of_the_sources():
 
 def test_old_versions_of_podman_accept_the_containerfiles():
     """podman before 4.5 refuses flags of RUN other than --mount."""
-    for name in ("Containerfile", "Containerfile.program"):
+    for name in ("Containerfile", "Containerfile.program", "Containerfile.ffmpeg"):
         for line in instructions(name):
             assert not re.match(r"RUN\s+--(?!mount=)", line), line
 
