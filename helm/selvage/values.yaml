@@ -275,6 +275,59 @@ edge:
   # Further environment variables of the container.
   extraEnv: []
 
+# A pool of edges that runs all jobs: pushes, pulls and transcodes. It is not autoscaled and gets no
+# viewers. Values that it does not have are those of the other edges. See "Workers".
+workers:
+  # Whether it exists. The other edges then run no jobs; a change replaces their pods.
+  enabled: false
+  # Number of workers.
+  replicas: 2
+  image:
+    # Repository of the image with FFmpeg. Default: image.repository.
+    repository: ""
+    # Tag. Default: that of the other pods, followed by -ffmpeg.
+    tag: ""
+    # Digest; takes precedence over the tag.
+    digest: ""
+  # Entries of [[push]], as in edge.toml: [{streams: live/a, url: "rtmps://a.rtmps.youtube.com/live2",
+  # key_file: /etc/selvage/secrets/youtube/key}]. An inline key is refused.
+  push: []
+  # Entries of [[pull]]: [{streams: live/door, url_file: /etc/selvage/secrets/cameras/door}].
+  pull: []
+  # Entries of [[renditions]]: [{streams: live/a, transcode: true}].
+  renditions: []
+  # Hosts that jobs from the admin API may connect to, such as ["*.example.com"]. Default: those of
+  # the server's jobs.hosts.
+  hosts: null
+  # Streams that one worker transcodes at a time. Default: that of the server's jobs.transcodes.
+  transcodes: null
+  # Existing Secrets for key_file, url_file and ca. Each is mounted at /etc/selvage/secrets/NAME.
+  secrets: []
+  # Destinations and sources that workers can reach with networkPolicy.restrictEgress, as in `egress`
+  # of a NetworkPolicy. The default allows RTMP, RTMPS and HTTPS at their usual ports, to any address.
+  egress: [{ports: [{protocol: TCP, port: 1935}, {protocol: TCP, port: 443}]}]
+  srt:
+    # UDP ports of pulls that are SRT listeners. If there are any, the chart creates a Service.
+    ports: []
+    # LoadBalancer, NodePort or ClusterIP. Default: that of the other edges' UDP Service.
+    type: ""
+    # Annotations of the Service.
+    annotations: {}
+    # Allowed networks of encoders. Default: those of the other edges.
+    loadBalancerSourceRanges: []
+  # Resource requests and limits, which FFmpeg shares. Default: those of the other edges.
+  resources: {}
+  # Whether two workers may share a node: required, preferred or none.
+  antiAffinity: preferred
+  # Labels of eligible nodes. Default: those of the other edges.
+  nodeSelector: {}
+  # Tolerated taints. Default: those of the other edges.
+  tolerations: []
+  # Name of a PriorityClass. Default: that of the other edges.
+  priorityClassName: ""
+  # Annotations of the pods. Default: those of the other edges.
+  podAnnotations: {}
+
 # Who may publish streams and write shared objects; everybody may play and read. Rules in
 # edge.config.access replace this one.
 access:

@@ -141,6 +141,17 @@ def test_the_program_accepts_the_link_secret_in_all_pods(mode, tmp_path):
     assert lines, said
 
 
+def test_the_program_accepts_the_configuration_of_workers(tmp_path):
+    """No job connects: there is no origin, so no stream and no lease."""
+    rendered = render(values_of("workers"))
+    (container,) = rendered.one("Deployment", "-worker")["spec"]["template"]["spec"]["containers"]
+    (tmp_path / "youtube").write_text("k-3Fh8wZ")
+    (tmp_path / "door").write_text("rtsp://viewer:p-5Jd2xN@127.0.0.1/door")
+    text = rendered.one("ConfigMap", "-worker")["data"]["edge.toml"].replace("/etc/selvage/secrets/jobs/", f"{tmp_path}/")
+    lines, said = started("edge", container, text.replace("a.rtmps.youtube.com", "127.0.0.1"), tmp_path)
+    assert lines, said
+
+
 def test_unknown_keys_are_refused_by_name(tmp_path):
     rendered = render({"edge": {"config": {"play": {"coalsece": "40ms"}}}})
     (container,) = rendered.edges()["spec"]["template"]["spec"]["containers"]

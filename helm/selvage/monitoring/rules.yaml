@@ -135,11 +135,12 @@ groups:
     annotations:
       summary: Origin {{ $labels.pod }} drops backlogs, so late viewers skip frames.
       description: All backlogs together have reached limits.backlog_total. Raise it in origin.config, together with the memory.
+  # Workers are left out: FFmpeg counts towards their limit, but is not in this metric.
   - alert: SelvageMemoryHigh
     expr: |
       process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-origin"} > 0.9 * ORIGIN_MEMORY
       or process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-edge-http",
-        pod!~"FULLNAME-ingest-.*"} > 0.9 * EDGE_MEMORY
+        pod!~"FULLNAME-(ingest|worker)-.*"} > 0.9 * EDGE_MEMORY
       or process_resident_memory_bytes{namespace="NAMESPACE", service="FULLNAME-edge-http",
         pod=~"FULLNAME-ingest-.*"} > 0.9 * INGEST_MEMORY
     for: 5m

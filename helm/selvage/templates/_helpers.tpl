@@ -379,12 +379,11 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
-{{/* Takes (list $ "edge"). */}}
+{{/* Takes (list $ "edge"), and optionally the pool whose ConfigMap is mounted. */}}
 {{- define "selvage.volumes" -}}
 {{- $root := index . 0 -}}
-{{- $role := index . 1 -}}
 - name: config
-  configMap: {name: "{{ include "selvage.fullname" $root }}-{{ $role }}"}
+  configMap: {name: "{{ include "selvage.fullname" $root }}-{{ last . }}"}
 {{- include "selvage.linkVolumes" . }}
 {{- if and $root.Values.admin.enabled $root.Values.admin.existingSecret }}
 - name: admin

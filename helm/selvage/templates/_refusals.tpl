@@ -83,6 +83,7 @@ combination renders nothing.
 {{- if and (eq $v.edge.drain.preStop "sleep") (lt (int $v.edge.drain.preStopSeconds) 1) -}}
 {{- fail "edge.drain.preStopSeconds must be at least 1 for preStop sleep; preStop none leaves it out." -}}
 {{- end -}}
+{{- include "selvage.refuseJobs" . -}}
 {{- /* New origins reuse the names of removed ones: an outdated list would remove them. */ -}}
 {{- $prefix := printf "%s-" (include "selvage.originName" .) -}}
 {{- range $v.origin.remove.members -}}
@@ -99,6 +100,62 @@ combination renders nothing.
 {{- end -}}
 {{- if lt (len $v.origin.remove.members) (int $fewer) -}}
 {{- fail (printf "there are %d origins, and %d are wanted: name the %d members to remove in origin.remove.members (selvage cluster status)." (int .spec.replicas) (int $v.origin.replicas) (int $fewer)) -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* Checks workers and their jobs. No message repeats a key or a URL. */}}
+{{- define "selvage.refuseJobs" -}}
+{{- $v := .Values -}}
+{{- $workers := $v.workers | default dict -}}
+{{- $mount := "/etc/selvage/secrets/" -}}
+{{- $source := ternary "edge.config" "workers" (empty $workers.enabled) -}}
+{{- $jobs := ternary $v.edge.config $workers (empty $workers.enabled) -}}
+{{- range $kind := list "push" "pull" "renditions" -}}
+{{- if and $workers.enabled (index $v.edge.config $kind) -}}
+{{- fail (printf "edge.config.%s with workers.enabled: move the entries to workers.%s." $kind $kind) -}}
+{{- end -}}
+{{- if and (not $workers.enabled) (index $workers $kind) -}}
+{{- fail (printf "workers.%s needs workers.enabled." $kind) -}}
+{{- end -}}
+{{- range $index, $job := index $jobs $kind -}}
+{{- $where := printf "%s.%s[%d]" $source $kind $index -}}
+{{- $advice := printf "Put it into a Secret, list the Secret in workers.secrets, and set %%s: %sSECRET/ENTRY." $mount -}}
+{{- if hasKey $job "key" -}}
+{{- fail (printf "%s.key is a secret, and would be stored in a ConfigMap. %s" $where (printf $advice "key_file")) -}}
+{{- end -}}
+{{- /* A password, a query other than SRT's mode and latency, or a fixed stream key at the end of a push URL. */ -}}
+{{- $private := list -}}
+{{- range $field, $urls := dict "url" (list ($job.url | default "")) "fallback" $job.fallback -}}
+{{- range $url := $urls -}}
+{{- $query := and (contains "?" $url) (not (regexMatch "^[^?]*[?]((mode=[a-z]+|latency=[0-9]+)(&|$))*$" $url)) -}}
+{{- $streamKey := and (eq $kind "push") (not $job.key_file) (regexMatch "://[^/]*/[^/]+/[^{]+$" $url) -}}
+{{- if or (regexMatch "://[^/]*@" $url) $query $streamKey }}{{ $private = append $private $field }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- if has "url" $private -}}
+{{- fail (printf "%s.url has a password, a query or a stream key, and would be stored in a ConfigMap. %s" $where (printf $advice "url_file")) -}}
+{{- else if $private -}}
+{{- fail (printf "%s.fallback has a URL with a password or a query, and would be stored in a ConfigMap. Use URLs without them." $where) -}}
+{{- end -}}
+{{- range $field := list "key_file" "url_file" "ca" -}}
+{{- $path := index $job $field | default "" -}}
+{{- $secret := trimPrefix $mount $path | splitList "/" | first -}}
+{{- if and (hasPrefix $mount $path) (not (and $workers.enabled (has $secret ($workers.secrets | default list)))) -}}
+{{- fail (printf "%s.%s needs workers.enabled, and the Secret %s in workers.secrets." $where $field $secret) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if $workers.enabled -}}
+{{- $image := $workers.image | default dict -}}
+{{- if and $v.image.digest (not $image.digest) (not $image.tag) -}}
+{{- fail "image.digest with workers.enabled needs workers.image.digest or workers.image.tag: workers have another image." -}}
+{{- end -}}
+{{- range ($workers.srt | default dict).ports -}}
+{{- if has (int .) (list (int $v.edge.ports.rtmp) (int $v.edge.ports.http)) -}}
+{{- fail (printf "workers.srt.ports has %d, which is also in edge.ports: choose another port." (int .)) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

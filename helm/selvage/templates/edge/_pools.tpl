@@ -1,11 +1,12 @@
 {{/*
 Pools of edges: "edge" serves viewers, and publishers unless there is a pool "ingest". They share their configuration.
-The values of an older release, kept by --reuse-values, have no `edge.ingest`, `edge.scaleJob` and `events`.
+The pool "worker" runs pushes, pulls and transcodes. It has no clients, and its own configuration.
+The values of an older release, kept by --reuse-values, have no `edge.ingest`, `edge.scaleJob`, `events` and `workers`.
 */}}
 
 {{/* The names of the pools, separated by spaces. */}}
 {{- define "selvage.pools" -}}
-edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}
+edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Values.workers | default dict).enabled }} worker{{ end }}
 {{- end }}
 
 {{/* The values of a pool as JSON, in the form of `edge`. Takes (list $ "ingest"). */}}
@@ -29,8 +30,63 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}
 {{- $_ = set . "nodePort" ($service.nodePort | default 0) -}}
 {{- $_ = set . "annotations" (mergeOverwrite (.annotations | default dict) ($service.annotations | default dict)) -}}
 {{- end -}}
+{{- else if eq (index . 1) "worker" -}}
+{{- $own := (index . 0).Values.workers -}}
+{{- $_ := set $pool "replicas" ($own.replicas | default 2) -}}
+{{- $_ = set $pool.autoscaling "enabled" false -}}
+{{- $_ = set $pool "maxUnavailable" 1 -}}
+{{- $_ = set $pool "antiAffinity" ($own.antiAffinity | default "preferred") -}}
+{{- range $key := list "resources" "nodeSelector" "tolerations" "priorityClassName" "podAnnotations" -}}
+{{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
+{{- end -}}
+{{- $_ = set $pool "hostNetwork" false -}}
+{{- $_ = set $pool "proxyProtocol" false -}}
+{{- $_ = set $pool.tls "enabled" false -}}
+{{- /* SIGTERM hands the jobs over at once, and no load balancer has to notice it first. */ -}}
+{{- $_ = set $pool "drain" (dict "seconds" 15 "preStop" "none" "preStopSeconds" 0) -}}
+{{- $_ = set $pool "secrets" $own.secrets -}}
+{{- $_ = set $pool "srtPorts" ($own.srt | default dict).ports -}}
 {{- end -}}
 {{- toJson $pool -}}
+{{- end }}
+
+{{/* Calls a template that reads `.Values.edge` with the values of a pool. Takes (list $ "worker" template [role]). */}}
+{{- define "selvage.asPool" -}}
+{{- $root := index . 0 -}}
+{{- $values := set (omit $root.Values "edge") "edge" (include "selvage.pool" . | fromJson) -}}
+{{- $scope := dict "Values" $values "Release" $root.Release "Chart" $root.Chart -}}
+{{- include (index . 2) (ternary (list $scope (last .)) $scope (gt (len .) 3)) -}}
+{{- end }}
+
+{{/* The configuration of a pool as TOML. Takes (list $ "worker"). */}}
+{{- define "selvage.poolConfig" -}}
+{{- $root := index . 0 -}}
+{{- $workers := $root.Values.workers | default dict -}}
+{{- $config := mergeOverwrite (deepCopy $root.Values.edge.config) (include "selvage.asPool" (append . "selvage.edgeConfig") | fromYaml) -}}
+{{- if $workers.enabled -}}
+{{- $jobs := set ($config.jobs | default dict) "worker" (eq (index . 1) "worker") -}}
+{{- if $jobs.worker -}}
+{{- if kindIs "slice" $workers.hosts }}{{ $_ := set $jobs "hosts" $workers.hosts }}{{ end -}}
+{{- with $workers.transcodes }}{{ $_ := set $jobs "transcodes" . }}{{ end -}}
+{{- range $kind := list "push" "pull" "renditions" -}}
+{{- with index $workers $kind }}{{ $_ := set $config $kind . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- $_ := set $config "jobs" $jobs -}}
+{{- end -}}
+{{- include "selvage.toml" (list "" $config) -}}
+{{- end }}
+
+{{/* The image of a pool. Takes (list $ "worker"). */}}
+{{- define "selvage.poolImage" -}}
+{{- $root := index . 0 -}}
+{{- $image := $root.Values.image -}}
+{{- if eq (index . 1) "worker" -}}
+{{- $own := $root.Values.workers.image | default dict -}}
+{{- $tag := $own.tag | default (printf "%s-ffmpeg" ($image.tag | default $root.Chart.AppVersion)) -}}
+{{- $image = dict "repository" ($own.repository | default $image.repository) "tag" $tag "digest" $own.digest -}}
+{{- end -}}
+{{- include "selvage.image" (dict "Values" (dict "image" $image) "Chart" $root.Chart) -}}
 {{- end }}
 
 {{/* Whether the pods of a Deployment share no node: "true" or nothing. */}}

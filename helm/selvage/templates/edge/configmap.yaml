@@ -1,10 +1,12 @@
-{{- $config := mergeOverwrite (deepCopy .Values.edge.config) (fromYaml (include "selvage.edgeConfig" .)) -}}
+{{- range $pool := without (include "selvage.pools" . | splitList " ") "ingest" }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "selvage.fullname" . }}-edge
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "edge") | nindent 4 }}
+  name: {{ include "selvage.fullname" $ }}-{{ $pool }}
+  namespace: {{ $.Release.Namespace }}
+  labels: {{- include "selvage.labels" (list $ $pool) | nindent 4 }}
 data:
   edge.toml: |
-    {{- include "selvage.toml" (list "" $config) | trim | nindent 4 }}
+    {{- include "selvage.poolConfig" (list $ $pool) | trim | nindent 4 }}
+{{- end }}

@@ -2,7 +2,6 @@
 {{- with $ }}
 {{- $edge := include "selvage.pool" (list . $pool) | fromJson -}}
 {{- $name := printf "%s-%s" (include "selvage.fullname" .) $pool -}}
-{{- $config := mergeOverwrite (deepCopy .Values.edge.config) (fromYaml (include "selvage.edgeConfig" .)) -}}
 {{- $sleep := and (eq $edge.drain.preStop "sleep") (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- $command := eq $edge.drain.preStop "command" -}}
 {{- /* The preStop hook, the drain, and a reserve. */ -}}
@@ -47,7 +46,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: {{ include "selvage.toml" (list "" $config) | sha256sum }}
+        checksum/config: {{ include "selvage.poolConfig" (list . $pool) | sha256sum }}
         {{- with $edge.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -65,10 +64,10 @@ spec:
       terminationGracePeriodSeconds: {{ $grace }}
       containers:
       - name: edge
-        image: {{ include "selvage.image" . | quote }}
+        image: {{ include "selvage.poolImage" (list . $pool) | quote }}
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args: [edge, --config, /etc/selvage/config/edge.toml]
-        env: {{- include "selvage.env" (list . "edge") | nindent 8 }}
+        env: {{- include "selvage.asPool" (list . $pool "selvage.env" "edge") | nindent 8 }}
         {{- if $sleep }}
         lifecycle:
           preStop:
@@ -87,6 +86,9 @@ spec:
         - {name: rtmps, containerPort: {{ $edge.ports.rtmps }}, protocol: TCP{{ if $onHost }}, hostPort: {{ $edge.ports.rtmps }}{{ end }}}
         {{- end }}
         - {name: http, containerPort: {{ $edge.ports.http }}, protocol: TCP{{ if $onHost }}, hostPort: {{ $edge.ports.http }}{{ end }}}
+        {{- range $edge.srtPorts }}
+        - {name: srt-{{ . }}, containerPort: {{ . }}, protocol: UDP}
+        {{- end }}
         {{- include "selvage.probes" (list . "edge") | nindent 8 }}
         resources: {{- toYaml $edge.resources | nindent 10 }}
         securityContext: {{- toYaml .Values.containerSecurityContext | nindent 10 }}
@@ -97,7 +99,14 @@ spec:
         {{- if include "selvage.accessSecret" . }}
         - {name: access, mountPath: /etc/selvage/access, readOnly: true}
         {{- end }}
-      volumes: {{- include "selvage.volumes" (list . "edge") | nindent 6 }}
+        {{- range $index, $secret := $edge.secrets }}
+        - {name: secret-{{ $index }}, mountPath: /etc/selvage/secrets/{{ $secret }}, readOnly: true}
+        {{- end }}
+      volumes: {{- include "selvage.volumes" (list . "edge" (ternary "worker" "edge" (eq $pool "worker"))) | nindent 6 }}
+      {{- range $index, $secret := $edge.secrets }}
+      - name: secret-{{ $index }}
+        secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
+      {{- end }}
       {{- if $edge.tls.enabled }}
       - name: tls
         secret: {secretName: {{ include "selvage.edgeSecret" . }}, defaultMode: 0440}

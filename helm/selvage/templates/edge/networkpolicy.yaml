@@ -1,6 +1,7 @@
-{{- if and .Values.networkPolicy.enabled (not .Values.edge.hostNetwork) -}}
+{{- if .Values.networkPolicy.enabled -}}
 {{- range $pool := include "selvage.pools" . | splitList " " }}
-{{- with $ }}
+{{- $edge := include "selvage.pool" (list $ $pool) | fromJson }}
+{{- with and (not $edge.hostNetwork) $ }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -16,7 +17,17 @@ spec:
   {{- if .Values.networkPolicy.restrictEgress }}
   - Egress
   {{- end }}
+  {{- if or (ne $pool "worker") $edge.srtPorts .Values.networkPolicy.monitoringFrom }}
   ingress:
+  {{- end }}
+  {{- with $edge.srtPorts }}
+  # SRT encoders, from anywhere.
+  - ports:
+    {{- range . }}
+    - {protocol: UDP, port: {{ . }}}
+    {{- end }}
+  {{- end }}
+  {{- if ne $pool "worker" }}
   # Clients, from anywhere.
   - ports:
     - {protocol: TCP, port: {{ .Values.edge.ports.rtmp }}}
@@ -26,6 +37,7 @@ spec:
     {{- if .Values.edge.rtmfp.enabled }}
     - {protocol: UDP, port: {{ .Values.edge.ports.rtmp }}}
     {{- end }}
+  {{- end }}
   {{- with .Values.networkPolicy.monitoringFrom }}
   - from: {{- toYaml . | nindent 4 }}
     ports:
@@ -33,6 +45,12 @@ spec:
   {{- end }}
   {{- if .Values.networkPolicy.restrictEgress }}
   egress: {{- include "selvage.egress" . | nindent 2 }}
+  {{- if eq $pool "worker" }}
+  {{- $usual := list (dict "ports" (list (dict "protocol" "TCP" "port" 1935) (dict "protocol" "TCP" "port" 443))) }}
+  {{- with dig "egress" $usual .Values.workers }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+  {{- end }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -9,6 +9,7 @@ adjacent: otherwise Helm 3 refuses to change them.
 {{- $edge := include "selvage.pool" (list . $pool) | fromJson -}}
 {{- $service := $edge.service -}}
 {{- $name := printf "%s-%s" (include "selvage.fullname" .) $pool -}}
+{{- if ne $pool "worker" -}}
 {{- $live := lookup "v1" "Service" .Release.Namespace $name -}}
 {{- $udp := dict "name" "rtmfp" "port" $service.udp.port "targetPort" $edge.ports.rtmp "protocol" "UDP" -}}
 {{- with $service.udp.nodePort }}{{ $_ := set $udp "nodePort" . }}{{ end -}}
@@ -88,6 +89,37 @@ spec:
   ports:
   {{- range $one.ports }}
   - {{ toJson . }}
+  {{- end }}
+{{- end }}
+{{- else if $edge.srtPorts }}
+{{- $srt := .Values.workers.srt }}
+{{- $type := $srt.type | default $service.udp.type | default $service.type }}
+---
+# Only the worker that has the job listens. So there is no session affinity, and every node forwards to all
+# workers: an encoder's next attempt can reach another one.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-srt
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
+  {{- with $srt.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ $type }}
+  {{- if eq $type "LoadBalancer" }}
+  {{- with $service.loadBalancerClass }}
+  loadBalancerClass: {{ . }}
+  {{- end }}
+  {{- with $srt.loadBalancerSourceRanges | default $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{- toYaml . | nindent 2 }}
+  {{- end }}
+  {{- end }}
+  selector: {{- include "selvage.selector" (list . $pool) | nindent 4 }}
+  ports:
+  {{- range $edge.srtPorts }}
+  - {name: srt-{{ . }}, port: {{ . }}, targetPort: {{ . }}, protocol: UDP}
   {{- end }}
 {{- end }}
 {{- if .Values.monitoring.serviceMonitor.enabled }}

@@ -20,7 +20,7 @@ spec:
   - port: http
     path: /metrics
     interval: {{ $.Values.monitoring.serviceMonitor.interval }}
-    {{- if eq $role "ingest" }}
+    {{- if has $role (list "ingest" "worker") }}
     # The alerts find all edges by this label.
     relabelings:
     - {action: replace, targetLabel: service, replacement: {{ include "selvage.fullname" $ }}-edge-http}
