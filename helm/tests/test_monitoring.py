@@ -163,6 +163,7 @@ def test_panels_do_not_overlap():
         "Shared objects",
         "RTMFP introductions",
         "Applications",
+        "Jobs",
         "Process",
         "Streams, up to monitoring.streams",
     ]
@@ -273,6 +274,8 @@ def well():
             f'selvage_origins_reachable{{{EDGE}{pod}"}}': steady(3),
             f'selvage_connections_refused_total{{{EDGE}{pod}",reason="total"}}': steady(9),
             f'selvage_connections_refused_total{{{EDGE}{pod}",reason="address"}}': "0+3x120",
+            # A short outage of a destination.
+            f'selvage_job_failures_total{{{EDGE}{pod}",kind="push"}}': "0+0x36 1+1x3 4+0x80",
             f'process_resident_memory_bytes{{{EDGE}{pod}"}}': steady(3 * GI),
             f'process_open_fds{{{EDGE}{pod}"}}': steady(500),
             f'process_max_fds{{{EDGE}{pod}"}}': steady(1000),
@@ -333,6 +336,11 @@ ALERTS = {
         broken("selvage_connections_refused_total", EDGE, 0, "0+3x40 200+90x80", more=',reason="address"'),
         (5, 17),
         {"edge-0"},
+    ),
+    "SelvageJobFails": (
+        broken("selvage_job_failures_total", EDGE, 1, "0+0x40 1+1x80", more=',kind="push"'),
+        (9, 12),
+        {"edge-1"},
     ),
     "SelvageBacklogsShed": (
         broken("selvage_origin_backlogs_shed_total", ORIGIN, 1, 5, 4),

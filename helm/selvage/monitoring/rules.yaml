@@ -126,6 +126,14 @@ groups:
     annotations:
       summary: The 99th percentile of requests for shared objects at {{ $labels.pod }} is {{ $value | humanizeDuration }}.
       description: Writes wait for the disks of a majority of origins and the network between them.
+  - alert: SelvageJobFails
+    expr: |
+      sum by (pod, kind) (increase(selvage_job_failures_total{namespace="NAMESPACE", service="FULLNAME-edge-http"}[5m])) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: A {{ $labels.kind }} job at {{ $labels.pod }} keeps failing.
+      description: The edge goes on retrying. `selvage status` in that pod names the job and its last error.
 - name: selvage-resources
   rules:
   - alert: SelvageBacklogsShed
