@@ -60,7 +60,7 @@ pub use codec::codec_name;
 pub use content::{Content, content, first_content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
-pub use multitrack::{Tracks, is_multitrack};
+pub use multitrack::{Tracks, is_multitrack, plain_track};
 pub use tag::{kind_of, type_id};
 pub use track_list::{Track, TrackList};
 pub use verdict::{Verdict, slot};

@@ -32,20 +32,29 @@ impl Tracks {
     /// Whether the player gets anything of a frame.
     #[must_use]
     pub fn has(self, frame: &Frame) -> bool {
-        self == Self::All || !is_multitrack(frame) || first_track(frame).is_some()
+        self == Self::All || !is_multitrack(frame) || plain_parts(frame, 0).is_some()
     }
 
     /// The frame as the player gets it; `None` unless [`Self::has`]. Only track 0 of a multitrack message is copied.
     #[must_use]
     pub fn select(self, frame: &Frame) -> Option<Cow<'_, Frame>> {
-        if self == Self::All || !is_multitrack(frame) {
-            return Some(Cow::Borrowed(frame));
+        match self {
+            Self::All => Some(Cow::Borrowed(frame)),
+            Self::First => plain_track(frame, 0),
         }
-        let (header, data) = first_track(frame)?;
-        let payload = Bytes::from([header.bytes(), data].concat());
-        let plain = crate::frame(frame.kind, frame.time, payload);
-        plain.ok().flatten().map(Cow::Owned)
     }
+}
+
+/// One track of a frame as a message without multitrack, which makes it track 0. `None` if the frame lacks the track.
+#[must_use]
+pub fn plain_track(frame: &Frame, id: u8) -> Option<Cow<'_, Frame>> {
+    if !is_multitrack(frame) {
+        return (id == 0).then_some(Cow::Borrowed(frame));
+    }
+    let (header, data) = plain_parts(frame, id)?;
+    let payload = Bytes::from([header.bytes(), data].concat());
+    let plain = crate::frame(frame.kind, frame.time, payload);
+    plain.ok().flatten().map(Cow::Owned)
 }
 
 /// Whether a frame is a multitrack message. It may still have only one track.
@@ -122,10 +131,10 @@ impl Header {
     }
 }
 
-/// Track 0 as a message of its own: in the legacy form if the codec has one, and without `ModEx`. `None` if there is no
+/// A track as a message of its own: in the legacy form if the codec has one, and without `ModEx`. `None` if there is no
 /// such track, or if the legacy form has no such packet, as for `colorInfo` and channel maps.
-fn first_track(frame: &Frame) -> Option<(Header, &[u8])> {
-    let part = parts(frame).find(|part| part.id == 0)?;
+fn plain_parts(frame: &Frame, id: u8) -> Option<(Header, &[u8])> {
+    let part = parts(frame).find(|part| part.id == id)?;
     let avc = (part.high & !EX_VIDEO) << 4 | LEGACY_AVC;
     let header = match (frame.kind, &part.codec.0, part.packet_type) {
         // `Multitrack` and `ModEx` are not allowed here, and would make the new message another multitrack message.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use crate::name::{AppName, DEFAULT_INSTANCE, InstanceName, NameError, StreamName, VhostName};
 
+const RENDITIONS_VHOST: &str = "_renditions_";
+
 /// An application instance: `chat/room1`. The fields are ordered by how well they distinguish
 /// instances, since maps compare them all the time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,6 +99,44 @@ impl StreamKey {
             },
             name,
         })
+    }
+
+    /// The key of one of this stream's renditions, such as `live/a@720p`. Renditions are in a virtual host of their own,
+    /// which no client can name, so only a grant for the source opens them.
+    ///
+    /// # Errors
+    /// The name becomes too long, or `name` has characters that no name may have.
+    pub fn rendition(&self, name: &str) -> Result<Self, NameError> {
+        Ok(Self {
+            at: AppInstance {
+                vhost: VhostName::new(RENDITIONS_VHOST)?,
+                ..self.at.clone()
+            },
+            name: StreamName::new(&format!("{}@{name}", self.name))?,
+        })
+    }
+
+    /// Whether it is the key of a [rendition](Self::rendition).
+    #[must_use]
+    pub fn is_rendition(&self) -> bool {
+        self.at.vhost.as_str() == RENDITIONS_VHOST
+    }
+
+    /// The stream that it is a [rendition](Self::rendition) of, or else itself.
+    #[must_use]
+    pub fn source(&self) -> Self {
+        let split = self.name.as_str().rsplit_once('@');
+        let name = split.filter(|_| self.is_rendition());
+        match name.and_then(|(name, _)| StreamName::new(name).ok()) {
+            Some(name) => Self {
+                at: AppInstance {
+                    vhost: VhostName::default_vhost(),
+                    ..self.at.clone()
+                },
+                name,
+            },
+            None => self.clone(),
+        }
     }
 
     /// The key in its one form. Peers of earlier releases split paths where their clients did.

@@ -134,6 +134,12 @@ impl Cut {
         self.layout.is_none_or(|layout| layout.is_major)
     }
 
+    /// Whether decoders can begin here.
+    #[must_use]
+    pub fn is_start(&self) -> bool {
+        self.layout.is_none_or(|layout| layout.is_start)
+    }
+
     /// Whether the beginning of the publish, where tracks are still awaited, is over.
     #[must_use]
     pub fn is_settled(&self) -> bool {

@@ -12,10 +12,11 @@
 //! What frames do not say is how many segments there were before. So the publisher's edge numbers the segments: a
 //! [`Cutter`] decides at which frames they begin, and a [`Cut`] travels before each of these, as a frame of its own.
 //! These stamps also carry the [`timeline`].
-//! A [`Packager`] writes the frames as fragmented MP4.
+//! A [`Packager`] writes the frames as fragmented MP4. An [`aligner`] gives other variants the same segments.
 
 #![forbid(unsafe_code)]
 
+pub mod aligner;
 mod cue;
 mod cut;
 mod cutter;
@@ -25,8 +26,10 @@ mod fragment;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod inventory;
 pub mod limits;
 mod mapping;
+pub mod multivariant;
 mod name;
 mod packager;
 mod part;

@@ -148,6 +148,11 @@ impl Mapping {
         self.floors.0 = self.floors.0.map(|it| it.saturating_sub(ms));
     }
 
+    /// The next frame of a track may have any time.
+    pub(crate) fn clear_floor(&mut self, medium: Medium) {
+        self.floors[medium] = 0;
+    }
+
     /// The least time of the next frame of a track.
     pub(crate) fn floor(&self, medium: Medium) -> u64 {
         self.floors[medium]

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
 use model::{Class, FourCc, Frame, MediaTime, Position};
 
+use crate::aligner::{Aligner, Selection};
 use crate::cut::{Cut, window_ms};
+use crate::inventory::Inventory;
 use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN};
 use crate::name::Name;
 use crate::segment::{Beginning, End, Open, Purpose, Segment};
@@ -37,6 +39,10 @@ pub struct Packager {
     behind: Option<Position>,
     /// Viewers no longer wait for a publisher.
     pub(crate) has_ended: bool,
+    selection: Selection,
+    /// `None` if the selection is the source.
+    aligner: Option<Box<Aligner>>,
+    inventory: Inventory,
 }
 
 /// Why a stream has no segments.
@@ -63,6 +69,21 @@ pub enum File {
 const FRAMES_WITHOUT_CUT: u64 = 1_000;
 
 impl Packager {
+    /// Packs a variant of the stream that consists of some of its tracks.
+    #[must_use]
+    pub fn of(selection: Selection) -> Self {
+        Self {
+            selection,
+            ..Self::default()
+        }
+    }
+
+    /// All tracks of the publish.
+    #[must_use]
+    pub const fn inventory(&self) -> &Inventory {
+        &self.inventory
+    }
+
     /// Takes a configuration that is in force before the first frame.
     pub fn prime(&mut self, frame: &Frame) {
         self.configs.note(frame, &Limits::DEFAULT);
@@ -109,6 +130,9 @@ impl Packager {
             }
             None => self.configs = primed.unwrap_or_else(|| self.configs.clone()),
         }
+        if self.next != Some(at) {
+            self.join(at);
+        }
         self.next = Some(Position {
             seq: at.seq + 1,
             ..at
@@ -117,6 +141,32 @@ impl Packager {
             self.stop_waiting();
         }
         self.has_ended = false;
+        self.inventory.note(frame);
+        let Some(aligner) = &mut self.aligner else {
+            return self.take(at, frame);
+        };
+        aligner.push_source(at.seq, frame);
+        while let Some((seq, frame)) = self.aligner.as_mut().and_then(|it| it.poll()) {
+            self.take(Position { seq, ..at }, &frame);
+        }
+    }
+
+    /// Frames begin here, or go on after a gap. The configurations are those in force.
+    fn join(&mut self, at: Position) {
+        self.inventory = Inventory::default();
+        for config in self.configs.frames().iter() {
+            self.inventory.note(config);
+        }
+        if self.selection != Selection::default() {
+            let mut aligner = Aligner::new(self.selection, at.seq == 0);
+            for config in std::mem::take(&mut self.configs).frames().iter() {
+                aligner.push_source(at.seq, config);
+            }
+            self.aligner = Some(Box::new(aligner));
+        }
+    }
+
+    fn take(&mut self, at: Position, frame: &Frame) {
         self.prime(frame);
         let time = self.timeline.place(frame);
         let placed = match time == frame.time {
@@ -169,7 +219,8 @@ impl Packager {
             return None;
         }
         let frames = self.next.map_or(0, |next| next.seq);
-        let no_cuts = (frames > FRAMES_WITHOUT_CUT).then_some(Problem::NoCuts);
+        let lacks_cuts = frames > FRAMES_WITHOUT_CUT && self.aligner.is_none();
+        let no_cuts = lacks_cuts.then_some(Problem::NoCuts);
         self.problem.or(no_cuts)
     }
 
@@ -191,6 +242,12 @@ impl Packager {
         };
         let parts = open.parts.len() as u64;
         open.cut.number > number && parts > 0 || open.cut.number == number && parts > part
+    }
+
+    /// Whether there are media playlists.
+    #[must_use]
+    pub fn has_playlist(&self) -> bool {
+        self.newest().is_some() && self.listed().0.next().is_some()
     }
 
     /// Changes with every finished part: a request finds nothing new while this stays the same.

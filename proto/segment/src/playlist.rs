@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use crate::Packager;
 use crate::cut::target;
 use crate::limits::PART_MAX_MS;
-use crate::mapping::Medium;
 use crate::segment::Segment;
 
 /// Which players a media playlist is for.
@@ -21,45 +20,6 @@ pub enum Latency {
 const WITH_PARTS: u64 = 3;
 
 impl Packager {
-    /// The playlist that names the codecs, and the media playlists `live.m3u8` and `low.m3u8`. `None` before there is
-    /// a segment. `suffix` is appended to every URL: see [`suffix`].
-    #[must_use]
-    pub fn multivariant(&self, suffix: &str) -> Option<String> {
-        self.newest()?;
-        let (finished, open) = self.listed();
-        let all: Vec<&Segment> = finished.chain(open).collect();
-        let tracks = &all.last()?.tracks.as_ref()?.each;
-        let codecs = tracks.0.iter().flatten().map(|track| track.codec.as_str());
-        let codecs: Vec<&str> = codecs.collect();
-        let bits = |segment: &&Segment| {
-            let duration = segment.duration_ms().max(1);
-            segment.bytes() as u64 * 8_000 / duration
-        };
-        // The first part of a segment has a key frame, and says little.
-        let bits = all.iter().filter(|it| it.duration_ms() > 1_000).map(bits);
-        let peak = bits.max().unwrap_or(1_000_000).next_multiple_of(1_000);
-        let (bytes, duration) = all.iter().fold((0, 0), |(bytes, duration), it| {
-            (bytes + it.bytes() as u64, duration + it.duration_ms())
-        });
-        let average = (bytes * 8_000 / duration.max(1)).clamp(1, peak);
-        let mut text = String::from("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n");
-        let _ = write!(
-            text,
-            "#EXT-X-STREAM-INF:BANDWIDTH={peak},AVERAGE-BANDWIDTH={average},CODECS=\"{}\"",
-            codecs.join(",")
-        );
-        if let Some(track) = &tracks[Medium::Video]
-            && let Some((width, height)) = track.size
-        {
-            let _ = write!(text, ",RESOLUTION={width}x{height}");
-            let frames: usize = all.iter().map(|it| it.video_frames()).sum();
-            let rate = frames as u64 * 1_000_000 / duration.max(1);
-            let _ = write!(text, ",FRAME-RATE={}", seconds(rate));
-        }
-        let _ = writeln!(text, "\nlow.m3u8{suffix}");
-        Some(text)
-    }
-
     /// A media playlist; `None` before there is a finished segment: players that know no parts take an empty playlist
     /// for the end.
     #[must_use]
@@ -181,7 +141,7 @@ pub fn suffix(query: &str) -> String {
     }
 }
 
-fn seconds(ms: u64) -> String {
+pub(crate) fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1_000, ms % 1_000)
 }
 

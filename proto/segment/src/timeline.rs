@@ -60,6 +60,12 @@ impl Reader {
         })
     }
 
+    /// Whether a frame belongs to the main track of its kind.
+    #[must_use]
+    pub fn is_main(&self, frame: &Frame) -> bool {
+        self.0.unwrap_or_default().main(frame).is_some()
+    }
+
     /// The IDs of the main tracks, if stamps have named them.
     pub(crate) fn ids(&self) -> Option<Both<u8>> {
         self.0.map(|mapping| mapping.ids)
