@@ -22,6 +22,7 @@ use session::ClientSession;
 use session::client::{Closed, Event, Output, Welcome};
 use tokio::time::timeout;
 
+pub use self::dial::dial_with;
 use self::pipe::{Moved, Reading};
 use self::rejoin::Servers;
 pub use self::udp::{PeerKeys, UdpOptions, random_bytes};

@@ -91,7 +91,9 @@ mod url;
 
 pub use amf::{self, Value};
 pub use bytes::Bytes;
-pub use connection::{Arrival, Connection, FellBack, PeerKeys, UdpOptions, random_bytes};
+pub use connection::{
+    Arrival, Connection, FellBack, PeerKeys, UdpOptions, dial_with, random_bytes,
+};
 pub use error::{Blame, Error};
 pub use group::member::{GroupTraffic, NotSent, Side, Strategy, StreamInfo, StreamSettings};
 pub use group::{

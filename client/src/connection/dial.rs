@@ -10,6 +10,18 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::{Error, Options, Scheme, Target, Transport, tls};
 
 pub(super) async fn dial(target: &Target, options: &Options) -> Result<Box<dyn Transport>, Error> {
+    dial_with(target, options, |_| {}).await
+}
+
+/// Opens the byte stream for [`Connection::over`](crate::Connection::over). `prepare` may set options of its socket.
+///
+/// # Errors
+/// The step that failed.
+pub async fn dial_with(
+    target: &Target,
+    options: &Options,
+    prepare: fn(&TcpStream),
+) -> Result<Box<dyn Transport>, Error> {
     // Checked before any connection is made: a bad CA file is the caller's mistake.
     let tls = match target.scheme {
         Scheme::Rtmp | Scheme::Rtmfp => None,
@@ -22,6 +34,7 @@ pub(super) async fn dial(target: &Target, options: &Options) -> Result<Box<dyn T
             step: "connecting",
             patience,
         })??;
+    prepare(&tcp);
     let Some(tls) = tls else {
         return Ok(Box::new(tcp));
     };
@@ -62,8 +75,12 @@ async fn tcp(target: &Target, options: &Options) -> Result<TcpStream, Error> {
         host: target.host.clone(),
         source: None,
     };
-    for addr in resolve(target).await? {
-        match connect(addr, options).await {
+    let addrs = resolve(target).await?;
+    for (index, addr) in addrs.iter().copied().enumerate() {
+        // An address that never answers, often one of IPv6, must leave time for the others.
+        let share = options.patience / if index + 1 < addrs.len() { 4 } else { 1 };
+        let connected = timeout(share, connect(addr, options)).await;
+        match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => return Ok(stream),
             Err(source) => failed = Error::Connect { addr, source },
         }
