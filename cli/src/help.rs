@@ -11,6 +11,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["streams", "clients", "kick", "key", "record", "app"],
     ),
     (
+        "Relay and transcode",
+        &["push", "pull", "transcode", "jobs"],
+    ),
+    (
         "Operate a cluster",
         &["nodes", "status", "cluster", "drain", "probe", "trace"],
     ),

@@ -17,7 +17,7 @@ pub(crate) struct Flags {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    admin: Admin,
+    pub(crate) admin: Admin,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -133,7 +133,7 @@ impl Flags {
         }
     }
 
-    fn print(&self, answer: &Value, table: &str) -> Result<(), Failure> {
+    pub(crate) fn print(&self, answer: &Value, table: &str) -> Result<(), Failure> {
         if self.json {
             return exit::print(&format!("{answer}\n"));
         }
@@ -143,11 +143,11 @@ impl Flags {
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
+pub(crate) fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
     texts.map(str::to_owned).into()
 }
 

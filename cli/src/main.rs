@@ -11,6 +11,7 @@ mod group;
 mod help;
 mod init;
 mod inspect;
+mod jobs;
 mod json;
 mod key;
 mod metadata;
@@ -79,6 +80,17 @@ enum Command {
     /// List and reload applications with scripts, and read what they say.
     #[command(subcommand)]
     App(app::Command),
+    /// Send streams to other servers, such as YouTube and Twitch.
+    #[command(subcommand)]
+    Push(jobs::Command<jobs::Push>),
+    /// Publish streams of other servers, cameras and SRT encoders.
+    #[command(subcommand)]
+    Pull(jobs::Command<jobs::Pull>),
+    /// Give streams several qualities, with FFmpeg.
+    #[command(subcommand)]
+    Transcode(jobs::Command<jobs::Transcode>),
+    /// List all pushes, pulls and transcodes, with their states and last errors.
+    Jobs(inspect::Flags),
     Trace(operate::Trace),
     Publish(publish::Flags),
     Play(play::Flags),
@@ -102,6 +114,9 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = edge::exec_if_child() {
+        return code;
+    }
     let matches = help::grouped(Arguments::command()).try_get_matches();
     let arguments = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
         Ok(arguments) => arguments,
@@ -124,6 +139,10 @@ fn main() -> ExitCode {
         Command::Key(command) => key::main(&command),
         Command::Record(command) => record::main(&command),
         Command::App(command) => app::main(&command),
+        Command::Push(command) => jobs::main(&command),
+        Command::Pull(command) => jobs::main(&command),
+        Command::Transcode(command) => jobs::main(&command),
+        Command::Jobs(flags) => jobs::list(&flags, None),
         Command::Trace(flags) => operate::trace(&flags),
         Command::Publish(flags) => publish::main(&flags),
         Command::Play(flags) => play::main(&flags),

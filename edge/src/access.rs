@@ -66,6 +66,11 @@ pub(crate) struct InForce {
 }
 
 impl Gate {
+    /// See [`access::gate::Gate::has_key_in`].
+    pub(crate) fn has_key_in(&self, stream: &model::StreamKey) -> bool {
+        self.machine().has_key_in(stream)
+    }
+
     /// Loads the rules, and loads them again when files with keys change. Must be called within a tokio runtime.
     ///
     /// # Errors

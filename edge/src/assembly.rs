@@ -38,7 +38,8 @@ use crate::egress::{Readers, Recordings};
 use crate::http::{
     self, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
 };
-use crate::jobs::groups;
+use crate::jobs::worker::{Running, Worker};
+use crate::jobs::{Context, groups};
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use crate::session::shard::ToShard;
 use crate::transport::accept::Acceptor;
@@ -86,6 +87,7 @@ pub struct Edge {
     streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
     apps: (Apps, apps::Inbox),
     exchanges: Vec<Exchange>,
+    rules: Vec<jobs::Rule>,
 }
 
 /// Why an edge could not be built.
@@ -125,7 +127,7 @@ pub enum BuildError {
     /// No origin is configured.
     #[error("origins: at least one is needed, as host:port, unix:/path or dns:name:port")]
     NoOrigins,
-    /// An exchange with a group is unusable.
+    /// An exchange with a group, or a rule for jobs, is unusable.
     #[error(transparent)]
     Groups(#[from] Unusable),
     /// The edge's name is invalid.
@@ -162,6 +164,7 @@ impl Edge {
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
         let exchanges = load_exchanges(&config.groups)?;
+        let rules = config.load_rules()?;
         let streams = streams::channel();
         let apps = apps::channel();
         let gate = Gate::load(config.access_rules(), config.gate(), apps.0.clone())?;
@@ -248,6 +251,7 @@ impl Edge {
             streams,
             apps,
             exchanges,
+            rules,
         })
     }
 
@@ -316,14 +320,17 @@ impl Edge {
         let pass = groups::make_pass();
         let exchanges_shown = groups::Exchanges::default();
         exchanges_shown.watch(&self.metrics);
-        // Members of groups are no viewers of this edge.
-        let readers = Readers::new(&self.streams.0, self.config.play.join_age);
+        let (streams, settings) = (self.streams.0.for_jobs(), self.config.jobs.clone());
+        let readers = Readers::new(&streams, self.config.play.join_age);
+        let (running, failures) = (Running::default(), Context::failures(&self.metrics));
+        running.watch(&self.metrics);
         let dialling = Dialling {
             settings: self.config.link.clone(),
             tls: self.link_tls.as_ref().map(|tls| tls.client.clone()),
             calls: self.calls.clone(),
         };
-        let leases = leases::start(self.id.to_string(), dialling, self.addresses.clone());
+        let (name, addresses) = (self.id.to_string(), self.addresses.clone());
+        let leases = leases::start(name.clone(), dialling.clone(), addresses.clone());
         let parts = Parts::start(parts::Setup {
             id: self.id,
             config: self.config,
@@ -347,15 +354,32 @@ impl Edge {
             server,
             pass,
             places: gate.places().clone(),
-            leases,
-            readers,
+            leases: leases.clone(),
+            readers: readers.clone(),
             ingests: parts.ingests.clone(),
             shown: exchanges_shown.clone(),
         });
-        let status = parts.status.clone().with_exchanges(exchanges_shown);
+        let context = Context {
+            settings,
+            streams,
+            readers,
+            ingests: parts.ingests.clone(),
+            leases: leases.clone(),
+            gate: gate.clone(),
+            failures,
+        };
+        let worker = Worker::new(name, self.rules, context, running.clone());
+        let status = parts.status.clone().with_jobs(exchanges_shown, running);
         self.operators.start(status);
         let stop = Drain::new();
         let mut servers = JoinSet::new();
+        let health = self.health.clone();
+        let working = worker.run(dialling, addresses, drain.clone());
+        servers.spawn(node::task::boxed(async move {
+            // Only then is its name its own.
+            health.until_ready().await;
+            working.await;
+        }));
         serve("probes and metrics", self.http, &stop, &mut servers);
         if let Some(server) = self.admin {
             serve("operators", server, &stop, &mut servers);
@@ -409,6 +433,7 @@ impl Edge {
             // They are clients of this edge.
             let _ = members.await;
         }
+        leases.until_released().await;
         info!(clients = parts.permits.held(), "draining");
         listeners.shutdown().await;
         drain_clients(&parts, grace).await;
@@ -431,6 +456,7 @@ pub fn check_files(config: &Config) -> Result<(), BuildError> {
         sockets::tls(config).map_err(BuildError::Tls)?;
     }
     load_exchanges(&config.groups)?;
+    config.load_rules()?;
     Gate::load(config.access_rules(), config.gate(), apps::channel().0)?;
     PlayerLibraries::load(config.http.player_libraries.as_deref())?;
     config.admin.tokens()?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod apps;
 pub(crate) mod channels;
+pub(crate) mod jobs;
 pub(crate) mod leases;
 pub(crate) mod library;
 pub(crate) mod link;

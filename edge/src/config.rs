@@ -3,6 +3,7 @@
 mod access;
 mod coalesce;
 mod groups;
+mod jobs;
 mod name;
 mod proxy;
 mod validation;
@@ -21,6 +22,7 @@ pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Method, S
 pub use self::coalesce::Coalesce;
 pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};
+pub use self::jobs::{Jobs, Pull, Push, Renditions, Rung, Transcode};
 pub use self::proxy::Trust;
 
 /// The configuration of an edge. Every key except `origins` has a default.
@@ -47,6 +49,14 @@ pub struct Config {
     pub rtmfp: Rtmfp,
     /// Streams that are exchanged with RTMFP groups.
     pub groups: Vec<Group>,
+    /// How this edge runs pushes, pulls and transcodes.
+    pub jobs: Jobs,
+    /// Streams that are sent to other servers.
+    pub push: Vec<Push>,
+    /// Streams that come from other servers, cameras and SRT encoders.
+    pub pull: Vec<Pull>,
+    /// The variants of streams in HLS.
+    pub renditions: Vec<Renditions>,
     /// Who may publish, play, read and write.
     pub access: Access,
     /// Players.
@@ -266,6 +276,10 @@ impl Default for Config {
             http: Http::default(),
             rtmfp: Rtmfp::default(),
             groups: Vec::new(),
+            jobs: Jobs::default(),
+            push: Vec::new(),
+            pull: Vec::new(),
+            renditions: Vec::new(),
             access: Access::default(),
             play: Play::default(),
             publish: Publish::default(),
@@ -366,6 +380,11 @@ impl Config {
         if self.id.is_empty() {
             self.id = name::default_name(self.listen.rtmp);
         }
+    }
+
+    /// The rules for jobs, with the secrets in files.
+    pub(crate) fn load_rules(&self) -> Result<Vec<::jobs::Rule>, Unusable> {
+        jobs::load((&self.push, &self.pull, &self.renditions))
     }
 
     /// The limits of the gate.

@@ -9,6 +9,7 @@ pub(crate) mod reader;
 mod recordings;
 pub(crate) mod run;
 pub(crate) mod segments;
+pub(crate) mod tap;
 pub(crate) mod viewers;
 
 pub(crate) use self::reader::{Next, Reader, Readers};

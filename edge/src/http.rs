@@ -6,6 +6,7 @@ pub(crate) mod connection;
 mod console;
 mod flv;
 mod hls;
+mod ladder;
 mod page;
 mod player_libraries;
 mod playlist;

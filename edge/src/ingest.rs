@@ -50,6 +50,8 @@ pub(crate) struct Options {
     /// A publisher with the same token stands by instead of being refused.
     pub(crate) token: Bytes,
     pub(crate) record: Option<RecordMode>,
+    /// It sends the segment boundaries of another stream, as a rendition does.
+    pub(crate) has_stamps: bool,
 }
 
 /// One publish, from its request to its end.
@@ -65,8 +67,10 @@ pub(crate) struct Ingest {
     sampler: Sampler,
     /// The time of the last frame.
     time: MediaTime,
-    /// Where HLS segments begin.
-    cutter: Cutter,
+    /// Where HLS segments begin, unless the source says so.
+    cutter: Option<Cutter>,
+    /// The last segment boundary of the publish before.
+    last_cut: Option<Cut>,
     /// Set if the source may send only so much.
     meter: Option<Meter>,
     /// The log has a hint about the interval of key frames.
@@ -115,7 +119,8 @@ impl Ingest {
             recorded: VecDeque::new(),
             sampler: Sampler::new(setup.trace.clone(), id.0),
             time: MediaTime::default(),
-            cutter: Cutter::default(),
+            cutter: (!options.has_stamps).then(Cutter::default),
+            last_cut: None,
             meter: grant.bitrate().map(Meter::new),
             is_hinted: false,
             tracks: setup.uncarried.watch(id),
@@ -146,7 +151,11 @@ impl Ingest {
         if let Some(meter) = &mut self.meter {
             meter.count(bytes, now_micros)?;
         }
-        for stamp in self.cutter.note(&frame, now_micros / 1000) {
+        let stamps = self
+            .cutter
+            .as_mut()
+            .map(|it| it.note(&frame, now_micros / 1000));
+        for stamp in stamps.into_iter().flatten() {
             self.publisher.push(stamp, now_micros);
         }
         if let Some(at) = self.publisher.push(frame, now_micros)
@@ -205,7 +214,10 @@ impl Ingest {
     pub(crate) fn handle(&mut self, event: PublishEvent, now: Instant) {
         match event {
             PublishEvent::Granted(uplink, grant, last_cut) => {
-                self.cutter.begin(grant.epoch, Cut::read(&last_cut));
+                self.last_cut = Cut::read(&last_cut);
+                if let Some(cutter) = &mut self.cutter {
+                    cutter.begin(grant.epoch, self.last_cut);
+                }
                 if !self.is_requested() {
                     self.sampler.change_origin();
                 }
@@ -229,8 +241,8 @@ impl Ingest {
                 if let ToPublisher::Restart { .. } = message {
                     self.sampler.change_origin();
                 }
-                if message == ToPublisher::Standby {
-                    self.cutter.pause();
+                if let (ToPublisher::Standby, Some(cutter)) = (message, &mut self.cutter) {
+                    cutter.pause();
                 }
                 self.publisher.handle_placement(message, now);
             }

@@ -1,3 +1,17 @@
-//! Work that one edge does for the whole cluster.
+//! Work that one edge does for the whole cluster: pushes, pulls, renditions, and exchanges with RTMFP groups.
+//!
+//! The decisions about the first three are in the crate `jobs`. [`worker`] reports to the origins and starts a task for each job
+//! that it is offered; [`job`] runs its attempts under the lease.
 
+mod align;
+mod ffmpeg;
 pub(crate) mod groups;
+mod job;
+mod pull;
+mod push;
+mod remote;
+mod transcode;
+pub(crate) mod worker;
+
+pub use self::ffmpeg::exec_if_child;
+pub(crate) use self::job::Context;

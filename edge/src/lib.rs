@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `assembly` | the command line; binds listeners, and starts and ends all parts |
 //! | `admin` | status for operators, metrics and origins; keys and bans |
-//! | `jobs` | work that one edge does for the cluster: exchanges with RTMFP groups |
+//! | `jobs` | work that one edge does for the cluster: pushes, pulls, renditions, exchanges with RTMFP groups |
 //! | `session` | RTMP sessions, and the shards (threads) that serve them |
 //! | `http` | HTTP-FLV, HLS, recordings and pages |
 //! | `egress` | outputs of a stream: viewers, readers, HLS segments |
@@ -44,6 +44,7 @@ mod runtime;
 mod session;
 mod transport;
 
+pub use self::jobs::exec_if_child;
 pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, check_files, main};
 pub use config::{Coalesce, Config};
 pub use http::{Trials, UnreadableLibrary};

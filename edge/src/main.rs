@@ -16,6 +16,9 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = edge::exec_if_child() {
+        return code;
+    }
     match Arguments::try_parse() {
         Ok(arguments) => edge::main(&arguments.flags, &[]),
         Err(error) => node::process::usage(&error),

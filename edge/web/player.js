@@ -231,6 +231,33 @@ function load(address) {
 const HLS_SKIP = 2.5;
 /** A playlist that has ended counts as played when the position has not advanced for this long. */
 const HLS_END_MS = 2000;
+/** Seconds behind the live edge at which a ladder is played: a slower link must be noticed before the buffer is empty. */
+const LADDER_DELAY = 4;
+/** Seconds of a download from which it says something about the link. */
+const SLOW_LOAD = 0.3;
+
+/**
+ * Shows a menu if there is a choice.
+ * @param {string} id
+ * @param {[number, string][]} entries
+ * @param {(value: number) => void} [choose]
+ */
+function offer(id, entries, choose) {
+  const menu = document.getElementById(id);
+  menu.replaceChildren(...entries.map(([value, text]) => new Option(text, value)));
+  menu.parentElement.hidden = entries.length < 2;
+  menu.onchange = () => choose(Number(menu.value));
+}
+
+/** The entries of the quality menu, the best one first. */
+function qualities(levels) {
+  const side = ({ width, height }) => Math.min(width, height);
+  const name = (level) => {
+    const isUnique = side(level) && levels.filter((it) => side(it) === side(level)).length === 1;
+    return isUnique ? `${side(level)}p` : `${Math.round(level.bitrate / 1000)} kbit/s`;
+  };
+  return levels.length < 2 ? [] : [[-1, "Auto"], ...levels.map((level, index) => [index, name(level)]).reverse()];
+}
 
 function playHls() {
   const url = `${location.origin}${path}/index.m3u8${location.search}`;
@@ -259,6 +286,23 @@ function playHls() {
       liveSyncOnStallIncrease: 0,
       // A worker would need a script that is not a file of this server.
       enableWorker: false,
+    });
+    hls.on(Hls.Events.MANIFEST_PARSED, () => {
+      offer("quality", qualities(hls.levels), (level) => (hls.nextLevel = level));
+      if (hls.levels.length > 1) {
+        hls.targetLatency = LADDER_DELAY;
+      }
+    });
+    // hls.js averages its measurements. After a fast link, that would take longer than the buffer lasts.
+    hls.on(Hls.Events.FRAG_LOADED, (_event, { frag, part }) => {
+      const { stats, duration } = part ?? frag;
+      const seconds = (stats.loading.end - stats.loading.first) / 1000;
+      if (hls.levels.length > 1 && seconds > Math.max(duration, SLOW_LOAD)) {
+        hls.bandwidthEstimate = Math.min(hls.bandwidthEstimate, (8 * stats.loaded) / seconds);
+      }
+    });
+    hls.on(Hls.Events.AUDIO_TRACKS_UPDATED, (_event, { audioTracks }) => {
+      offer("language", audioTracks.map(({ name }, index) => [index, name]), (track) => (hls.audioTrack = track));
     });
     hls.on(Hls.Events.LEVEL_UPDATED, (_event, { details }) => {
       if (!details.live) {
@@ -292,6 +336,8 @@ function playHls() {
       isStopped = true;
       clearInterval(ending);
       hls?.destroy();
+      offer("quality", []);
+      offer("language", []);
     },
     delay() {
       // When the picture was published, if the clocks agree. Otherwise, how far it is behind the playlist.
@@ -399,7 +445,9 @@ if (!stream) {
 } else if (hasLibraries ? mpegts.isSupported() : window.MediaSource ?? window.ManagedMediaSource) {
   describe();
   // A link keeps the choice.
-  choice.value = location.hash.slice(1) in WAYS ? location.hash.slice(1) : "flv";
+  // FLV has less delay, but one quality. The edge marks the page of a stream that a rule gives renditions.
+  const usual = "adaptive" in document.body.dataset && "hls" in WAYS ? "hls" : "flv";
+  choice.value = location.hash.slice(1) in WAYS ? location.hash.slice(1) : usual;
   choice.addEventListener("change", () => {
     history.replaceState(null, "", `#${choice.value}`);
     stop();

@@ -2,6 +2,7 @@
 
 import { ApiError, follow, get, hasToken, login, setToken } from "./api.js";
 import { apps, object, objects } from "./apps.js";
+import { jobs } from "./jobs.js";
 import { keys } from "./keys.js";
 import { addSample, overview } from "./overview.js";
 import { recording, recordings } from "./recordings.js";
@@ -19,6 +20,7 @@ const SECTIONS = new Map(
     "": [overview],
     streams: [streams, stream],
     clients: [clients],
+    jobs: [jobs],
     keys: [keys],
     recordings: [recordings, recording],
     apps: [apps],

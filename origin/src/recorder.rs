@@ -297,6 +297,9 @@ impl Recorder {
         by: OnLink,
         wanted: Option<RecordMode>,
     ) {
+        if key.is_rendition() {
+            return;
+        }
         let shared = &self.shared;
         let mut registry = lock(&shared.registry);
         let ordered = shared.orders.about(key);

@@ -5,6 +5,7 @@ pub(crate) mod apps;
 pub(crate) mod cluster;
 pub(crate) mod detours;
 mod forward;
+pub(crate) mod jobs;
 pub(crate) mod leases;
 pub mod media;
 pub(crate) mod peers;

@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "fabric/v1/apps.proto",
             "fabric/v1/leases.proto",
             "fabric/v1/operate.proto",
+            "fabric/v1/jobs.proto",
         ],
         ["proto"],
     )?;

@@ -15,12 +15,16 @@ use super::back_end::Allowance;
 use super::places::{News, Place};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
 use crate::cluster::apps::{Visitor, script_code};
+use crate::observe::sessions::About;
 use crate::observe::trace::{Fault, RequestTrace};
 use crate::runtime::timer::sleep_until;
 
 /// A [grant of the gate](gate::Grant). Whatever it has opened keeps a clone. When the last one is dropped, its slot is
 /// free, and the webhook and the script learn of the end.
-pub(crate) struct Grant<A>(Arc<Inner<A>>);
+pub(crate) struct Grant<A>(
+    Arc<Inner<A>>,
+    /** The rendition that it opens instead of its stream. */ Option<Arc<StreamKey>>,
+);
 
 struct Inner<A> {
     /// The stream of `granted`, to lend it without the lock.
@@ -82,12 +86,15 @@ impl<A> Grant<A> {
     }
 
     fn with(granted: gate::Grant<A>, held: Held, trace: RequestTrace) -> Self {
-        Self(Arc::new(Inner {
-            stream: granted.resource().cloned(),
-            granted: Mutex::new(granted),
-            held: Mutex::new(held),
-            trace,
-        }))
+        Self(
+            Arc::new(Inner {
+                stream: granted.resource().cloned(),
+                granted: Mutex::new(granted),
+                held: Mutex::new(held),
+                trace,
+            }),
+            None,
+        )
     }
 
     /// The trace of the request, to which its holders report.
@@ -211,6 +218,23 @@ impl Grant<Publish> {
         Self::plain(gate::Grant::publish_as_server(stream))
     }
 
+    /// The same for a pull, which operators see as a publisher with the protocol `pull`.
+    pub(crate) fn publish_as_pull(gate: &Gate, stream: StreamKey) -> Self {
+        let granted = gate::Grant::publish_as_server(stream.clone());
+        let session = gate.sessions().prepare(About {
+            is_publish: true,
+            stream,
+            address: granted.caller().peer().ip(),
+            protocol: "pull",
+            key: None,
+        });
+        Self::with(
+            granted,
+            Held::default(),
+            RequestTrace::default().with_session(Some(session)),
+        )
+    }
+
     /// The public name of the stream.
     pub(crate) fn stream(&self) -> &StreamKey {
         self.named()
@@ -235,9 +259,15 @@ impl Grant<Play> {
         Self::plain(gate::Grant::play_as_server(stream))
     }
 
-    /// The stream, which the webhook may have named.
+    /// The stream, which the webhook may have named, or its rendition.
     pub(crate) fn stream(&self) -> &StreamKey {
-        self.named()
+        self.1.as_deref().unwrap_or_else(|| self.named())
+    }
+
+    /// The right to play a stream includes its renditions. For any other key, the grant stays as it is.
+    pub(crate) fn of_rendition(&self, rendition: Option<StreamKey>) -> Self {
+        let own = rendition.filter(|it| it.source() == *self.named());
+        Self(self.0.clone(), own.map(Arc::new))
     }
 
     /// Who else may have a response.
@@ -255,7 +285,7 @@ impl Grant<Delete> {
 
 impl<A> Clone for Grant<A> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self(self.0.clone(), self.1.clone())
     }
 }
 

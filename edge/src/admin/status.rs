@@ -27,6 +27,7 @@ use crate::cluster::streams::Reachable;
 use crate::http::Web;
 use crate::ingest::Ingests;
 use crate::jobs::groups::Exchanges;
+use crate::jobs::worker::Running;
 use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
 use crate::observe::metrics::{EdgeMetrics, Totals};
 use crate::observe::trace::Request;
@@ -48,6 +49,7 @@ pub(crate) struct Status {
     to_origins: mpsc::Sender<ToOrigin>,
     groups: Arc<GroupCounts>,
     exchanges: Exchanges,
+    jobs: Running,
 }
 
 /// How often the load is reported to origins, if it has changed.
@@ -75,6 +77,7 @@ impl Status {
             to_origins,
             groups: Arc::default(),
             exchanges: Exchanges::default(),
+            jobs: Running::default(),
         }
     }
 
@@ -84,9 +87,9 @@ impl Status {
         self
     }
 
-    /// Shows these exchanges with groups, too.
-    pub(crate) fn with_exchanges(mut self, exchanges: Exchanges) -> Self {
-        self.exchanges = exchanges;
+    /// Shows these exchanges with groups and these jobs, too.
+    pub(crate) fn with_jobs(mut self, exchanges: Exchanges, jobs: Running) -> Self {
+        (self.exchanges, self.jobs) = (exchanges, jobs);
         self
     }
 
@@ -284,6 +287,7 @@ impl Operators {
             "members": status.groups.members.load(Ordering::Relaxed),
             "origins": origins,
             "exchanges": status.exchanges.describe(),
+            "jobs": status.jobs.describe(),
             "tracks_not_in_hls": status.ingests.describe_uncarried(),
         });
         format!("{text}\n")

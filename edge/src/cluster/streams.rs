@@ -25,6 +25,7 @@ use relay::{LinkId, OnLink, Output, OutputId, PublicationId, Reach, ToPlacement,
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::cluster::jobs::{Demand, Directory};
 use crate::cluster::link::{self, LinkEvent, LinkHandle, LinkSetup, PublishEvent, Publishers};
 use crate::cluster::replica::{self, StreamEvent};
 use crate::observe::trace::Spans;
@@ -39,6 +40,9 @@ pub(crate) struct Handle {
     inbox: mpsc::UnboundedSender<Message>,
     last_output: Arc<AtomicU64>,
     is_cut_off: Arc<AtomicBool>,
+    jobs: Directory,
+    /// Its subscriptions start pulls on demand, and keep them running.
+    is_for_viewers: bool,
 }
 
 /// What players are told while [`Handle::is_cut_off`]. Addresses and causes are for operators only.
@@ -63,6 +67,19 @@ pub(crate) enum Message {
 }
 
 impl Handle {
+    /// The same for the server's own jobs, which are no viewers.
+    pub(crate) fn for_jobs(&self) -> Self {
+        Self {
+            is_for_viewers: false,
+            ..self.clone()
+        }
+    }
+
+    /// The jobs that streams may have.
+    pub(crate) const fn jobs(&self) -> &Directory {
+        &self.jobs
+    }
+
     /// Subscribes an output to a stream, until the subscription is dropped. The first event is
     /// [`Attached`](relay::Event::Attached). `span` is the span of the request, if it has one.
     pub(crate) fn subscribe(
@@ -89,8 +106,12 @@ impl Handle {
             output,
             span,
         });
-        let streams = self.clone();
-        Subscription { streams, key, id }
+        Subscription {
+            _demand: self.is_for_viewers.then(|| self.jobs.demand(&key)),
+            streams: self.clone(),
+            key,
+            id,
+        }
     }
 
     /// A client at the address `client` wants to publish, and maybe a recording. Its shard receives [`PublishEvent`]s.
@@ -146,6 +167,7 @@ pub(crate) struct Subscription {
     streams: Handle,
     key: StreamKey,
     id: OutputId,
+    _demand: Option<Demand>,
 }
 
 impl Subscription {
@@ -173,6 +195,8 @@ pub(crate) fn channel() -> (Handle, mpsc::UnboundedReceiver<Message>) {
             inbox,
             last_output,
             is_cut_off,
+            jobs: Directory::default(),
+            is_for_viewers: true,
         },
         receiver,
     )

@@ -118,7 +118,7 @@ pub(crate) fn load(groups: &[Group]) -> Result<Vec<Exchange>, Unusable> {
     exchanges(groups, |file| read_file(file).map(Some))
 }
 
-/// Why exchanges with groups cannot be used.
+/// Why an exchange with a group, or a rule for jobs, cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Unusable {
     /// A file is missing or unreadable.

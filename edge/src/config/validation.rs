@@ -7,7 +7,7 @@ use access::{Page, Verb};
 use model::EdgeId;
 use node::config::{Invalid, Validate, format_duration};
 
-use super::{Config, Introductions, groups};
+use super::{Config, Introductions, groups, jobs};
 
 /// The longest timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -28,6 +28,7 @@ impl Validate for Config {
         self.validate_origins()?;
         self.validate_access()?;
         self.validate_groups()?;
+        jobs::validate((&self.push, &self.pull, &self.renditions))?;
         self.pages()?;
         self.live_only()?;
         if let Some(url) = &self.http.public_url {

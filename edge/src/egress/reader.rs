@@ -473,7 +473,7 @@ impl Output<Spans> for Shared {
     }
 }
 
-fn take(backlog: &mut Backlog, items: &[Item]) {
+pub(super) fn take(backlog: &mut Backlog, items: &[Item]) {
     for item in items {
         match item {
             Item::InForce(at, frame) => backlog.prime_at(*at, frame.clone()),

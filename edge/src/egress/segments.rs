@@ -10,10 +10,12 @@ use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::Packager;
+use segment::aligner::Selection;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::access::{Grant, Play};
+use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, Subscription};
 use crate::limits::ABSENT_STREAMS_MAX;
 use crate::observe::trace::{Fault, Spans};
@@ -22,12 +24,15 @@ use crate::observe::trace::{Fault, Spans};
 #[derive(Clone)]
 pub(crate) struct Lives {
     streams: streams::Handle,
-    by_key: Arc<Mutex<HashMap<StreamKey, Arc<Live>>>>,
+    by_key: Arc<Mutex<HashMap<Key, Arc<Live>>>>,
     /// The streams that were asked for last, the oldest first.
     newest: Arc<Mutex<VecDeque<Named>>>,
 }
 
-type Named = (StreamKey, Weak<Live>);
+/// A stream, and which of its tracks are packed.
+type Key = (StreamKey, Selection);
+
+type Named = (Key, Weak<Live>);
 
 /// One stream. It is received while players ask for it.
 pub(crate) struct Live {
@@ -72,9 +77,14 @@ impl Lives {
         self.streams.is_cut_off()
     }
 
-    /// The stream, which is received from now on; `None` if there are too many.
-    pub(crate) fn get(&self, grant: &Grant<Play>) -> Option<Arc<Live>> {
-        let key = grant.stream();
+    /// The jobs that streams may have.
+    pub(crate) const fn jobs(&self) -> &Directory {
+        self.streams.jobs()
+    }
+
+    /// The stream with these tracks, which is received from now on; `None` if there are too many.
+    pub(crate) fn get(&self, grant: &Grant<Play>, selection: Selection) -> Option<Arc<Live>> {
+        let key = &(grant.stream().clone(), selection);
         let mut by_key = lock(&self.by_key);
         if let Some(live) = by_key.get(key) {
             *lock(&live.asked) = Instant::now();
@@ -84,13 +94,13 @@ impl Lives {
             return None;
         }
         let packed = Arc::new(Packed {
-            packager: Mutex::default(),
+            packager: Mutex::new(Packager::of(selection)),
             parts: watch::Sender::default(),
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
         });
-        let (wanted, span) = ((key.clone(), Reach::Past), grant.trace().place());
+        let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
             packed,
@@ -104,7 +114,7 @@ impl Lives {
     }
 
     /// Notes a new stream, and gives up the oldest one if nobody publishes it.
-    fn give_up_oldest(&self, by_key: &mut HashMap<StreamKey, Arc<Live>>, new: Named) {
+    fn give_up_oldest(&self, by_key: &mut HashMap<Key, Arc<Live>>, new: Named) {
         let mut newest = lock(&self.newest);
         newest.push_back(new);
         if newest.len() > ABSENT_STREAMS_MAX
@@ -120,7 +130,7 @@ impl Lives {
 }
 
 /// Unsubscribes from a stream without requests.
-async fn forget(lives: Lives, key: StreamKey, live: Weak<Live>) {
+async fn forget(lives: Lives, key: Key, live: Weak<Live>) {
     while let Some((asked, has_segments)) = live
         .upgrade()
         .map(|it| (*lock(&it.asked), it.has_segments()))

@@ -9,14 +9,18 @@ use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use jobs::ladder::Folder;
 use model::{StreamKey, VhostName};
 use segment::{Packager, Refusal, Request};
 
+use super::ladder;
 use super::playlist::{self, QUERY};
 use super::refusal::{absent, because, full, refuse};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
+use crate::access::{Grant, Play};
+use crate::cluster::jobs::Directory;
 use crate::egress::segments::{Live, Lives};
 use crate::observe::trace::Fault;
 
@@ -51,16 +55,30 @@ const CHANGES: &str = "max-age=1";
 /// The name of a file never has another content.
 const STAYS: &str = "max-age=86400, immutable";
 
-/// The stream and the file that a path names.
-pub(super) fn parse(path: &str) -> Option<(StreamKey, String)> {
+/// The stream, the variant and the file that a path names.
+pub(super) fn parse<'a>(path: &'a str, jobs: &Directory) -> Option<(StreamKey, Folder, &'a str)> {
     let (stream, file) = path.rsplit_once('/')?;
     let is_playlist = matches!(file, "index.m3u8" | "live.m3u8" | "low.m3u8");
     let is_init = file.starts_with("init-") && file.ends_with(".mp4");
     if !is_playlist && !is_init && !file.ends_with(".m4s") && !is_transport(file) {
         return None;
     }
-    let key = StreamKey::at_path(VhostName::default_vhost(), stream).ok()?;
-    Some((key, file.to_owned()))
+    let key = |path| StreamKey::at_path(VhostName::default_vhost(), path).ok();
+    // Otherwise the folder is a part of the stream's name.
+    let variant = stream.rsplit_once('/').and_then(|(source, folder)| {
+        let (folder, source) = (Folder::parse(folder)?, key(source)?);
+        let is_known = |name: &String| {
+            jobs.catalog()
+                .renditions(&source.path())
+                .is_some_and(|it| it.has(name))
+        };
+        folder
+            .rendition
+            .as_ref()
+            .is_none_or(is_known)
+            .then_some((source, folder, file))
+    });
+    variant.or_else(|| Some((key(stream)?, Folder::default(), file)))
 }
 
 /// Answers a request for a file of a stream.
@@ -68,7 +86,7 @@ pub(super) async fn serve(
     (visits, lives): (&Visits, &Lives),
     sender: &Sender,
     key: StreamKey,
-    file: &str,
+    (folder, file): (&Folder, &str),
 ) -> Response {
     let wanted = match file.ends_with(".m3u8") {
         true => Wanted::Playlist(file),
@@ -78,13 +96,19 @@ pub(super) async fn serve(
         Ok(guest) => guest,
         Err(refusal) => return *refusal,
     };
-    let Some(live) = lives.get(&guest.grant) else {
+    let Some(live) = ladder::open(lives, &guest.grant, folder) else {
         let response = full("too many streams are watched over HTTP");
         guest.report(&response, file, || None);
         return share(response, &guest.grant, sender);
     };
     let _waiting = guest.grant.trace().on_leave(|| live.why_no_media());
-    match guest.unless_ended(find(lives, &live, sender, file)).await {
+    let asked = Asked {
+        lives,
+        grant: &guest.grant,
+        folder,
+        live: &live,
+    };
+    match guest.unless_ended(find(asked, sender, file)).await {
         Ok(response) => {
             if response.status() == StatusCode::OK {
                 guest.keep_live();
@@ -96,9 +120,18 @@ pub(super) async fn serve(
     }
 }
 
-async fn find(lives: &Lives, live: &Live, sender: &Sender, file: &str) -> Response {
-    let query = sender.query();
-    match answer(live, query, file).await {
+/// The variant that a request is about.
+#[derive(Clone, Copy)]
+struct Asked<'a> {
+    lives: &'a Lives,
+    grant: &'a Grant<Play>,
+    folder: &'a Folder,
+    live: &'a Live,
+}
+
+async fn find(asked: Asked<'_>, sender: &Sender, file: &str) -> Response {
+    let (Asked { lives, live, .. }, query) = (asked, sender.query());
+    match answer(asked, query, file).await {
         Ok(segment::Response::Playlist(template)) => playlist::respond(
             template.into(),
             segment::suffix(query),
@@ -127,18 +160,60 @@ async fn find(lives: &Lives, live: &Live, sender: &Sender, file: &str) -> Respon
     }
 }
 
-async fn answer(live: &Live, query: &str, file: &str) -> Result<segment::Response, Refusal> {
+async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<segment::Response, Refusal> {
+    let Asked {
+        lives,
+        grant,
+        folder,
+        live,
+    } = asked;
     let request = live.look(|packager| packager.request(file, query))?;
-    if request == Request::Playlist
-        && let Some(number) = live.look(Packager::nearly_done)
-    {
-        let is_done = |packager: &Packager| packager.has(number, None).then_some(());
-        live.wait(LAST_PART_TIMEOUT, is_done).await;
-    }
     let timeout = TIMEOUT.max(Duration::from_millis(live.look(Packager::timeout_ms)));
-    let found = live.wait(timeout, |packager| packager.respond(request, QUERY));
-    let late = || Err(live.look(|packager| packager.refuse_late(request)));
-    found.await.unwrap_or_else(late)
+    let late = || live.look(|packager| packager.refuse_late(request));
+    let mut others = Vec::new();
+    match request {
+        Request::Multivariant if *folder == Folder::default() => {
+            // A source of which HLS carries nothing may still have renditions.
+            let ladder = |source: &Packager| match (source.describe(), source.problem()) {
+                (None, None) => None,
+                (Some(_), _) => Some(ladder::of(lives, grant, source)),
+                (None, Some(_)) => ladder::of(lives, grant, source).map(Some),
+            };
+            if let Some(ladder) = live.wait(timeout, ladder).await.ok_or_else(late)? {
+                let playlist = Box::pin(ladder::playlist(lives, grant, &ladder, QUERY)).await;
+                return playlist.map(segment::Response::Playlist).ok_or_else(late);
+            }
+        }
+        Request::Playlist => {
+            if let Some(number) = live.look(Packager::nearly_done) {
+                let is_done = |packager: &Packager| packager.has(number, None).then_some(());
+                live.wait(LAST_PART_TIMEOUT, is_done).await;
+            }
+        }
+        Request::LowLatency(_) if *folder != Folder::default() => {
+            if let Some(source) = ladder::open(lives, grant, &Folder::default()) {
+                let ladder =
+                    |source: &Packager| source.newest().map(|_| ladder::of(lives, grant, source));
+                let ladder = source.wait(LAST_PART_TIMEOUT, ladder).await.flatten();
+                others = ladder.map(|it| it.others(folder)).unwrap_or_default();
+            }
+        }
+        Request::Multivariant | Request::LowLatency(_) | Request::Media(_) => {}
+    }
+    let respond = |packager: &Packager| {
+        let mut response = packager.respond(request, QUERY)?;
+        if let (Ok(segment::Response::Playlist(text)), Request::LowLatency(_)) =
+            (&mut response, request)
+        {
+            let own = (*folder == Folder::default()).then(|| ladder::of(lives, grant, packager));
+            let own = own.flatten().map(|it| it.others(folder));
+            packager.report(text, own.as_ref().unwrap_or(&others), QUERY);
+        }
+        Some(response)
+    };
+    live.wait(timeout, respond)
+        .await
+        .unwrap_or_else(|| Err(late()))
 }
 
 fn media(data: Vec<Bytes>, kind: &'static str) -> Response {

@@ -26,7 +26,7 @@ const PACKAGES: [Package; 2] = [
     Package {
         name: "hls.js",
         version: "1.7.5",
-        file: "dist/hls.light.min.js",
+        file: "dist/hls.min.js",
     },
     Package {
         name: "mpegts.js",

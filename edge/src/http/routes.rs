@@ -89,8 +89,8 @@ impl Streams {
         upgrade: Option<WebSocketUpgrade>,
     ) -> Response {
         let web = &self.web;
-        if let Some((key, file)) = hls::parse(path) {
-            return hls::serve((&web.visits, &web.segments), &sender, key, &file).await;
+        if let Some((key, folder, file)) = hls::parse(path, web.segments.jobs()) {
+            return hls::serve((&web.visits, &web.segments), &sender, key, (&folder, file)).await;
         }
         if let Some(key) = tracks::parse(path) {
             let parts = (&web.visits, &web.readers, &*self.responses);
@@ -111,7 +111,17 @@ impl Streams {
                 sender.explain_cross_origin().unwrap_or_else(allowed)
             }
             (None, None) if page::is_wanted(&sender.headers) => {
-                page::html(page::player(&web.player_libraries), sender.path())
+                let (text, catalog) = (
+                    page::player(&web.player_libraries),
+                    web.segments.jobs().catalog(),
+                );
+                match catalog.renditions(path.trim_end_matches('/')) {
+                    Some(_) => page::html(
+                        &text.replace("<body>", "<body data-adaptive>"),
+                        sender.path(),
+                    ),
+                    None => page::html(text, sender.path()),
+                }
             }
             (None, None) => StatusCode::NOT_FOUND.into_response(),
         }
@@ -127,7 +137,12 @@ impl Streams {
     ) -> Result<Response, Box<Response>> {
         let connection = sender.connect()?;
         let guest = self.web.visits.admit(&sender, key, Wanted::Stream).await?;
-        let grant = guest.grant.clone();
+        let rendition = self
+            .web
+            .segments
+            .jobs()
+            .rendition(guest.grant.stream(), sender.query());
+        let grant = guest.grant.of_rendition(rendition);
         let Ok(response) = self.responses.clone().try_acquire_owned() else {
             let response = full("too many clients receive streams over HTTP");
             guest.report(&response, "", || None);

@@ -8,6 +8,7 @@ use model::{Frame, StreamKey};
 use node::metrics::Counter;
 use relay::publisher::Input;
 use relay::{Parting, PublicationId};
+use segment::Cut;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::info;
 
@@ -44,7 +45,8 @@ pub(crate) struct Source {
 #[derive(Clone, PartialEq, Eq)]
 enum State {
     Requested,
-    Accepted,
+    /// With the last segment boundary of the publish before.
+    Accepted(Option<Box<Cut>>),
     Over(Over),
 }
 
@@ -100,7 +102,7 @@ impl Ingests {
         let answer = state.borrow().clone();
         match answer {
             State::Over(why) => Err(why),
-            State::Requested | State::Accepted => Ok(Source { frames, state }),
+            State::Requested | State::Accepted(_) => Ok(Source { frames, state }),
         }
     }
 
@@ -173,12 +175,29 @@ impl Source {
         }
     }
 
+    /// As dropping it, but returns only when the name is free again.
+    pub(crate) async fn abandon(self) {
+        let Self { frames, mut state } = self;
+        drop(frames);
+        let _ = state
+            .wait_for(|state| matches!(state, State::Over(_)))
+            .await;
+    }
+
+    /// The last segment boundary of the publish before.
+    pub(crate) fn last_cut(&self) -> Option<Cut> {
+        match &*self.state.borrow() {
+            State::Accepted(cut) => cut.as_deref().copied(),
+            State::Requested | State::Over(_) => None,
+        }
+    }
+
     /// Resolves when the publish is over. Cancel safe.
     pub(crate) async fn ended(&mut self) -> Over {
         let over = self.state.wait_for(|state| matches!(state, State::Over(_)));
         match over.await.as_deref() {
             Ok(State::Over(why)) => why.clone(),
-            Ok(State::Requested | State::Accepted) | Err(_) => {
+            Ok(State::Requested | State::Accepted(_)) | Err(_) => {
                 Over("the edge is ending".to_owned())
             }
         }
@@ -199,7 +218,7 @@ async fn run(
             match event {
                 Event::Accepted => {
                     info!(%stream, epoch = %ingest.epoch(), "publishing");
-                    state.send_replace(State::Accepted);
+                    state.send_replace(State::Accepted(ingest.last_cut.map(Box::new)));
                 }
                 Event::Refused(cause) => break 'publish (why_refused(cause).to_owned(), None),
                 Event::Ended(cause) => break 'publish (why_ended(cause).to_owned(), None),

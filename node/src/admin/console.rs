@@ -34,6 +34,7 @@ const FILES: &[(&str, &str, &str)] = &[
         include_str!("../../console/streams.js"),
     ),
     ("map.js", SCRIPT, include_str!("../../console/map.js")),
+    ("jobs.js", SCRIPT, include_str!("../../console/jobs.js")),
     ("keys.js", SCRIPT, include_str!("../../console/keys.js")),
     (
         "recordings.js",

@@ -119,7 +119,10 @@ impl Origin {
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
         let reports = (witnesses.clone(), metrics.clone());
         let scripts = service::apps::Service::new(apps.clone(), reports, stopped.clone(), limits);
+        let jobs = service::jobs::Service::new(raft.clone(), stopped.clone(), limits);
+        reporting.spawn(node::task::boxed(jobs.clone().run(lead.clone())));
         operators.start(Running {
+            jobs: jobs.clone(),
             raft: raft.clone(),
             hub: hub.clone(),
             witnesses,
@@ -152,6 +155,7 @@ impl Origin {
                 recorder.repair().clone(),
             ))
             .add_service(service::leases::Service::server(raft.clone()))
+            .add_service(jobs.server())
             .add_service(access.server())
             .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
         tokio::pin!(grpc);

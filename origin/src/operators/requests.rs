@@ -11,7 +11,7 @@ use node::admin::{AppCommand, KeyCommand};
 use node::task::{Boxed, boxed};
 use serde_json::{Value, json};
 
-use super::running::{REPORT_TIMEOUT, Running, refusal};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, refusal};
 
 impl Running {
     pub(super) fn answer(&self, request: Request) -> Boxed<'_, Result<Value, Error>> {
@@ -81,6 +81,20 @@ impl Running {
                 Request::Apps => self.follow_apps(AppCommand::List).await,
                 Request::AppLog(after) => self.follow_apps(AppCommand::Log { after }).await,
                 Request::ReloadApp(app) => self.follow_apps(AppCommand::Reload { app }).await,
+                Request::Jobs => {
+                    self.catch_up().await;
+                    Ok(self.jobs.list().await)
+                }
+                Request::AddRule(rule) => {
+                    let name = decided(CHANGE_TIMEOUT, self.jobs.add(*rule)).await?;
+                    Ok(json!({ "name": name }))
+                }
+                Request::RemoveRule(name) => decided(CHANGE_TIMEOUT, self.jobs.remove(&name))
+                    .await
+                    .map(done),
+                Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
+                    .await
+                    .map(done),
                 Request::Objects(page) => {
                     self.objects(Box::new(move |it| Ok(api::state::objects(it, &page))))
                         .await

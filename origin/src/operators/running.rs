@@ -31,6 +31,7 @@ pub(crate) struct Running {
     pub(crate) access: service::access::Service,
     pub(crate) recordings: service::recordings::Service,
     pub(crate) apps: service::apps::Service,
+    pub(crate) jobs: service::jobs::Service,
 }
 
 impl Running {

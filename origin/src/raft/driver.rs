@@ -278,7 +278,8 @@ impl Driver {
             }
             Input::Streams { max, answer } => {
                 let streams = self.member.ledger().streams();
-                let held = streams.filter(|(_, state)| state.holder.is_some());
+                let held =
+                    streams.filter(|(key, state)| state.holder.is_some() && !key.is_rendition());
                 let named = held.map(|(key, state)| (key.clone(), state));
                 let _ = answer.send(named.take(max).collect());
             }

@@ -417,7 +417,7 @@ impl RaftHandle {
         Ok(digest)
     }
 
-    /// Up to `max` published streams, in the order of their names.
+    /// Up to `max` published streams without renditions, in the order of their names.
     pub(crate) async fn streams(
         &self,
         max: usize,

@@ -22,6 +22,9 @@ pub fn request(input: &[u8]) {
                     | Request::Record(..)
                     | Request::DeleteRecording(_)
                     | Request::ReloadApp(_)
+                    | Request::AddRule(_)
+                    | Request::RemoveRule(_)
+                    | Request::RestartRule(_)
             );
             assert_eq!(is_change, matches!(method, "POST" | "DELETE"));
         }

@@ -11,6 +11,7 @@ pub mod cluster;
 #[doc(hidden)]
 pub mod fuzzing;
 mod health;
+pub mod jobs;
 pub mod live;
 mod page;
 pub mod recordings;

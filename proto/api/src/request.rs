@@ -6,6 +6,8 @@ mod tests;
 
 use std::fmt;
 
+use jobs::ladder::Renditions;
+use jobs::{Definition, Kind};
 use model::{StreamKey, VhostName, url};
 
 use self::fields::{Body, Query};
@@ -64,6 +66,14 @@ pub enum Request {
     AppLog(String),
     /// Restarts the instances of an application.
     ReloadApp(String),
+    /// The rules for pushes, pulls and renditions, with their jobs.
+    Jobs,
+    /// Adds such a rule, or replaces the one with its name.
+    AddRule(Box<Definition>),
+    /// Removes one.
+    RemoveRule(String),
+    /// Makes the jobs of one begin a new attempt.
+    RestartRule(String),
     /// The shared objects.
     Objects(Page),
     /// The slots of a shared object.
@@ -143,9 +153,9 @@ impl Request {
         }
         let name = || {
             let rest = rest.unwrap_or_default();
-            // A name may have a slash, but no name of a key or an application.
+            // A name may have a slash, but no name of a key, an application or a rule.
             let rest = match kind {
-                "keys" | "apps" => rest.split('/').next().unwrap_or_default(),
+                "keys" | "apps" | "jobs" => rest.split('/').next().unwrap_or_default(),
                 _ => rest,
             };
             let decoded = url::decode_strict(rest).map(String::from);
@@ -191,6 +201,10 @@ impl Request {
             ("GET", "apps", None) => Self::Apps,
             ("GET", "apps", Some(_)) => Self::AppLog(query.text("after")?.unwrap_or_default()),
             ("POST", "apps", _) => Self::ReloadApp(name()?),
+            ("GET", "jobs", _) => Self::Jobs,
+            ("POST", "jobs", None) => Body::read(body, new_rule)?,
+            ("POST", "jobs", Some(_)) => Self::RestartRule(name()?),
+            ("DELETE", "jobs", _) => Self::RemoveRule(name()?),
             ("GET", "objects", None) => Self::Objects(query.page()?),
             ("GET", "objects", Some(_)) => Self::Object(name()?, query.page()?),
             _ => return Err(no_route(path)),
@@ -214,9 +228,12 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         )
         | ("streams" | "objects", _, _)
         | ("apps", Some("log"), _) => "GET",
-        ("kicks", None, _) | ("keys", _, Some("rotate")) | ("apps", _, Some("reload")) => "POST",
-        ("keys", None, _) => "GET, POST",
-        ("bans", Some(_), _) | ("keys", Some(_), None) => "DELETE",
+        ("kicks", None, _)
+        | ("keys", _, Some("rotate"))
+        | ("apps", _, Some("reload"))
+        | ("jobs", _, Some("restart")) => "POST",
+        ("keys" | "jobs", None, _) => "GET, POST",
+        ("bans", Some(_), _) | ("keys" | "jobs", Some(_), None) => "DELETE",
         ("recordings", Some(_), _) => "GET, POST, DELETE",
         _ => return None,
     })
@@ -268,6 +285,32 @@ fn new_key(body: &mut Body) -> Result<Request, Error> {
         seconds: body.number("seconds", 1..=SECONDS_MAX)?,
         at_once: at_once.try_into().unwrap_or(u32::MAX),
     }))
+}
+
+fn new_rule(body: &mut Body) -> Result<Request, Error> {
+    let kinds = [Kind::Push, Kind::Pull, Kind::Renditions];
+    let kind = body
+        .text("kind")?
+        .and_then(|name| kinds.into_iter().find(|it| it.name() == name));
+    Ok(Request::AddRule(Box::new(Definition {
+        kind: kind.ok_or_else(|| invalid("kind: expected push, pull or renditions"))?,
+        name: body.text("name")?.unwrap_or_default(),
+        streams: body
+            .text("streams")?
+            .ok_or_else(|| invalid("streams is missing"))?,
+        urls: body.text("url")?.into_iter().collect(),
+        key: body.text("key")?.unwrap_or_default(),
+        // It would name a file of the workers.
+        ca: None,
+        on_demand: body.option("on_demand")?,
+        copy_audio: body.option("copy_audio")?,
+        rendition: body.text("rendition")?.unwrap_or_default(),
+        renditions: Renditions {
+            default_ladder: body.option("transcode")?,
+            convert_audio: body.option("convert_audio")?,
+            ..Renditions::default()
+        },
+    })))
 }
 
 fn stream(path: &str) -> Result<StreamKey, Error> {

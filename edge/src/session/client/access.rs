@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Instant;
 
 use access::ask::Question;
 use access::gate::{Connecting, ScriptAccess};
 use access::{Network, Verb};
 use amf::Value;
+use jobs::Kind;
+use jobs::via::Via;
 use model::{RecordMode, StreamKey};
 use relay::limits::IN_TRANSIT;
 use rtmp::StreamId;
@@ -272,7 +275,14 @@ impl State {
             publish_type: super::application::publish_type(record),
         };
         self.admit(own, wanted, asked, now, move |state, own, grant, now| {
-            state.publish(own, (request, stream), grant, (query, record), now);
+            if let Ok(via) = state.admit_job(
+                own,
+                request,
+                (Kind::Push, grant.stream(), grant.trace()),
+                now,
+            ) {
+                state.publish(own, (request, stream), (grant, via), (query, record), now);
+            }
         });
     }
 
@@ -289,14 +299,53 @@ impl State {
             request,
             stream,
             verb: Verb::Play,
-            query,
+            query: query.clone(),
             publish_type: super::application::publish_type(None),
         };
         self.admit(own, wanted, asked, now, move |state, own, grant, now| {
+            if state
+                .admit_job(
+                    own,
+                    request,
+                    (Kind::Pull, grant.stream(), grant.trace()),
+                    now,
+                )
+                .is_err()
+            {
+                return;
+            }
             state.note_stream(stream, grant.stream());
             state.count_plays(own, grant.trace().session());
+            let jobs = own.context.settings.ingest.streams.jobs();
+            let grant = grant.of_rendition(jobs.rendition(grant.stream(), &query));
             state.play(own, (request, stream), grant, window, now);
         });
+    }
+
+    /// Refuses a granted request if it is that of a push or a pull in a loop.
+    fn admit_job(
+        &mut self,
+        own: &Client,
+        request: RequestId,
+        (kind, key, trace): (Kind, &StreamKey, &RequestTrace),
+        now: Instant,
+    ) -> Result<Option<Arc<Via>>, ()> {
+        let flash_ver = self.grants.question.as_ref().map_or("", |it| &it.flash_ver);
+        let admitted = own
+            .context
+            .settings
+            .ingest
+            .streams
+            .jobs()
+            .admit(kind, key, flash_ver);
+        admitted.map_err(|description| {
+            trace.close(Fault::new("loop", description.clone()));
+            self.reply(
+                request,
+                Reply::Refuse(session::Refusal::Failed { description }),
+                now,
+            );
+        })
     }
 
     /// The grant for a question about a stream, if the client has it without the webhook and without a slot.

@@ -1,10 +1,12 @@
 //! The publishes of a client: passes its frames to an [`Ingest`] for each, and tells it their events.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use fabric::v1::recorded::State as Recorded;
+use jobs::via::Via;
 use model::{Frame, RecordMode};
 use node::moderation;
 use relay::publisher::{Cause, Input};
@@ -30,6 +32,8 @@ pub(super) struct Publish {
     about: (String, Option<RecordMode>),
     /// The name that the script knows.
     told: Option<String>,
+    /// Kept for the pushes of this stream, if the client is a push itself.
+    _via: Option<Arc<Via>>,
 }
 
 impl Client {
@@ -71,7 +75,7 @@ impl State {
         &mut self,
         own: &Rc<Client>,
         (request, stream): (RequestId, StreamId),
-        grant: Grant<access::Publish>,
+        (grant, via): (Grant<access::Publish>, Option<Arc<Via>>),
         (query, record): (String, Option<RecordMode>),
         now: Instant,
     ) {
@@ -91,12 +95,17 @@ impl State {
             flows.expect_media();
         }
         let token = self.objects.token(publisher_token(&query));
-        let options = Options { token, record };
+        let options = Options {
+            token,
+            record,
+            ..Options::default()
+        };
         let publish = Publish {
             ingest: Ingest::open(&own.context.settings.ingest, id, grant, options, now),
             request,
             about: (query, record),
             told: None,
+            _via: via,
         };
         if let Some(old) = self
             .streams

@@ -196,7 +196,16 @@ impl State {
             PlayStart::Live | PlayStart::LiveOrRecorded if !is_queued => {
                 let (path, live_only) = (grant.stream().path(), &own.context.settings.live_only);
                 let may_be_recorded = window.start == PlayStart::LiveOrRecorded
-                    && !live_only.iter().any(|it| it.has(&path));
+                    && !live_only.iter().any(|it| it.has(&path))
+                    && !grant.stream().is_rendition()
+                    && !own
+                        .context
+                        .settings
+                        .ingest
+                        .streams
+                        .jobs()
+                        .catalog()
+                        .is_on_demand(&path);
                 if may_be_recorded {
                     self.session
                         .handle_notice(id, session::Notice::Searching, now);

@@ -111,6 +111,11 @@ impl Body {
             .ok_or_else(|| expected(name, what))
     }
 
+    /// A flag that is false if it is absent.
+    pub(super) fn option(&mut self, name: &str) -> Result<bool, Error> {
+        Ok(self.take(name, "true or false", Value::as_bool)? == Some(true))
+    }
+
     pub(super) fn number(
         &mut self,
         name: &str,

@@ -1,0 +1,225 @@
+//! `selvage push`, `pull`, `transcode` and `jobs`: the rules for jobs, through the admin API of any node.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use http::Method;
+use model::url;
+use serde_json::{Value, json};
+
+use crate::columns::{table, text};
+use crate::exit::{self, Failure};
+use crate::inspect::{Flags, cells, items};
+use crate::operate::Admin;
+
+/// The commands of one kind of rule. `A` has the arguments of `add`.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub(crate) enum Command<A: clap::Args> {
+    /// Add a rule, or replace the one with its name. Prints the name.
+    Add(Add<A>),
+    /// List these rules with their jobs.
+    List(Flags),
+    /// Make the jobs of a rule connect again at once.
+    Restart(Named),
+    /// Remove a rule, and end its jobs.
+    Remove(Named),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Add<A: clap::Args> {
+    /// A stream such as live/a, or a pattern such as 'live/*'.
+    streams: String,
+    #[command(flatten)]
+    own: A,
+    /// Name in the status and in metrics [default: from the other arguments].
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Named {
+    /// Name of the rule.
+    name: String,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Push {
+    /// rtmp://HOST/APP/KEY or rtmps://…; - reads it from standard input, which keeps it out of the process list.
+    url: String,
+    /// File with the stream key, for a URL without one.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Send this rendition, such as 720p, instead of the source.
+    #[arg(long, value_name = "NAME")]
+    rendition: Option<String>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Pull {
+    /// RTMP, RTSP, HLS or SRT; - reads it from standard input, which keeps it out of the process list.
+    url: String,
+    /// Pull only while the stream has viewers.
+    #[arg(long)]
+    on_demand: bool,
+    /// Do not convert the audio of RTSP, HLS and SRT to AAC.
+    #[arg(long)]
+    copy_audio: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Transcode {
+    /// Only convert audio that HLS cannot carry.
+    #[arg(long)]
+    audio_only: bool,
+}
+
+/// The arguments of one kind of rule.
+pub(crate) trait Arguments: clap::Args {
+    const KIND: &'static str;
+
+    /// Their fields in the API. Those that are null are left out.
+    fn fields(&self) -> Result<Value, Failure>;
+}
+
+/// Bytes of a key or a URL in a file.
+const SECRET_MAX: u64 = 64 * 1024;
+
+impl Arguments for Push {
+    const KIND: &'static str = "push";
+
+    fn fields(&self) -> Result<Value, Failure> {
+        let key = self
+            .key_file
+            .as_deref()
+            .map(|file| read("--key-file", file))
+            .transpose()?;
+        Ok(json!({"url": url_of(&self.url)?, "key": key, "rendition": self.rendition}))
+    }
+}
+
+impl Arguments for Pull {
+    const KIND: &'static str = "pull";
+
+    fn fields(&self) -> Result<Value, Failure> {
+        Ok(
+            json!({"url": url_of(&self.url)?, "on_demand": self.on_demand, "copy_audio": self.copy_audio}),
+        )
+    }
+}
+
+impl Arguments for Transcode {
+    const KIND: &'static str = "renditions";
+
+    fn fields(&self) -> Result<Value, Failure> {
+        Ok(json!({"transcode": !self.audio_only, "convert_audio": true}))
+    }
+}
+
+/// Runs `selvage push`, `pull` or `transcode`.
+pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
+    match command {
+        Command::Add(Add {
+            streams,
+            own,
+            name,
+            admin,
+        }) => {
+            let body = own.fields().map(|mut body| {
+                (body["kind"], body["streams"], body["name"]) =
+                    (json!(A::KIND), json!(streams), json!(name));
+                body
+            });
+            add(admin, body)
+        }
+        Command::List(flags) => list(flags, Some(A::KIND)),
+        Command::Restart(named) => change(named, Method::POST, "/restart"),
+        Command::Remove(named) => change(named, Method::DELETE, ""),
+    }
+}
+
+fn add(admin: &Admin, body: Result<Value, Failure>) -> ExitCode {
+    exit::run(async {
+        let mut body = body?;
+        if let Some(fields) = body.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
+        let added = admin.api(Method::POST, "/jobs", Some(body)).await?;
+        exit::print(&format!("{}\n", text(&added["name"])))
+    })
+}
+
+fn change(Named { name, admin }: &Named, method: Method, action: &str) -> ExitCode {
+    let target = format!("/jobs/{}{action}", url::encode(name));
+    exit::run(async { admin.api(method, &target, None).await.map(drop) })
+}
+
+/// Runs `selvage jobs`, or lists one kind.
+pub(crate) fn list(flags: &Flags, kind: Option<&str>) -> ExitCode {
+    exit::run(async {
+        let all = flags.admin.api(Method::GET, "/jobs", None).await?;
+        let rules: Vec<_> = items(&all["rules"])
+            .filter(|it| kind.is_none_or(|kind| it["kind"] == kind))
+            .collect();
+        let mut rows = vec![cells([
+            "NAME", "KIND", "STREAM", "TARGET", "STATE", "EDGE", "MB", "FAILURES",
+        ])];
+        let mut errors = String::new();
+        for rule in &rules {
+            let none = json!({"stream": rule["streams"], "state": "idle"});
+            let jobs: Vec<_> = items(&rule["jobs"]).collect();
+            for job in if jobs.is_empty() { vec![&none] } else { jobs } {
+                let megabytes = json!(job["bytes"].as_u64().map(|bytes| bytes / 1_000_000));
+                let row = [
+                    &rule["name"],
+                    &rule["kind"],
+                    &job["stream"],
+                    &rule["target"],
+                    &job["state"],
+                    &job["edge"],
+                    &megabytes,
+                    &job["failures"],
+                ];
+                rows.push(row.map(text).into());
+                errors += &last_error(&rule["name"], job);
+            }
+        }
+        flags.print(&json!({ "rules": rules }), &(table(&rows) + &errors))
+    })
+}
+
+/// A line about the last error of a job, or nothing.
+fn last_error(name: &Value, job: &Value) -> String {
+    match &job["error"]["message"] {
+        Value::Null => String::new(),
+        message => format!(
+            "{} {}: last error: {}\n",
+            text(name),
+            text(&job["stream"]),
+            text(message)
+        ),
+    }
+}
+
+fn url_of(argument: &str) -> Result<String, Failure> {
+    match argument {
+        "-" => {
+            let mut line = String::new();
+            std::io::stdin()
+                .read_line(&mut line)
+                .map_err(|error| Failure::Usage(format!("standard input: {error}")))?;
+            Ok(line.trim_start_matches('\u{feff}').trim().to_owned())
+        }
+        url => Ok(url.to_owned()),
+    }
+}
+
+/// The message does not repeat the path, which may be the key itself.
+fn read(flag: &str, file: &std::path::Path) -> Result<String, Failure> {
+    let text = node::text::read(file, SECRET_MAX)
+        .map_err(|error| Failure::Usage(format!("{flag}: {error}")))?;
+    Ok(text.trim().to_owned())
+}

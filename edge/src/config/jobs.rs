@@ -1,0 +1,329 @@
+//! Pushes, pulls and renditions.
+
+use std::path::{Path, PathBuf};
+
+use jobs::ladder::Renditions as Ladder;
+use jobs::limits::RULES_MAX;
+use jobs::{Definition, Kind, Rule};
+use node::config::{Invalid, Secret};
+use serde::de::{self, value::SeqAccessDeserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::access::{Bitrate, KeyFileError, read_file};
+use super::groups::Unusable;
+
+/// How this edge runs jobs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Jobs {
+    /// Whether it runs any.
+    pub worker: bool,
+    /// The hosts that rules from the API may name.
+    pub hosts: Vec<String>,
+    /// FFmpeg; the one on `PATH` if absent.
+    #[serde(deserialize_with = "node::config::path")]
+    pub ffmpeg: Option<PathBuf>,
+    /// Streams that it transcodes at a time.
+    pub transcodes: usize,
+    /// Arguments of FFmpeg that replace those for x264.
+    pub encoder: Vec<String>,
+}
+
+/// Streams that are sent to another server.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Push {
+    /// Its name in the status and in metrics.
+    pub name: Option<String>,
+    /// A stream, or a pattern.
+    pub streams: String,
+    /// The destination.
+    pub url: Option<Secret>,
+    /// A file with it, instead.
+    #[serde(deserialize_with = "node::config::path")]
+    pub url_file: Option<PathBuf>,
+    /// The stream key, unless the URL ends with it.
+    pub key: Option<Secret>,
+    /// A file with it, instead.
+    #[serde(deserialize_with = "node::config::path")]
+    pub key_file: Option<PathBuf>,
+    /// The authorities for RTMPS, instead of those that browsers trust.
+    #[serde(deserialize_with = "node::config::path")]
+    pub ca: Option<PathBuf>,
+    /// A rendition that is sent instead of the source.
+    pub rendition: Option<String>,
+}
+
+/// Streams that come from another server, a camera or an SRT encoder.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Pull {
+    /// Its name in the status and in metrics.
+    pub name: Option<String>,
+    /// A stream, or a pattern if it is on demand.
+    pub streams: String,
+    /// The source.
+    pub url: Option<Secret>,
+    /// A file with it, instead. Further lines are fallbacks.
+    #[serde(deserialize_with = "node::config::path")]
+    pub url_file: Option<PathBuf>,
+    /// Sources that are tried if the first one fails.
+    pub fallback: Vec<Secret>,
+    /// Whether it runs only while the stream has viewers.
+    pub on_demand: bool,
+    /// The authorities for RTMPS and HTTPS.
+    #[serde(deserialize_with = "node::config::path")]
+    pub ca: Option<PathBuf>,
+    /// Whether FFmpeg leaves the audio as it is, instead of converting it to AAC.
+    pub copy_audio: bool,
+}
+
+/// The variants of streams in HLS.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Renditions {
+    /// Its name in the status and in metrics.
+    pub name: Option<String>,
+    /// A stream, or a pattern.
+    pub streams: String,
+    /// What FFmpeg makes of them.
+    pub transcode: Transcode,
+    /// Whether FFmpeg converts audio that HLS cannot carry. Transcoding includes that.
+    pub convert_audio: bool,
+    /// Publishes with these endings are renditions.
+    pub suffixes: Vec<String>,
+    /// The languages of the audio tracks.
+    pub languages: Vec<String>,
+}
+
+/// A ladder.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub enum Transcode {
+    /// The default one, or none.
+    Default(bool),
+    /// These renditions.
+    Rungs(Vec<Rung>),
+}
+
+/// A transcoded rendition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rung {
+    /// Its name in URLs; `720p` for a height of 720 if absent.
+    pub name: Option<String>,
+    /// Its shorter side, in pixels.
+    pub height: u16,
+    /// Of its video.
+    pub bitrate: Bitrate,
+}
+
+/// Returns the text of a file, or `None` if files are not read.
+type Read<'a> = &'a dyn Fn(&Path) -> Result<Option<String>, KeyFileError>;
+
+/// The rules of a configuration.
+type Tables<'a> = (&'a [Push], &'a [Pull], &'a [Renditions]);
+
+impl Default for Jobs {
+    fn default() -> Self {
+        let platforms = [
+            "*.youtube.com",
+            "*.twitch.tv",
+            "*.live-video.net",
+            "*.facebook.com",
+        ];
+        Self {
+            worker: true,
+            hosts: platforms.map(str::to_owned).into(),
+            ffmpeg: None,
+            transcodes: 4,
+            encoder: Vec::new(),
+        }
+    }
+}
+
+impl Default for Transcode {
+    fn default() -> Self {
+        Self::Default(false)
+    }
+}
+
+/// By hand, because an untagged enum would hide what is wrong with a rung.
+impl<'de> Deserialize<'de> for Transcode {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl<'de> de::Visitor<'de> for Visitor {
+            type Value = Transcode;
+
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("true, or a list such as [{ height = 720, bitrate = \"3M\" }]")
+            }
+
+            fn visit_bool<E>(self, value: bool) -> Result<Transcode, E> {
+                Ok(Transcode::Default(value))
+            }
+
+            fn visit_seq<A: de::SeqAccess<'de>>(self, rungs: A) -> Result<Transcode, A::Error> {
+                Deserialize::deserialize(SeqAccessDeserializer::new(rungs)).map(Transcode::Rungs)
+            }
+        }
+        from.deserialize_any(Visitor)
+    }
+}
+
+/// Checks what can be checked without files.
+pub(super) fn validate(tables: Tables<'_>) -> Result<(), Invalid> {
+    match rules(tables, &|_| Ok(None)) {
+        Err(Unusable::Value(invalid)) => Err(invalid),
+        Ok(_) | Err(Unusable::File(_)) => Ok(()),
+    }
+}
+
+/// The rules, with the secrets in files.
+pub(super) fn load(tables: Tables<'_>) -> Result<Vec<Rule>, Unusable> {
+    rules(tables, &|file| read_file(file).map(Some))
+}
+
+fn rules((pushes, pulls, renditions): Tables<'_>, read: Read<'_>) -> Result<Vec<Rule>, Unusable> {
+    let pushes = pushes
+        .iter()
+        .map(|it| (Kind::Push, it.define(read)))
+        .enumerate();
+    let pulls = pulls
+        .iter()
+        .map(|it| (Kind::Pull, it.define(read)))
+        .enumerate();
+    let renditions = renditions
+        .iter()
+        .map(|it| (Kind::Renditions, Ok(Some(it.define()))))
+        .enumerate();
+    let mut rules: Vec<Rule> = Vec::new();
+    for (index, (kind, definition)) in pushes.chain(pulls).chain(renditions) {
+        let within =
+            |invalid: Invalid| Unusable::Value(invalid.within(&format!("{}.{index}", kind.name())));
+        let definition = definition.map_err(|unusable| match unusable {
+            Unusable::Value(invalid) => within(invalid),
+            file @ Unusable::File(_) => file,
+        });
+        let Some(definition) = definition? else {
+            continue;
+        };
+        let rule = Rule::new(definition)
+            .map_err(|why| within(Invalid::new(why.field, "***", why.expected)))?;
+        let about = &rule.about;
+        let is_twice = |it: &Rule| {
+            kind != Kind::Push && (it.about.kind, &it.about.streams) == (kind, &about.streams)
+        };
+        let refuse =
+            |key, value: &str, expected: &str| Err(within(Invalid::new(key, value, expected)));
+        if rules.iter().any(is_twice) {
+            return refuse(
+                "streams",
+                about.streams.as_str(),
+                "other streams than in an earlier entry",
+            );
+        } else if rules.iter().any(|it| it.about.name == about.name) {
+            return refuse(
+                "name",
+                &about.name,
+                "another name, or another destination, than in an earlier entry",
+            );
+        } else if rules.len() >= RULES_MAX {
+            return refuse("name", &about.name, &format!("at most {RULES_MAX} rules"));
+        }
+        if let Some(ca) = &rule.definition.ca {
+            read(ca).map_err(Unusable::File)?;
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
+/// A value that is given directly or in a file; empty if it is absent, and `None` if files are not read.
+fn secret(
+    key: &str,
+    value: Option<&Secret>,
+    file: Option<&Path>,
+    read: Read<'_>,
+) -> Result<Option<String>, Unusable> {
+    let invalid = |expected: String| Unusable::Value(Invalid::new(key, "***", expected));
+    let text = match (value, file) {
+        (Some(_), Some(_)) => return Err(invalid(format!("either {key} or {key}_file"))),
+        (None, None) => return Ok(Some(String::new())),
+        (Some(value), None) => Some(value.expose().to_owned()),
+        (None, Some(file)) => read(file).map_err(Unusable::File)?,
+    };
+    match text {
+        Some(text) if text.trim().is_empty() => {
+            Err(invalid("a value that is not empty".to_owned()))
+        }
+        text => Ok(text),
+    }
+}
+
+fn lines(text: &str) -> impl Iterator<Item = String> {
+    text.lines()
+        .filter(|it| !it.trim().is_empty())
+        .map(str::to_owned)
+}
+
+impl Push {
+    fn define(&self, read: Read<'_>) -> Result<Option<Definition>, Unusable> {
+        let url = secret("url", self.url.as_ref(), self.url_file.as_deref(), read)?;
+        let key = secret("key", self.key.as_ref(), self.key_file.as_deref(), read)?;
+        Ok(url.zip(key).map(|(url, key)| Definition {
+            name: self.name.clone().unwrap_or_default(),
+            kind: Kind::Push,
+            streams: self.streams.clone(),
+            urls: lines(&url).collect(),
+            key,
+            ca: self.ca.clone(),
+            rendition: self.rendition.clone().unwrap_or_default(),
+            ..Definition::default()
+        }))
+    }
+}
+
+impl Pull {
+    fn define(&self, read: Read<'_>) -> Result<Option<Definition>, Unusable> {
+        let url = secret("url", self.url.as_ref(), self.url_file.as_deref(), read)?;
+        let fallback = self.fallback.iter().map(|it| it.expose().to_owned());
+        Ok(url.map(|url| Definition {
+            name: self.name.clone().unwrap_or_default(),
+            kind: Kind::Pull,
+            streams: self.streams.clone(),
+            urls: lines(&url).chain(fallback).collect(),
+            ca: self.ca.clone(),
+            on_demand: self.on_demand,
+            copy_audio: self.copy_audio,
+            ..Definition::default()
+        }))
+    }
+}
+
+impl Renditions {
+    fn define(&self) -> Definition {
+        let (default_ladder, rungs) = match &self.transcode {
+            Transcode::Default(is_on) => (*is_on, &[][..]),
+            Transcode::Rungs(rungs) => (false, &rungs[..]),
+        };
+        let rungs = rungs.iter().map(|it| jobs::ladder::Rung {
+            name: it.name.clone().unwrap_or_else(|| format!("{}p", it.height)),
+            height: it.height,
+            bitrate: it.bitrate.0,
+        });
+        Definition {
+            name: self.name.clone().unwrap_or_default(),
+            kind: Kind::Renditions,
+            streams: self.streams.clone(),
+            renditions: Ladder {
+                default_ladder,
+                rungs: rungs.collect(),
+                convert_audio: self.convert_audio,
+                suffixes: self.suffixes.clone(),
+                languages: self.languages.clone(),
+            },
+            ..Definition::default()
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The variants of a stream over HLS.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jobs::ladder::{Folder, Ladder};
+use segment::Packager;
+use segment::multivariant::{self, Description, Language};
+
+use crate::access::{Grant, Play};
+use crate::egress::segments::{Live, Lives};
+
+/// How long the multivariant playlist waits for a variant. Players read it once, so it must have all of them.
+const VARIANT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The stream of a folder, which is received from now on; `None` if there are too many.
+pub(super) fn open(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<Arc<Live>> {
+    match &folder.rendition {
+        Some(name) => lives.get(
+            &grant.of_rendition(Some(grant.stream().rendition(name).ok()?)),
+            folder.selection,
+        ),
+        None => lives.get(grant, folder.selection),
+    }
+}
+
+/// The ladder of the grant's stream, whose packager is `source`; `None` if it has one variant.
+pub(super) fn of(lives: &Lives, grant: &Grant<Play>, source: &Packager) -> Option<Ladder> {
+    let catalog = lives.jobs().catalog();
+    if catalog.rules.is_empty() {
+        return Ladder::of(source.inventory(), None, false);
+    }
+    let path = grant.stream().path();
+    Ladder::of(
+        source.inventory(),
+        catalog.renditions(&path),
+        !catalog.unserved.contains(&path),
+    )
+}
+
+/// The multivariant playlist, with the variants that have segments or are certain to come. `None` if there is none.
+pub(super) async fn playlist(
+    lives: &Lives,
+    grant: &Grant<Play>,
+    ladder: &Ladder,
+    suffix: &str,
+) -> Option<String> {
+    let variants = ladder.variants.iter().map(async |(folder, expected)| {
+        let measured = describe(lives, grant, folder).await;
+        let description = match (measured, expected.clone()) {
+            // The first segments say little about the peak, and players choose by it.
+            (Some(measured), Some(expected)) => Description {
+                peak: measured.peak.max(expected.peak),
+                ..measured
+            },
+            (measured, expected) => measured.or(expected)?,
+        };
+        Some((folder.path(), description))
+    });
+    let languages = ladder.languages.iter().map(async |(folder, tag)| {
+        let description = describe(lives, grant, folder).await?;
+        Some(Language {
+            tag: tag.clone(),
+            folder: folder.path(),
+            description,
+        })
+    });
+    let (variants, languages) = tokio::join!(join_all(variants), join_all(languages));
+    let variants: Vec<_> = variants.into_iter().flatten().collect();
+    let languages: Vec<_> = languages.into_iter().flatten().collect();
+    (!variants.is_empty()).then(|| multivariant::write(&variants, &languages, suffix))
+}
+
+/// Measures a variant once it has a whole segment.
+async fn describe(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<Description> {
+    let live = open(lives, grant, folder)?;
+    let measured = |packager: &Packager| packager.has_playlist().then(|| packager.describe())?;
+    let found = live.wait(VARIANT_TIMEOUT, measured).await;
+    found.or_else(|| live.look(Packager::describe))
+}

@@ -1,0 +1,285 @@
+//! FFmpeg as a child process: without a shell, without the edge's variables, and never longer than the edge.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{ExitCode, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use flv::file::{Reader, Tag};
+use jobs::wire::Failure;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::unix::pipe;
+use tokio::process::{Child, ChildStderr, ChildStdin, Command};
+use tokio::task::JoinHandle;
+
+use crate::config::Jobs;
+
+/// A running FFmpeg. It is killed when this is dropped.
+pub(super) struct Ffmpeg {
+    child: Child,
+    /// Returns the end of its standard error.
+    said: JoinHandle<String>,
+}
+
+/// The FLV that FFmpeg writes to one pipe.
+pub(super) struct Tags {
+    pipe: pipe::Receiver,
+    buffer: BytesMut,
+    reader: Reader,
+}
+
+/// The first argument with which this program becomes FFmpeg: see [`exec_if_child`].
+const AS_CHILD: &str = "--exec-child";
+
+/// The beginnings of the variables that FFmpeg gets. Others may have secrets, or make it write reports.
+const VARIABLES: [&str; 9] = [
+    "PATH",
+    "LD_LIBRARY_PATH",
+    "HOME",
+    "TMPDIR",
+    "SSL_CERT_",
+    "LIBVA_",
+    "CUDA_",
+    "NVIDIA_",
+    "ONEVPL_",
+];
+
+/// FFmpeg runs with this much less priority, so that it does not delay viewers.
+const NICE: i32 = 5;
+
+/// Bytes of its standard error that are kept, and the lines of them that a failure shows.
+const SAID_MAX: usize = 8 * 1024;
+const LINES_SHOWN: usize = 3;
+
+const READ_SIZE: usize = 64 * 1024;
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Held while descriptors can be inherited, so that only the right child gets them.
+static SPAWNING: Mutex<()> = Mutex::new(());
+
+/// Every program that runs an edge calls this first. If it was started to become FFmpeg, it asks the kernel to kill it with its
+/// parent, and does so. Between fork and exec that would need unsafe code. Returns a code if that has failed.
+#[must_use]
+pub fn exec_if_child() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.next().filter(|first| first == AS_CHILD)?;
+    let (parent, program) = (arguments.next()?, arguments.next()?);
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    if parent == OsStr::new(&std::os::unix::process::parent_id().to_string()) {
+        let _ = rustix::process::nice(NICE);
+        let error = std::process::Command::new(&program).args(arguments).exec();
+        let _ = io::Write::write_fmt(
+            &mut io::stderr(),
+            format_args!("{}: {error}\n", program.display()),
+        );
+    }
+    Some(ExitCode::FAILURE)
+}
+
+/// Whether the configured FFmpeg can be used.
+///
+/// # Errors
+/// Why not, and what to do.
+pub(super) async fn check(settings: &Jobs) -> Result<(), String> {
+    let shown = program(settings).display();
+    let printed = async {
+        let mut command = command(settings)?;
+        let child = {
+            let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
+            command
+                .arg("-encoders")
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .spawn()?
+        };
+        tokio::time::timeout(CHECK_TIMEOUT, child.wait_with_output()).await?
+    };
+    let checked = match printed.await {
+        Ok(output) if output.status.success() => jobs::ffmpeg::check(
+            &String::from_utf8_lossy(&[output.stderr, output.stdout].concat()),
+            &settings.encoder,
+        ),
+        Ok(output) => Err(last_lines(&String::from_utf8_lossy(&output.stderr))),
+        Err(error) => Err(error.to_string()),
+    };
+    checked.map_err(|why| {
+        format!("{shown} cannot be used ({why}); install FFmpeg 5.1 or later, or set jobs.ffmpeg")
+    })
+}
+
+impl Ffmpeg {
+    /// Starts it with so many pipes for its outputs. `arguments` is given their descriptors.
+    pub(super) fn start(
+        settings: &Jobs,
+        outputs: usize,
+        arguments: impl FnOnce(&[i32]) -> Vec<String>,
+    ) -> Result<(Self, ChildStdin, Vec<Tags>), Failure> {
+        let start = || {
+            let (mut tags, mut command) = (Vec::new(), command(settings)?);
+            let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut inherited = Vec::new();
+            for _ in 0..outputs {
+                let (read, write) = io::pipe()?;
+                inherited.push(rustix::io::dup(write)?);
+                let pipe = pipe::Receiver::from_owned_fd(read.into())?;
+                tags.push(Tags {
+                    pipe,
+                    buffer: BytesMut::new(),
+                    reader: Reader::new(),
+                });
+            }
+            let numbers: Vec<_> = inherited.iter().map(OwnedFd::as_raw_fd).collect();
+            let mut child = command
+                .args(arguments(&numbers))
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .spawn()?;
+            let (input, errors) = child
+                .stdin
+                .take()
+                .zip(child.stderr.take())
+                .ok_or(io::ErrorKind::BrokenPipe)?;
+            Ok((
+                Self {
+                    child,
+                    said: node::task::spawn(listen(errors)),
+                },
+                input,
+                tags,
+            ))
+        };
+        start().map_err(|error: io::Error| {
+            Failure::new("ffmpeg", &format!("FFmpeg cannot be started: {error}"))
+        })
+    }
+
+    /// Waits for its end, after its outputs have ended. `redact` is applied to what it has said.
+    ///
+    /// # Errors
+    /// It has failed.
+    pub(super) async fn ended(&mut self, redact: impl Fn(&str) -> String) -> Result<(), Failure> {
+        let status = self
+            .child
+            .wait()
+            .await
+            .map_err(|error| Failure::new("ffmpeg", &error.to_string()))?;
+        if status.success() {
+            return Ok(());
+        }
+        let said = (&mut self.said).await.unwrap_or_default();
+        let said: Vec<_> = said.lines().map(redact).collect();
+        Err(Failure::new(
+            "ffmpeg",
+            &format!(
+                "FFmpeg has ended with {status}: {}",
+                last_lines(&said.join("\n"))
+            ),
+        ))
+    }
+}
+
+impl Tags {
+    /// The next tag; `None` when FFmpeg has closed the pipe. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<Tag>, Failure> {
+        let failure = |why: &dyn std::fmt::Display| {
+            Failure::new("ffmpeg", &format!("FFmpeg's output cannot be read: {why}"))
+        };
+        loop {
+            if let Some(tag) = self
+                .reader
+                .handle_bytes(&mut self.buffer)
+                .map_err(|it| failure(&it))?
+            {
+                return Ok(Some(tag));
+            }
+            if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 16 {
+                self.buffer.reserve(READ_SIZE);
+            }
+            if self
+                .pipe
+                .read_buf(&mut self.buffer)
+                .await
+                .map_err(|it| failure(&it))?
+                == 0
+            {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+fn program(settings: &Jobs) -> &Path {
+    settings.ffmpeg.as_deref().unwrap_or(Path::new("ffmpeg"))
+}
+
+fn command(settings: &Jobs) -> io::Result<Command> {
+    // The first still names this program after an update has replaced its file.
+    let own = Some(PathBuf::from("/proc/self/exe")).filter(|it| it.exists());
+    let mut command = Command::new(own.map_or_else(std::env::current_exe, Ok)?);
+    let is_passed = |name: &OsStr| {
+        VARIABLES
+            .iter()
+            .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
+    };
+    command
+        .arg(AS_CHILD)
+        .arg(std::process::id().to_string())
+        .arg(program(settings));
+    command
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| is_passed(name)));
+    // In a group of its own, so that Ctrl-C reaches only the edge.
+    command
+        .process_group(0)
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    Ok(command)
+}
+
+/// Reads a standard error to its end. Returns its last whole lines: a part of a line may have a part of a secret.
+async fn listen(mut errors: ChildStderr) -> String {
+    let (mut said, mut is_within_line) = (Vec::new(), false);
+    while errors.read_buf(&mut said).await.is_ok_and(|read| read > 0) {
+        if said.len() > 2 * SAID_MAX {
+            said.drain(..said.len() - SAID_MAX);
+            is_within_line = true;
+        }
+    }
+    let said = String::from_utf8_lossy(&said);
+    said.split_inclusive('\n')
+        .skip(is_within_line.into())
+        .filter(|it| it.ends_with('\n'))
+        .collect()
+}
+
+/// The last different lines, without the addresses in FFmpeg's prefixes, which differ in each run.
+fn last_lines(said: &str) -> String {
+    if said.contains("Protocol not found") {
+        return "this build of FFmpeg lacks the protocol of the URL".to_owned();
+    }
+    let mut lines = Vec::new();
+    for line in said.lines().rev() {
+        let line = line
+            .rsplit_once("] ")
+            .filter(|_| line.starts_with('['))
+            .map_or(line, |(_, rest)| rest)
+            .trim()
+            .trim_start_matches("pipe:0: ");
+        // From release 7 on, it repeats the reason in these lines.
+        let is_empty = line.is_empty() || line.starts_with("Error opening input file");
+        if !is_empty && !lines.contains(&line) && lines.len() < LINES_SHOWN {
+            lines.insert(0, line);
+        }
+    }
+    match lines.is_empty() {
+        true => "it gave no reason".to_owned(),
+        false => lines.join("; ").replace(char::is_control, " "),
+    }
+}

@@ -1,0 +1,314 @@
+//! One job at its worker: its lease, its attempts, and what operators see of it.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use jobs::via::Via;
+use jobs::wire::{Failure, JobId, State, Status};
+use jobs::{Kind, Rule, Runner, Standing, Step};
+use model::{StreamKey, VhostName};
+use node::lease::{Lease, Leases, Validity};
+use node::metrics::{Counters, Metrics};
+use node::task::Boxed;
+use node::telemetry::{self, Phase};
+use tokio::sync::Notify;
+use tracing::{debug, info, warn};
+
+use crate::access::Gate;
+use crate::cluster::streams;
+use crate::config::Jobs;
+use crate::egress::Readers;
+use crate::ingest::Ingests;
+use crate::runtime::timer::sleep_until;
+
+/// What jobs need of their edge.
+pub(crate) struct Context {
+    pub(crate) settings: Jobs,
+    pub(crate) streams: streams::Handle,
+    pub(crate) readers: Readers,
+    pub(crate) ingests: Ingests,
+    pub(crate) leases: Leases,
+    pub(crate) gate: Gate,
+    /// See [`Self::failures`].
+    pub(crate) failures: Counters,
+}
+
+/// See the [module](self).
+pub(super) struct Job {
+    pub(super) rule: Rule,
+    pub(super) stream: StreamKey,
+    pub(super) context: Arc<Context>,
+    progress: Mutex<Progress>,
+    bytes: AtomicU64,
+    restarted: Notify,
+}
+
+struct Progress {
+    status: Status,
+    via: Via,
+    /// From the beginning of a connection to its first media.
+    span: Option<Phase>,
+    /// The last failure is in the log, and no media has flowed since.
+    is_logged: bool,
+}
+
+/// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
+pub(super) type Attempt<'a> = Boxed<'a, Result<(), Failure>>;
+
+/// The longest pause between attempts, and the same while viewers or an encoder wait for this edge.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const AWAITED_PAUSE_MAX: Duration = Duration::from_secs(4);
+
+impl Context {
+    /// Registers the counter of failed attempts.
+    pub(crate) fn failures(metrics: &Metrics) -> Counters {
+        let help = "Failed attempts of pushes, pulls and transcodes, by the name of their rule.";
+        metrics.counters(
+            "selvage_job_failures_total",
+            help,
+            &["kind", "name", "error"],
+        )
+    }
+}
+
+impl Job {
+    /// `None` if the ID names no stream.
+    pub(super) fn new(id: JobId, rule: Rule, via: Via, context: Arc<Context>) -> Option<Self> {
+        Some(Self {
+            stream: StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?,
+            rule,
+            context,
+            progress: Mutex::new(Progress {
+                status: Status {
+                    id,
+                    since: node::clock::since_1970().as_secs(),
+                    ..Status::default()
+                },
+                via,
+                span: None,
+                is_logged: false,
+            }),
+            bytes: AtomicU64::new(0),
+            restarted: Notify::new(),
+        })
+    }
+
+    /// Runs attempts for ever, whenever this edge has the lease.
+    pub(super) async fn run_with(&self, begin: fn(&Self) -> Attempt<'_>) {
+        let about = &self.rule.about;
+        let is_awaited = about.on_demand || self.rule.endpoints.iter().any(|it| it.is_listener());
+        let longest = if is_awaited {
+            AWAITED_PAUSE_MAX
+        } else {
+            PAUSE_MAX
+        };
+        let mut runner = Runner::new(longest, u64::from_be_bytes(client::random_bytes()));
+        loop {
+            let lease = self
+                .context
+                .leases
+                .acquire(about.lease(&self.stream.path()));
+            // After the lease, so that it is dropped first.
+            let mut attempt = None;
+            loop {
+                let (validity, epoch) =
+                    (lease.validity(), lease.fence().map_or(0, |it| it.epoch.0));
+                if std::mem::replace(&mut self.progress().status.epoch, epoch) != epoch {
+                    self.context.streams.jobs().notify();
+                }
+                let step = runner.poll(standing(&validity), Instant::now());
+                if matches!(step, Step::Rest(_) | Step::Reacquire) && attempt.take().is_some() {
+                    let why = "the lease is not confirmed: this edge reaches no majority of the origins, or was paused";
+                    self.fail(Failure::new("lease", why));
+                }
+                let waited = async {
+                    match step {
+                        Step::Work(until) => {
+                            return work(attempt.get_or_insert_with(|| begin(self)), until).await;
+                        }
+                        Step::Hold(until) => changed(&lease, &validity, Some(until)).await,
+                        Step::Rest(until) => changed(&lease, &validity, until).await,
+                        Step::Reacquire => {}
+                    }
+                    None
+                };
+                tokio::select! {
+                    biased;
+                    () = self.restarted.notified() => {
+                        attempt = None;
+                        runner.restart(Instant::now());
+                    }
+                    ended = waited => if let Some(ended) = ended {
+                        attempt = None;
+                        runner.handle_end(ended.is_err(), Instant::now());
+                        ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
+                    },
+                }
+                if step == Step::Reacquire {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Ends the attempt, and begins the next one at once.
+    pub(super) fn restart(&self) {
+        self.restarted.notify_one();
+    }
+
+    pub(super) fn status(&self) -> Status {
+        Status {
+            bytes: self.bytes.load(Ordering::Relaxed),
+            ..self.progress().status.clone()
+        }
+    }
+
+    pub(super) fn set_via(&self, via: Via) {
+        self.progress().via = via;
+    }
+
+    /// The `flashVer` of its connections.
+    pub(super) fn flash_ver(&self, usual: &str) -> String {
+        let cluster = self.context.streams.jobs().catalog().cluster;
+        self.progress()
+            .via
+            .flash_ver(usual, cluster, &self.rule.about.name)
+    }
+
+    /// Counts media that it has sent or published.
+    pub(super) fn count(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_skip(&self) {
+        self.progress().status.skips += 1;
+    }
+
+    pub(super) fn set_lag(&self, ms: u64) {
+        self.progress().status.lag_ms = ms;
+    }
+
+    pub(super) fn enter(&self, state: State) {
+        let (mut progress, about) = (self.progress(), &self.rule.about);
+        if progress.status.state == state {
+            return;
+        }
+        (progress.status.state, progress.status.since) =
+            (state, node::clock::since_1970().as_secs());
+        progress.span = (state == State::Connecting).then(|| self.span("job.start"));
+        if state == State::Running && !progress.is_logged {
+            info!(
+                name = about.name,
+                stream = progress.status.id.stream,
+                target = about.target,
+                kind = about.kind.name(),
+                "a job runs"
+            );
+        }
+        self.context.streams.jobs().notify();
+    }
+
+    /// An attempt has failed. The log gets the first failure, and each other reason.
+    pub(super) fn fail(&self, failure: Failure) {
+        let (mut progress, about) = (self.progress(), &self.rule.about);
+        let mut span = progress
+            .span
+            .take()
+            .unwrap_or_else(|| self.span("job.error"));
+        span.set("error.type", failure.code.clone());
+        span.fail(failure.message.clone());
+        let labels = [about.kind.name(), &about.name, &failure.code];
+        self.context.failures.with_label_values(&labels).inc();
+        let lasted = node::clock::since_1970()
+            .as_secs()
+            .saturating_sub(progress.status.since);
+        let has_run =
+            progress.status.state == State::Running && lasted > AWAITED_PAUSE_MAX.as_secs();
+        let (name, stream, error) = (&about.name, &progress.status.id.stream, &failure.message);
+        if has_run || progress.status.error.as_ref() != Some(&failure) {
+            warn!(
+                name,
+                stream,
+                target = about.target,
+                error,
+                kind = about.kind.name(),
+                "a job has failed, and is tried again"
+            );
+            progress.is_logged = false;
+        } else {
+            debug!(name, stream, error, "a job has failed again");
+            progress.is_logged = true;
+        }
+        progress.status.failures += 1;
+        progress.status.error = Some(failure);
+        drop(progress);
+        self.enter(State::Waiting);
+    }
+
+    /// Whether it aligns another publish with its source, and needs no FFmpeg.
+    pub(super) fn aligns(&self) -> bool {
+        self.rule.about.kind == Kind::Renditions
+            && self
+                .context
+                .streams
+                .jobs()
+                .catalog()
+                .source_of(&self.stream.path())
+                .is_some()
+    }
+
+    fn span(&self, name: &'static str) -> Phase {
+        let (mut span, about) = (
+            Phase::root(name, telemetry::Kind::Client, None),
+            &self.rule.about,
+        );
+        span.set("selvage.job.name", about.name.clone());
+        span.set("selvage.job.kind", about.kind.name());
+        span.set("selvage.job.target", about.target.clone());
+        if !self.context.gate.has_key_in(&self.stream) {
+            span.show("selvage.stream.key", &self.stream);
+        }
+        span
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Works on an attempt until a time. The clock is read before each step, since timers are late in a process that was paused.
+async fn work(attempt: &mut Attempt<'_>, until: Instant) -> Option<Result<(), Failure>> {
+    let mut timer = std::pin::pin!(tokio::time::sleep_until(until.into()));
+    poll_fn(
+        |cx| match Instant::now() >= until || Pin::new(&mut timer).poll(cx).is_ready() {
+            true => Poll::Ready(None),
+            false => attempt.as_mut().poll(cx).map(Some),
+        },
+    )
+    .await
+}
+
+/// Resolves at a time, or when the lease is no longer as it was.
+async fn changed(lease: &Lease, before: &Validity, until: Option<Instant>) {
+    let is_other: fn(&Validity) -> bool = match standing(before) {
+        Standing::Until(_) => |it| !matches!(it, Validity::Until(_)),
+        Standing::Suspended => |it| *it != Validity::Suspended,
+        Standing::Absent => |it| standing(it) != Standing::Absent,
+    };
+    tokio::select! {
+        _ = lease.until(is_other) => {}
+        () = sleep_until(until.map(Into::into)) => {}
+    }
+}
+
+const fn standing(validity: &Validity) -> Standing {
+    match validity {
+        Validity::Until(until) => Standing::Until(*until),
+        Validity::Suspended => Standing::Suspended,
+        Validity::Undecided | Validity::Unsupported | Validity::Lost(_) => Standing::Absent,
+    }
+}

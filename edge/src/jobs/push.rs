@@ -1,0 +1,122 @@
+//! Sends a stream to another RTMP server.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Error, MessageKind, Options, PublishMode, Publisher};
+use flv::Tracks;
+use jobs::Clock;
+use jobs::endpoint::Endpoint;
+use jobs::limits::{PUSH_LINGER, STALL};
+use jobs::wire::{Failure, State};
+use model::{Class, Frame, Kind, MediaTime};
+use tokio::time::{Instant, interval, timeout};
+
+use super::job::{Attempt, Job};
+use super::remote;
+use crate::access::Grant;
+use crate::egress::{Next, Reader};
+
+/// How often a destination is pinged while there is no media. Servers close silent connections.
+const PING_EVERY: Duration = Duration::from_secs(2);
+
+/// A destination that closes the connection within this time has refused the stream. MediaMTX decides after 4 s.
+const EARLY: Duration = Duration::from_secs(6);
+
+/// How long a push waits for a rendition of a stream that is live.
+const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// `@setDataFrame` in AMF0, which makes a server keep what follows for its viewers.
+const SET_DATA_FRAME: &[u8] = b"\x02\x00\x0d@setDataFrame";
+
+/// Waits for the stream, and pushes it until it has ended.
+pub(super) fn attempt(job: &Job) -> Attempt<'_> {
+    Box::pin(async move {
+        let Some(endpoint) = job.rule.endpoints.first() else {
+            return Ok(());
+        };
+        let rendition = Some(job.rule.definition.rendition.as_str()).filter(|it| !it.is_empty());
+        let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
+        let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
+        let grant = Grant::play_as_server(job.stream.clone()).of_rendition(rendition);
+        let join = || job.context.readers.join(&grant).with_tracks(Tracks::First);
+        let mut waiting = join();
+        match job.rule.definition.rendition.as_str() {
+            "" => waiting.begin().await,
+            name => timeout(RENDITION_TIMEOUT, waiting.begin()).await.map_err(|_| {
+                Failure::new("absent", &format!("the stream has no rendition {name}: only those below its own height are made"))
+            })?,
+        }
+        job.enter(State::Connecting);
+        let publish = async {
+            let (connection, name) = remote::connect(job, endpoint, Options::publisher()).await?;
+            connection.publish(&name, PublishMode::Live).await
+        };
+        let mut publisher = publish
+            .await
+            .map_err(|error| remote::failure(&error, endpoint, true))?;
+        // Destinations expect real time, so it begins at the newest key frame.
+        let reader = join();
+        drop(waiting);
+        job.enter(State::Running);
+        send(job, endpoint, reader, &mut publisher).await?;
+        // The stream is over, whether the destination confirms that or not.
+        let _ = publisher.close().await;
+        Ok(())
+    })
+}
+
+async fn send(
+    job: &Job,
+    endpoint: &Endpoint,
+    mut reader: Reader,
+    to: &mut Publisher,
+) -> Result<(), Failure> {
+    let (began, mut clock) = (Instant::now(), Clock::default());
+    let failure = |error: Error| remote::failure(&error, endpoint, began.elapsed() < EARLY);
+    // Nothing is known of a stream that has ended before this reader joined.
+    let (mut ticks, mut is_flowing, mut ends) =
+        (interval(PING_EVERY), true, Some(began + PUSH_LINGER));
+    loop {
+        tokio::select! {
+            biased;
+            next = reader.next() => match next {
+                Next::Frame { frame, time } => {
+                    (is_flowing, ends) = (true, None);
+                    job.count(frame.payload.len());
+                    let (kind, time, payload) = message(frame, time, &mut clock);
+                    let Ok(sent) = timeout(STALL, to.send(kind, time, payload)).await else {
+                        let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
+                        return Err(Failure::new("stalled", &why));
+                    };
+                    sent.map_err(failure)?;
+                }
+                Next::Skipped => job.count_skip(),
+                Next::Unpublished => ends = Some(Instant::now() + PUSH_LINGER),
+            },
+            Err(error) = to.idle() => return Err(failure(error)),
+            now = ticks.tick() => if ends.is_some_and(|ends| now >= ends) {
+                return Ok(());
+            } else if !std::mem::take(&mut is_flowing) {
+                to.connection().ping(clock.now(Kind::Data));
+            },
+        }
+    }
+}
+
+fn message(frame: Frame, time: MediaTime, clock: &mut Clock) -> (MessageKind, u32, Bytes) {
+    let time = match frame.class {
+        Class::Key | Class::Delta | Class::Audio => clock.place(frame.kind, time),
+        Class::Config | Class::Clear | Class::Data | Class::Cut => clock.now(frame.kind),
+    };
+    match (frame.kind, frame.class) {
+        (Kind::Audio, _) => (MessageKind::Audio, time, frame.payload),
+        (Kind::Video, _) => (MessageKind::Video, time, frame.payload),
+        (Kind::Data, Class::Config) => (
+            MessageKind::DataAmf0,
+            time,
+            [SET_DATA_FRAME, &frame.payload].concat().into(),
+        ),
+        (Kind::Data, _) => (MessageKind::DataAmf0, time, frame.payload),
+    }
+}

@@ -1,0 +1,358 @@
+//! The part of an edge that reports to the origins, and runs the jobs that it is offered.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric::v1::JobMessage;
+use fabric::v1::jobs_client::JobsClient;
+use jobs::limits::REPORT_EVERY;
+use jobs::wire::{Command, JobId, Offer, Plan, Report, State};
+use jobs::{About, Catalog, Kind, Rule};
+use node::failure::Failure;
+use node::link::{Address, Backoff, PerAddress, Reconnect};
+use node::metrics::{Metrics, level};
+use node::resolve::Addresses;
+use node::shutdown::Drain;
+use serde_json::Value;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{Level, info, warn};
+
+use super::job::{Context, Job};
+use super::{align, ffmpeg, pull, push, transcode};
+use crate::cluster::channels::Dialling;
+
+const RECONNECT: Reconnect = Reconnect {
+    link: "jobs",
+    level: Level::DEBUG,
+    backoff: Backoff {
+        first: Duration::from_millis(50),
+        longest: Duration::from_secs(1),
+    },
+    timeout: Duration::from_secs(3),
+};
+
+/// Changes are collected for this long, since many jobs may start together.
+const COLLECT: Duration = Duration::from_millis(30);
+
+/// The jobs of this edge. Clones are the same.
+#[derive(Clone, Default)]
+pub(crate) struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
+
+struct Entry {
+    job: Arc<Job>,
+    task: JoinHandle<()>,
+}
+
+/// See the [module](self).
+pub(crate) struct Worker {
+    context: Arc<Context>,
+    configured: BTreeMap<String, Rule>,
+    running: Running,
+    /// The report without what changes.
+    report: Report,
+    is_ffmpeg_checked: bool,
+}
+
+impl Running {
+    /// For `selvage status`.
+    pub(crate) fn describe(&self) -> Vec<Value> {
+        let describe = |entry: &Entry| {
+            let (mut shown, about) = (entry.job.status().show(), &entry.job.rule.about);
+            shown["name"] = about.name.as_str().into();
+            shown["kind"] = about.kind.name().into();
+            shown["target"] = about.target.as_str().into();
+            // A cell of a table.
+            shown["error"] = shown["error"]["message"].clone();
+            shown
+        };
+        self.lock().values().map(describe).collect()
+    }
+
+    /// Registers the metric of their states.
+    pub(crate) fn watch(&self, metrics: &Metrics) {
+        let help = "Pushes, pulls and transcodes at this edge. A job is waiting if its last attempt has failed.";
+        let (gauges, this) = (
+            metrics.gauges("selvage_jobs", help, &["kind", "state"]),
+            self.clone(),
+        );
+        metrics.on_scrape(move || {
+            let all: Vec<_> = this
+                .lock()
+                .values()
+                .map(|it| (it.job.rule.about.kind, it.job.status().state))
+                .collect();
+            for kind in [Kind::Push, Kind::Pull, Kind::Renditions] {
+                for state in State::ALL {
+                    let count = all.iter().filter(|it| **it == (kind, state)).count();
+                    gauges
+                        .with_label_values(&[kind.name(), state.name()])
+                        .set(level(count));
+                }
+            }
+            std::future::ready(())
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Worker {
+    /// Until the leader has sent its plan, the edge knows its own rules.
+    pub(crate) fn new(edge: String, rules: Vec<Rule>, context: Context, running: Running) -> Self {
+        let configured: BTreeMap<_, _> = rules
+            .into_iter()
+            .map(|it| (it.about.name.clone(), it))
+            .collect();
+        let settings = &context.settings;
+        let report = Report {
+            edge,
+            is_worker: settings.worker,
+            lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
+            transcodes: settings.transcodes,
+            hosts: settings.hosts.clone(),
+            rules: configured
+                .iter()
+                .map(|(name, it)| (name.clone(), it.about.clone()))
+                .collect(),
+            ..Report::default()
+        };
+        context.streams.jobs().set_catalog(Catalog {
+            rules: report.rules.values().cloned().collect(),
+            ..Catalog::default()
+        });
+        Self {
+            context: Arc::new(context),
+            configured,
+            running,
+            report,
+            is_ffmpeg_checked: false,
+        }
+    }
+
+    /// Runs until it is dropped. When `drain` starts it gives up its jobs, and goes on reporting what its viewers want.
+    pub(crate) async fn run(
+        mut self,
+        dialling: Dialling,
+        addresses: watch::Receiver<Addresses>,
+        drain: Drain,
+    ) {
+        let directory = self.context.streams.jobs().clone();
+        self.check_ffmpeg(&directory.catalog().rules).await;
+        let reports = watch::Sender::new(self.report());
+        let (commands, mut commanded) = mpsc::channel(1);
+        let mut links = PerAddress::new(addresses);
+        let attend = |address, listed| {
+            attend(
+                dialling.clone(),
+                (address, listed),
+                reports.subscribe(),
+                commands.clone(),
+            )
+        };
+        links.update(attend);
+        loop {
+            let has_rules = !directory.catalog().rules.is_empty();
+            tokio::select! {
+                Some(command) = commanded.recv() => match command {
+                    Command::Plan(plan) => self.follow(plan).await,
+                    Command::Restart(name) => {
+                        let running = self.running.lock();
+                        running.iter().filter(|(id, _)| id.rule == name).for_each(|(_, it)| it.job.restart());
+                    }
+                },
+                () = links.changed() => links.update(attend),
+                () = directory.notified() => tokio::time::sleep(COLLECT).await,
+                () = tokio::time::sleep(REPORT_EVERY), if has_rules => {}
+                () = drain.draining(), if self.report.is_worker => {
+                    self.report.is_worker = false;
+                    self.keep(Vec::new()).await;
+                }
+            }
+            reports.send_replace(self.report());
+        }
+    }
+
+    async fn follow(&mut self, plan: Plan) {
+        let Plan {
+            cluster,
+            rules,
+            unserved,
+            offers,
+        } = plan;
+        self.check_ffmpeg(&rules).await;
+        self.context.streams.jobs().set_catalog(Catalog {
+            cluster,
+            rules,
+            unserved,
+        });
+        let offers = offers.into_iter().filter(|_| self.report.is_worker);
+        let offers: Vec<_> = offers
+            .filter_map(|offer| Some((self.rule(&offer)?, offer)))
+            .collect();
+        self.keep(offers).await;
+    }
+
+    /// The rule of an offer. The origin has checked the hosts, too, but this edge makes the connection.
+    fn rule(&self, offer: &Offer) -> Option<Rule> {
+        let Some(stored) = &offer.stored else {
+            return self.configured.get(&offer.id.rule).cloned();
+        };
+        let rule = Rule::new(stored.clone()).ok()?;
+        let is_allowed = rule
+            .about
+            .hosts
+            .iter()
+            .all(|it| it.is_in(&self.report.hosts));
+        (is_allowed && stored.ca.is_none()).then_some(rule)
+    }
+
+    /// Ends all other jobs, and then starts those that are new.
+    async fn keep(&self, offers: Vec<(Rule, Offer)>) {
+        let offers: BTreeMap<_, _> = offers
+            .into_iter()
+            .map(|(rule, it)| (it.id, (rule, it.via)))
+            .collect();
+        let is_over = |id: &JobId, it: &mut Entry| {
+            offers.get(id).is_none_or(|(rule, _)| *rule != it.job.rule)
+        };
+        let ended: Vec<_> = self.running.lock().extract_if(.., is_over).collect();
+        for (id, mut entry) in ended {
+            entry.task.abort();
+            let _ = (&mut entry.task).await;
+            info!(
+                name = id.rule,
+                stream = id.stream,
+                "{} ends at this edge",
+                entry.job.rule.about.kind.name()
+            );
+        }
+        let mut running = self.running.lock();
+        for (id, (rule, via)) in offers {
+            if let Some(entry) = running.get(&id) {
+                entry.job.set_via(via);
+            } else if let Some(job) =
+                Job::new(id.clone(), rule, via, self.context.clone()).map(Arc::new)
+            {
+                let task = node::task::spawn(run(job.clone()));
+                running.insert(id, Entry { job, task });
+            }
+        }
+    }
+
+    /// Looks at FFmpeg once, when a rule first needs it.
+    async fn check_ffmpeg(&mut self, rules: &[About]) {
+        let needing = rules.iter().find(|it| it.needs_ffmpeg);
+        let Some(rule) = needing.filter(|_| self.report.is_worker && !self.is_ffmpeg_checked)
+        else {
+            return;
+        };
+        self.is_ffmpeg_checked = true;
+        self.report.lacks_ffmpeg = ffmpeg::check(&self.context.settings).await.err();
+        if let Some(why) = &self.report.lacks_ffmpeg {
+            warn!(
+                name = rule.name,
+                "this edge runs no job that needs FFmpeg: {why}"
+            );
+        }
+    }
+
+    fn report(&self) -> Bytes {
+        let (demand, routes) = self.context.streams.jobs().report();
+        let jobs = self
+            .running
+            .lock()
+            .values()
+            .map(|it| it.job.status())
+            .collect();
+        Report {
+            demand,
+            routes,
+            jobs,
+            ..self.report.clone()
+        }
+        .encode()
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn run(job: Arc<Job>) {
+    job.run_with(match job.rule.about.kind {
+        Kind::Push => push::attempt,
+        Kind::Pull => pull::attempt,
+        Kind::Renditions if job.aligns() => align::attempt,
+        Kind::Renditions => transcode::attempt,
+    })
+    .await;
+}
+
+/// Keeps a link to one origin while its address is listed.
+async fn attend(
+    dialling: Dialling,
+    (address, listed): (Address, watch::Receiver<Addresses>),
+    reports: watch::Receiver<Bytes>,
+    commands: mpsc::Sender<Command>,
+) {
+    let Dialling {
+        settings,
+        tls,
+        calls,
+    } = &dialling;
+    let (reports, commands) = (&reports, &commands);
+    let connect = |address| async move {
+        let channel = node::link::dial(&address, settings, tls.as_ref()).await?;
+        let mut client = JobsClient::new(calls.timed(channel))
+            .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+        let (mut reports, (out, outgoing)) = (reports.clone(), mpsc::channel(1));
+        let first = reports.borrow_and_update().clone();
+        out.send(first).await?;
+        let incoming = client
+            .attend(ReceiverStream::new(outgoing).map(|json| JobMessage { json }))
+            .await;
+        if incoming
+            .as_ref()
+            .is_err_and(|it| it.code() == tonic::Code::Unimplemented)
+        {
+            // An origin of an earlier release, until it is updated.
+            tokio::time::sleep(RECONNECT.timeout / 2).await;
+        }
+        Ok::<_, Failure>((reports, out, incoming?.into_inner()))
+    };
+    let serve = |(mut reports, out, mut incoming): (
+        watch::Receiver<Bytes>,
+        mpsc::Sender<Bytes>,
+        tonic::Streaming<JobMessage>,
+    )| async move {
+        let send = async {
+            while let (Ok(()), Ok(room)) = (reports.changed().await, out.reserve().await) {
+                room.send(reports.borrow_and_update().clone());
+            }
+            Ok(())
+        };
+        let receive = async {
+            while let Some(message) = incoming.message().await? {
+                commands
+                    .send(Command::decode(&message.json).ok_or("an unknown command")?)
+                    .await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            ended = send => ended,
+            ended = receive => ended,
+        }
+    };
+    let candidates = || listed.borrow().contains(&address).then(|| address.clone());
+    RECONNECT.run(candidates, connect, serve).await;
+}

@@ -1,0 +1,58 @@
+// The page of pushes, pulls and transcodes.
+
+import { call, get, login } from "./api.js";
+import { action, attempt, badge, card, h, link, row, scaled, show, table } from "./view.js";
+
+/** @typedef {import("./api.js").Json} Json */
+
+/** @type {Record<string, "good" | "warn" | "bad" | "dim">} */
+const COLOURS = { running: "good", connecting: "warn", waiting: "bad", idle: "dim" };
+
+function form() {
+  const kinds = [["push", "Push to"], ["pull", "Pull from"], ["renditions", "Transcode"]];
+  const kind = h("select", { name: "kind" }, ...kinds.map(([value, text]) => h("option", { value }, text)));
+  const streams = h("input", { name: "streams", required: "", placeholder: "live/a", autocomplete: "off" });
+  const url = h("input", { name: "url", type: "password", placeholder: "rtmps://HOST/APP/KEY", autocomplete: "off" });
+  const labels = [h("label", {}, "Stream", streams), h("label", {}, "Job", kind), h("label", {}, "URL, with its key", url)];
+  const element = h("form", { class: "row" }, ...labels, h("button", { class: "primary" }, "Add"));
+  element.onsubmit = (event) => {
+    event.preventDefault();
+    const own = kind.value === "renditions" ? { transcode: true } : { url: url.value.trim() || undefined };
+    attempt(() => call("POST", "/jobs", { kind: kind.value, streams: streams.value.trim(), ...own }).then(() => element.reset()));
+  };
+  return element;
+}
+
+/**
+ * One row for each job of a rule, or one for a rule without jobs.
+ * @param {Json} rule
+ */
+function rows(rule) {
+  const target = `/jobs/${encodeURIComponent(rule.name)}`;
+  /** @type {Json[]} */
+  const all = rule.jobs.length > 0 ? rule.jobs : [{ state: "idle", bytes: null }];
+  return all.map((job) => [
+    rule.name,
+    rule.kind,
+    job.stream ? link("streams", job.stream) : rule.streams,
+    rule.target,
+    badge(COLOURS[job.state] ?? "dim", job.state),
+    job.edge,
+    scaled(job.bytes, "B"),
+    job.error && h("span", { class: job.state === "running" ? "dim" : "bad" }, job.error.message),
+    row(
+      action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
+      !rule.configured && action("Remove", () => call("DELETE", target), `Remove ${rule.name}, and end its jobs?`),
+    ),
+  ]);
+}
+
+/** @returns {import("./view.js").Page} */
+export function jobs() {
+  const list = h("div");
+  const heads = ["Name", "Kind", "Stream", "Target", "State", "Edge", "Media", "Last error", ""];
+  const refresh = async () => {
+    show(list, table(heads, (await get("/jobs")).rules.flatMap(rows), "No stream is pushed, pulled or transcoded."));
+  };
+  return { nodes: [h("h1", {}, "Jobs"), login.role === "admin" && card("New job", form()), card("", list)], refresh };
+}

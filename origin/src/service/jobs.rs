@@ -1,0 +1,336 @@
+//! Drives the [`Scheduler`] of jobs, and keeps the rules from the admin API in a replicated table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric::GRPC_MESSAGE_MAX;
+use fabric::v1::JobMessage;
+use fabric::v1::jobs_server::{Jobs, JobsServer};
+use jobs::limits::RULES_MAX;
+use jobs::wire::{Command, Plan, Report};
+use jobs::{Definition, Rule, Scheduler};
+use ledger::tables::Schema;
+use model::VhostName;
+use node::shutdown::Drain;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt as _};
+use tonic::{Request, Response, Status, Streaming};
+use tracing::info;
+
+use super::slots::Slots;
+use crate::limits::{HELLO_TIMEOUT, Limits};
+use crate::raft::{Leadership, RaftHandle, Update};
+
+/// Serves edges and operators. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Service {
+    raft: RaftHandle,
+    state: Arc<Mutex<State>>,
+    reported: Arc<Notify>,
+    stopped: Drain,
+    slots: Slots,
+    /// Stands for this cluster in the search for loops while this origin leads. Clusters may have equal names.
+    mark: u64,
+}
+
+#[derive(Default)]
+struct State {
+    scheduler: Scheduler,
+    edges: BTreeMap<String, Edge>,
+}
+
+struct Edge {
+    commands: mpsc::Sender<JobMessage>,
+    /// What it was last told while this origin led.
+    plan: Option<Plan>,
+}
+
+/// A rule from the API, with its secrets.
+#[derive(Clone, PartialEq)]
+struct Row(Definition);
+
+/// How often new publishes and silent workers are looked for while there are rules.
+const TICK: Duration = Duration::from_millis(200);
+
+/// Reports are collected for this long, so that many edges do not cost more than a few.
+const COLLECT: Duration = Duration::from_millis(30);
+
+/// Commands that wait for one edge. A plan that does not fit is sent later.
+const QUEUE: usize = 8;
+
+impl Schema for Row {
+    const TABLE: &'static str = "jobs";
+
+    fn encode(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Definition::decode(bytes).map(Self)
+    }
+}
+
+impl Service {
+    /// Serves until `stopped`.
+    pub(crate) fn new(raft: RaftHandle, stopped: Drain, limits: &Limits) -> Self {
+        Self {
+            raft,
+            state: Arc::default(),
+            reported: Arc::default(),
+            stopped,
+            slots: Slots::per_link(limits),
+            mark: RandomState::new().hash_one(()),
+        }
+    }
+
+    pub(crate) fn server(self) -> JobsServer<Self> {
+        JobsServer::new(self).max_decoding_message_size(GRPC_MESSAGE_MAX)
+    }
+
+    /// Schedules for ever. Only the leader tells the edges.
+    pub(crate) async fn run(self, mut lead: watch::Receiver<Leadership>) {
+        let mut updates = self.raft.updates();
+        self.load();
+        loop {
+            self.schedule().await;
+            let is_leader = lead.borrow_and_update().here;
+            let is_due = is_leader && self.send_plans(false);
+            // A leader that was paused must not end jobs by what it knew before.
+            if is_due && self.raft.barrier().await.is_ok() && lead.borrow().here {
+                self.load();
+                self.schedule().await;
+                self.send_plans(true);
+            } else if !is_leader {
+                self.state()
+                    .edges
+                    .values_mut()
+                    .for_each(|edge| edge.plan = None);
+            }
+            let ticks = is_due || self.state().scheduler.has_rules();
+            let changed = async {
+                loop {
+                    match updates.next().await {
+                        Update::Row(path) if path.key::<Row>().is_none() => {}
+                        Update::Deployments => {}
+                        Update::Row(_) | Update::All => return,
+                    }
+                }
+            };
+            tokio::select! {
+                () = changed => self.load(),
+                () = self.reported.notified() => tokio::time::sleep(COLLECT).await,
+                Ok(()) = lead.changed() => {}
+                () = tokio::time::sleep(TICK), if ticks => {}
+            }
+        }
+    }
+
+    /// For the admin API.
+    pub(crate) async fn list(&self) -> serde_json::Value {
+        self.load();
+        self.schedule().await;
+        api::jobs::list(&self.state().scheduler)
+    }
+
+    /// Stores a rule. Returns its name.
+    pub(crate) async fn add(&self, definition: Definition) -> Result<String, Status> {
+        let rule =
+            Rule::new(definition).map_err(|why| Status::failed_precondition(why.to_string()))?;
+        let name = rule.about.name.clone();
+        self.check_stored(&name)?;
+        if let Some(why) = self.state().scheduler.refuses_hosts(&rule.about) {
+            return Err(Status::failed_precondition(why));
+        }
+        self.raft.barrier().await?;
+        if self
+            .raft
+            .tables()
+            .rows::<Row>()
+            .filter(|(other, _)| *other != name)
+            .count()
+            >= RULES_MAX
+        {
+            return Err(Status::resource_exhausted(format!(
+                "there are {RULES_MAX} rules already"
+            )));
+        }
+        self.raft
+            .update(&name, |_| Some(Row(rule.definition.clone())))
+            .await?;
+        let (kind, about) = (rule.about.kind.name(), &rule.about);
+        info!(
+            name,
+            kind,
+            streams = about.streams.as_str(),
+            target = about.target,
+            "a rule for jobs is added"
+        );
+        Ok(name)
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), Status> {
+        self.raft.barrier().await?;
+        if self.raft.tables().get::<Row>(name).row.is_none() {
+            self.check_stored(name)?;
+            return Err(unknown(name));
+        }
+        self.raft.update(name, |_: Option<Row>| None).await?;
+        info!(name, "a rule for jobs is removed");
+        Ok(())
+    }
+
+    pub(crate) async fn restart(&self, name: &str) -> Result<(), Status> {
+        self.raft.barrier().await?;
+        let state = self.state();
+        if !state.scheduler.is_configured(name) && self.raft.tables().get::<Row>(name).row.is_none()
+        {
+            return Err(unknown(name));
+        }
+        let json = Command::Restart(name.to_owned()).encode();
+        for edge in state.edges.values() {
+            // An edge that reads nothing loses its jobs anyway.
+            let _ = edge.commands.try_send(JobMessage { json: json.clone() });
+        }
+        Ok(())
+    }
+
+    fn check_stored(&self, name: &str) -> Result<(), Status> {
+        match self.state().scheduler.is_configured(name) {
+            true => Err(Status::failed_precondition(format!(
+                "{name} is in the configuration of an edge: change it there"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    fn load(&self) {
+        let tables = self.raft.tables();
+        let rules = tables
+            .rows::<Row>()
+            .filter_map(|(_, row)| Rule::new(row.0).ok());
+        self.state().scheduler.set_stored(rules);
+    }
+
+    async fn schedule(&self) {
+        let mut published = BTreeSet::new();
+        if self.state().scheduler.has_rules() {
+            let Ok(streams) = self.raft.streams(usize::MAX).await else {
+                return;
+            };
+            let public = VhostName::default_vhost();
+            let keys = streams
+                .into_iter()
+                .map(|(key, _)| key)
+                .filter(|key| key.at.vhost == public);
+            published.extend(keys.map(|key| key.canonical().path()));
+        }
+        self.state().scheduler.schedule(&published, crate::now());
+    }
+
+    /// Returns whether a plan has changed. It is sent only if the lead `is_confirmed`.
+    fn send_plans(&self, is_confirmed: bool) -> bool {
+        let State { scheduler, edges } = &mut *self.state();
+        let mut has_changed = false;
+        for (name, edge) in edges {
+            let plan = scheduler.plan(name, self.mark);
+            if edge.plan.as_ref() == Some(&plan) {
+                continue;
+            }
+            has_changed = true;
+            if !is_confirmed {
+                break;
+            }
+            let json = Command::Plan(plan.clone()).encode();
+            edge.plan = edge
+                .commands
+                .try_send(JobMessage { json })
+                .ok()
+                .map(|()| plan);
+        }
+        has_changed
+    }
+
+    /// Takes the reports of an edge until its link ends, or it has a newer one.
+    async fn read(
+        &self,
+        first: Report,
+        own: &mpsc::Sender<JobMessage>,
+        mut incoming: Streaming<JobMessage>,
+    ) {
+        let (name, mut next) = (first.edge.clone(), Some(first));
+        while let Some(report) =
+            next.filter(|it| it.edge == name && self.state().is_link(&name, own))
+        {
+            self.state().scheduler.handle_report(report, crate::now());
+            self.reported.notify_one();
+            next = incoming
+                .message()
+                .await
+                .ok()
+                .flatten()
+                .and_then(|it| Report::decode(&it.json));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn is_link(&self, name: &str, link: &mpsc::Sender<JobMessage>) -> bool {
+        self.edges
+            .get(name)
+            .is_some_and(|it| it.commands.same_channel(link))
+    }
+}
+
+fn unknown(name: &str) -> Status {
+    Status::not_found(format!("there is no rule {name}"))
+}
+
+#[tonic::async_trait]
+impl Jobs for Service {
+    type AttendStream = Pin<Box<dyn Stream<Item = Result<JobMessage, Status>> + Send>>;
+
+    async fn attend(
+        &self,
+        request: Request<Streaming<JobMessage>>,
+    ) -> Result<Response<Self::AttendStream>, Status> {
+        let slot = self.slots.take()?;
+        let mut incoming = request.into_inner();
+        let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("no first message"))??;
+        let first = first.and_then(|it| Report::decode(&it.json));
+        let first =
+            first.ok_or_else(|| Status::invalid_argument("the first message is no report"))?;
+        let (commands, outgoing) = mpsc::channel(QUEUE);
+        let (service, name, own) = (self.clone(), first.edge.clone(), commands.clone());
+        self.state().edges.insert(
+            name.clone(),
+            Edge {
+                commands,
+                plan: None,
+            },
+        );
+        node::task::spawn(async move {
+            tokio::select! {
+                () = service.read(first, &own, incoming) => {}
+                () = own.closed() => {}
+                () = service.stopped.draining() => {}
+            }
+            let mut state = service.state();
+            if state.is_link(&name, &own) {
+                state.edges.remove(&name);
+                state.scheduler.handle_gone(&name);
+                service.reported.notify_one();
+            }
+        });
+        Ok(slot.respond(ReceiverStream::new(outgoing).map(Ok)))
+    }
+}

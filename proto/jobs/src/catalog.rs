@@ -1,0 +1,72 @@
+//! The rules of the cluster, as every edge knows them.
+
+use std::collections::BTreeSet;
+
+use crate::ladder::Renditions;
+use crate::via::Via;
+use crate::{About, Kind};
+
+/// See the [module](self).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// Identifies the cluster; 0 until the leader has said so.
+    pub cluster: u64,
+    /// In the order of their names.
+    pub rules: Vec<About>,
+    /// Streams whose renditions no worker makes.
+    pub unserved: BTreeSet<String>,
+}
+
+impl Catalog {
+    /// The rule that pulls a stream or makes its renditions. If several match, it is the one with the longest `streams`.
+    #[must_use]
+    pub fn rule_for(&self, kind: Kind, path: &str) -> Option<&About> {
+        let matching = self
+            .rules
+            .iter()
+            .filter(|it| it.kind == kind && it.streams.has(path));
+        matching.max_by_key(|it| (it.streams.only().is_some(), it.streams.as_str().len()))
+    }
+
+    /// Whether viewers of a stream start a pull.
+    #[must_use]
+    pub fn is_on_demand(&self, path: &str) -> bool {
+        self.rule_for(Kind::Pull, path)
+            .is_some_and(|it| it.on_demand)
+    }
+
+    /// The renditions of a stream. A publish that is a rendition of another one has none.
+    #[must_use]
+    pub fn renditions(&self, path: &str) -> Option<&Renditions> {
+        let rule = self.rule_for(Kind::Renditions, path)?;
+        self.source_of(path).is_none().then_some(&rule.renditions)
+    }
+
+    /// The rule and the source of a publish that is a rendition, and its suffix.
+    #[must_use]
+    pub fn source_of<'a>(&self, path: &'a str) -> Option<(&About, &'a str, &'a str)> {
+        self.rules.iter().find_map(|rule| {
+            let mut sources = rule
+                .renditions
+                .suffixes
+                .iter()
+                .filter_map(|it| path.strip_suffix(it.as_str()));
+            let is_own = |source: &&str| {
+                self.rule_for(Kind::Renditions, source)
+                    .is_some_and(|it| it.name == rule.name)
+            };
+            let source = sources.find(is_own)?;
+            Some((rule, source, &path[source.len()..]))
+        })
+    }
+
+    /// The rule that would run again if a job with this history published a stream ([`Kind::Push`]) or played it
+    /// ([`Kind::Pull`]).
+    #[must_use]
+    pub fn closes_loop(&self, kind: Kind, path: &str, via: &Via) -> Option<&About> {
+        let is_again = |it: &&About| {
+            it.kind == kind && it.streams.has(path) && via.has(self.cluster, &it.name)
+        };
+        self.rules.iter().find(is_again)
+    }
+}

@@ -1,0 +1,348 @@
+//! The URLs of destinations and sources.
+//!
+//! Everything but scheme, host and port is secret: users put keys into paths, too. The name of a stream can fill
+//! `{stream}` (`live/a`) and `{name}` (`a`) in the path, the query and the key. The URL is split before that, so a name
+//! cannot change the host.
+
+use std::fmt;
+
+use model::{StreamKey, url};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::URL_MAX;
+
+/// The protocol of a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are the schemes")]
+pub enum Scheme {
+    Rtmp,
+    Rtmps,
+    Rtsp,
+    Rtsps,
+    Http,
+    Https,
+    Srt,
+}
+
+/// Each scheme with its name and its default port.
+const SCHEMES: [(Scheme, &str, u16); 7] = [
+    (Scheme::Rtmp, "rtmp", 1935),
+    (Scheme::Rtmps, "rtmps", 443),
+    (Scheme::Rtsp, "rtsp", 554),
+    (Scheme::Rtsps, "rtsps", 322),
+    (Scheme::Http, "http", 80),
+    (Scheme::Https, "https", 443),
+    (Scheme::Srt, "srt", 0),
+];
+
+/// A URL. `Display` and `Debug` show only scheme, host and port.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    /// Its protocol.
+    pub scheme: Scheme,
+    /// Its server.
+    pub host: Host,
+    /// `user:password`, or empty.
+    login: String,
+    /// Path and query.
+    rest: String,
+    /// The stream name of RTMP, if it is given apart from the URL.
+    key: String,
+}
+
+/// A host and a port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Host {
+    /// In lower case; an IPv6 address has no brackets.
+    pub name: String,
+    /// The scheme's default if the URL has none.
+    pub port: u16,
+}
+
+const PLACEHOLDERS: [&str; 2] = ["{stream}", "{name}"];
+
+/// Shorter secrets are removed from messages only where they are whole words.
+const WORD_MAX: usize = 5;
+
+impl Scheme {
+    /// Whether Selvage speaks the protocol itself. The others need FFmpeg.
+    #[must_use]
+    pub const fn is_native(self) -> bool {
+        matches!(self, Self::Rtmp | Self::Rtmps)
+    }
+
+    fn entry(self) -> (&'static str, u16) {
+        let found = SCHEMES.iter().find(|(scheme, ..)| *scheme == self);
+        found.map_or(("", 0), |(_, name, port)| (name, *port))
+    }
+}
+
+impl Endpoint {
+    /// `key` may be empty. White space around both is ignored.
+    ///
+    /// # Errors
+    /// What was expected. It repeats nothing of the input.
+    pub fn parse(text: &str, key: &str) -> Result<Self, &'static str> {
+        let (text, key) = (text.trim(), key.trim());
+        if text.len().max(key.len()) > URL_MAX {
+            return Err("at most 2048 bytes");
+        }
+        if [text, key].iter().any(|it| it.contains(char::is_control)) {
+            return Err("one line without control characters");
+        }
+        let unknown =
+            "a URL with rtmp://, rtmps://, rtsp://, rtsps://, http://, https:// or srt://";
+        let (scheme, after) = text.split_once("://").ok_or(unknown)?;
+        let mut schemes = SCHEMES.into_iter();
+        let found = schemes.find(|(_, name, _)| name.eq_ignore_ascii_case(scheme));
+        let (scheme, _, usual) = found.ok_or(unknown)?;
+        let (authority, rest) = after.split_at(after.find(['/', '?', '#']).unwrap_or(after.len()));
+        let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let host = Host::parse(host, usual, scheme == Scheme::Srt);
+        // Otherwise the beginning of such a password would be shown as a host and a port.
+        let is_ambiguous = login.is_empty()
+            && !scheme.is_native()
+            && authority.contains(':')
+            && url::without_query(rest).contains('@');
+        let host = host
+            .filter(|_| !is_ambiguous)
+            .ok_or(match rest.contains('@') {
+                true => {
+                    "a password with %2F, %3F and %23 for /, ? and #, and a path with %40 for @"
+                }
+                false => "a host and a port such as example.com:1935, without placeholders",
+            })?;
+        if scheme.is_native() && !login.is_empty() {
+            return Err(
+                "no user and password, which RTMP jobs cannot log in with: use a key or a query",
+            );
+        }
+        if scheme.is_native() && url::without_query(rest).trim_matches('/').is_empty() {
+            return Err("an application after the host, such as rtmp://example.com/live");
+        }
+        if !scheme.is_native() && !key.is_empty() {
+            return Err("no key beside a URL that is not RTMP");
+        }
+        Ok(Self {
+            scheme,
+            host,
+            login: login.to_owned(),
+            rest: rest.to_owned(),
+            key: key.to_owned(),
+        })
+    }
+
+    /// Whether each stream has a URL of its own.
+    #[must_use]
+    pub fn is_per_stream(&self) -> bool {
+        let has = |text: &str| PLACEHOLDERS.iter().any(|it| text.contains(it));
+        let lacks_name = self.scheme.is_native() && split(&self.rest).1.is_none();
+        has(&self.rest)
+            || has(&self.key)
+            || lacks_name && self.key.is_empty() && !self.rest.contains('#')
+    }
+
+    /// Whether it waits for an SRT encoder to connect.
+    #[must_use]
+    pub fn is_listener(&self) -> bool {
+        let mut modes = url::values(url::split_query(&self.rest).1, "mode");
+        self.scheme == Scheme::Srt && modes.any(|mode| mode == "listener")
+    }
+
+    /// The application and the stream name of RTMP. Without a key, the name is what follows `#`, or else the last slash
+    /// before the query. A URL with only an application gets `{name}`.
+    #[must_use]
+    pub fn rtmp(&self, stream: &StreamKey) -> (String, String) {
+        let fill = |template: &str| fill(template, stream, as_rtmp_name);
+        let app = |text: &str| text.trim_matches('/').to_owned();
+        if !self.key.is_empty() {
+            return (app(&fill(&self.rest)), fill(&self.key));
+        }
+        if let Some((path, name)) = self.rest.split_once('#') {
+            return (app(&fill(path)), fill(name));
+        }
+        let filled = fill(&self.rest);
+        match split(&filled) {
+            (path, Some(name)) => (app(path), name.to_owned()),
+            (path, None) => (app(path), fill("{name}")),
+        }
+    }
+
+    /// The whole URL, with its secrets.
+    #[must_use]
+    pub fn url(&self, stream: &StreamKey) -> String {
+        let at = if self.login.is_empty() { "" } else { "@" };
+        let rest = fill(&self.rest, stream, |it| url::encode_path(it).into_owned());
+        let (scheme, login) = (self.scheme.entry().0, &self.login);
+        format!("{scheme}://{login}{at}{}{rest}", self.authority())
+    }
+
+    /// A message of the other server or of FFmpeg without the secrets of this URL, and without control characters.
+    #[must_use]
+    pub fn redact(&self, text: &str) -> String {
+        let words = text.split(' ').map(|word| match word.split_once("://") {
+            // It may also be the URL of a segment or a redirection.
+            Some((scheme, _)) => format!("{scheme}://***"),
+            None => word.replace(char::is_control, " "),
+        });
+        let mut text = words.collect::<Vec<_>>().join(" ");
+        let mut secrets: Vec<String> = Vec::new();
+        for whole in [&self.login, &self.rest, &self.key] {
+            let whole = PLACEHOLDERS
+                .iter()
+                .fold(whole.clone(), |all, it| all.replace(it, "/"));
+            // These names of parameters are words of messages, too.
+            let is_name = |part: &str| {
+                ["key", "token", "mode", "passphrase"].contains(&part)
+                    && ['?', '&']
+                        .iter()
+                        .any(|it| whole.contains(&format!("{it}{part}=")))
+            };
+            for part in whole
+                .split(['/', '?', '#', '&', '=', ':', ',', ';'])
+                .filter(|it| !is_name(it))
+            {
+                secrets.extend([part.to_owned(), url::decode(part).into_owned()]);
+            }
+        }
+        secrets.sort_by_key(|it| std::cmp::Reverse(it.len()));
+        for secret in secrets.iter().filter(|it| !it.is_empty()) {
+            text = without(&text, secret);
+        }
+        text
+    }
+
+    fn authority(&self) -> String {
+        match self.host.port == self.scheme.entry().1 {
+            true => self.host.bracketed(),
+            false => self.host.to_string(),
+        }
+    }
+}
+
+impl Host {
+    /// `usual` is the default port, or 0.
+    fn parse(text: &str, usual: u16, may_be_empty: bool) -> Option<Self> {
+        let (name, port) = match text.strip_prefix('[') {
+            Some(rest) => rest
+                .split_once(']')
+                .filter(|(name, _)| name.parse::<std::net::Ipv6Addr>().is_ok())?,
+            None => {
+                let (name, port) = text.split_at(text.find(':').unwrap_or(text.len()));
+                let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+                name.bytes().all(is_name).then_some((name, port))?
+            }
+        };
+        let port = match port {
+            "" => usual,
+            port => port.strip_prefix(':')?.parse().ok()?,
+        };
+        let name = match name {
+            "" if may_be_empty => "0.0.0.0".to_owned(),
+            name => name.to_ascii_lowercase(),
+        };
+        (port != 0 && !name.is_empty()).then_some(Self { name, port })
+    }
+
+    /// Whether an entry of a list names it: `example.com`, `example.com:1935`, `*.example.com` or `*`.
+    #[must_use]
+    pub fn is_in(&self, list: &[String]) -> bool {
+        let own = [self.name.clone(), self.bracketed(), self.to_string()];
+        list.iter().any(|entry| {
+            let entry = entry.trim().to_ascii_lowercase();
+            match entry.strip_prefix('*') {
+                Some(end) if end.is_empty() || end.starts_with('.') => {
+                    own.iter().any(|it| it.ends_with(end))
+                }
+                Some(_) | None => own.contains(&entry),
+            }
+        })
+    }
+
+    fn bracketed(&self) -> String {
+        match self.name.contains(':') {
+            true => format!("[{}]", self.name),
+            false => self.name.clone(),
+        }
+    }
+}
+
+/// A path with its query, as application and stream name.
+fn split(rest: &str) -> (&str, Option<&str>) {
+    let rest = rest.trim_start_matches('/');
+    match url::without_query(rest)
+        .rfind('/')
+        .map(|at| rest.split_at(at))
+    {
+        Some((app, name)) if name.len() > 1 => (app, Some(&name[1..])),
+        Some(_) | None => (rest, None),
+    }
+}
+
+/// Replaces the placeholders, in one pass: a name may contain one. `in_path` escapes a name before the query.
+fn fill(template: &str, stream: &StreamKey, in_path: fn(&str) -> String) -> String {
+    let path = stream.path();
+    let values = [
+        path.as_str(),
+        path.split_once('/').map_or("", |(_, name)| name),
+    ];
+    let (mut filled, mut rest, mut is_query) = (String::new(), template, false);
+    while let Some(next) = rest.chars().next() {
+        let mut known = PLACEHOLDERS.iter().zip(values);
+        match known.find_map(|(word, value)| Some((rest.strip_prefix(word)?, value))) {
+            Some((after, value)) => {
+                filled += &if is_query {
+                    url::encode(value).into_owned()
+                } else {
+                    in_path(value)
+                };
+                rest = after;
+            }
+            None => {
+                is_query |= next == '?';
+                filled.push(next);
+                rest = &rest[next.len_utf8()..];
+            }
+        }
+    }
+    filled
+}
+
+/// RTMP servers do not decode names, so only what would begin a query or a fragment is escaped.
+fn as_rtmp_name(name: &str) -> String {
+    name.replace('?', "%3F").replace('#', "%23")
+}
+
+fn without(text: &str, secret: &str) -> String {
+    let (mut kept, mut end) = (String::new(), 0);
+    for (at, _) in text.match_indices(secret) {
+        let around = [
+            text[..at].chars().next_back(),
+            text[at + secret.len()..].chars().next(),
+        ];
+        if secret.len() > WORD_MAX || !around.into_iter().flatten().any(char::is_alphanumeric) {
+            kept += &text[end..at];
+            kept += "***";
+            end = at + secret.len();
+        }
+    }
+    kept + &text[end..]
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.bracketed(), self.port)
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", self.scheme.entry().0, self.authority())
+    }
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,167 @@
+//! The arguments of FFmpeg, for releases from 5.1 on. None of them has a URL or the name of a stream, because every user
+//! of a machine can read arguments.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use model::StreamKey;
+
+use crate::endpoint::{Endpoint, Scheme};
+use crate::ladder::AUDIO_BITRATE;
+
+/// One video output of a transcoder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Video {
+    /// Width and height; `None` if the size of the source is not known.
+    pub size: Option<(u16, u16)>,
+    /// The greatest height in that case.
+    pub height: u16,
+    /// Bits per second.
+    pub bitrate: u64,
+    /// Frames that are shown before this many milliseconds are only decoded.
+    pub from_ms: u64,
+}
+
+const QUIET: &str = "-hide_banner -nostdin -nostats -loglevel error";
+
+/// The decoder of Speex names no channel layout, and the encoder of AAC needs one.
+const RESAMPLE: &str = "aresample=48000:async=1,aformat=channel_layouts=mono|stereo";
+
+const AS_FLV: &str = "-flush_packets 1 -flvflags no_duration_filesize -f flv";
+
+/// The arguments with which FFmpeg reads the source that its standard input names, and writes FLV to a pipe.
+#[must_use]
+pub fn pull(endpoint: &Endpoint, copy_audio: bool, pipe: i32) -> Vec<String> {
+    // A playlist must not name local files.
+    let (protocols, pace) = match endpoint.scheme {
+        Scheme::Rtsp => ("tcp", ""),
+        Scheme::Rtsps => ("tcp,tls", ""),
+        Scheme::Http => ("http,https,tcp,tls,crypto", "-re"),
+        Scheme::Https => ("https,tcp,tls,crypto", "-re"),
+        Scheme::Srt => ("srt", ""),
+        Scheme::Rtmp | Scheme::Rtmps => ("", ""),
+    };
+    let audio = if copy_audio {
+        "-c:a copy"
+    } else {
+        "-c:a aac -ar 48000"
+    };
+    words(&format!(
+        "{QUIET} {pace} -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
+         -f concat -safe 0 -auto_convert 0 -i pipe:0 -map 0:v:0? -map 0:a:0? -c:v copy {audio} \
+         -max_interleave_delta 1000000 {AS_FLV} pipe:{pipe}"
+    ))
+}
+
+/// The standard input for [`pull`]. It has the secrets.
+#[must_use]
+pub fn source(endpoint: &Endpoint, stream: &StreamKey, ca: Option<&Path>) -> String {
+    let quote = |text: &str| {
+        format!(
+            "'{}'",
+            text.replace('\'', r"'\''").replace(char::is_control, "")
+        )
+    };
+    let mut list = format!(
+        "ffconcat version 1.0\nfile {}\n",
+        quote(&endpoint.url(stream))
+    );
+    if matches!(endpoint.scheme, Scheme::Rtsp | Scheme::Rtsps) {
+        // Datagrams do not come back through a NAT, or into a pod.
+        list += "option rtsp_transport tcp\n";
+    }
+    if endpoint.scheme == Scheme::Https {
+        list += "option tls_verify 1\n";
+        if let Some(ca) = ca {
+            let _ = writeln!(list, "option ca_file {}", quote(&ca.to_string_lossy()));
+        }
+    }
+    // Some cameras describe their video only in its key frames.
+    list + "option analyzeduration 3000000\noption fpsprobesize 0\n"
+}
+
+/// The arguments with which FFmpeg reads FLV from its standard input, and writes each video and then the audio, if there is
+/// a pipe for it, as FLV to these pipes. `encoder` replaces the arguments for x264 unless it is empty.
+#[must_use]
+pub fn transcode(
+    videos: &[Video],
+    frame_rate: u64,
+    encoder: &[String],
+    pipes: &[i32],
+) -> Vec<String> {
+    // With threads for whole frames, the decoder would keep a slide until the next one comes.
+    let mut all = words(&format!(
+        "{QUIET} -protocol_whitelist pipe -copyts -threads 2 -thread_type slice -probesize 32 -analyzeduration 1 -fpsprobesize 0 -f flv -i pipe:0"
+    ));
+    for (video, pipe) in videos.iter().zip(pipes) {
+        let scale = match video.size {
+            // The size stays if the source changes its own.
+            Some((width, height)) => format!(
+                "scale={width}:{height}:force_original_aspect_ratio=decrease:force_divisible_by=2,pad={width}:{height}:-1:-1,setsar=1"
+            ),
+            None => format!("scale=-2:'2*trunc(min({},ih)/2)'", video.height),
+        };
+        let (bits, from) = (video.bitrate, video.from_ms);
+        all.extend(words(&format!(
+            "-map 0:v:0 -vf trim=start={from}ms,{scale} -pix_fmt yuv420p -b:v {bits} -maxrate {bits} -bufsize {bits} \
+             -force_key_frames source -fps_mode passthrough -enc_time_base:v 1:1000"
+        )));
+        // Without B-frames and lookahead, a rendition is a few frames behind its source.
+        let x264 = format!(
+            "-c:v libx264 -preset veryfast -forced-idr 1 -x264-params \
+             keyint=infinite:scenecut=0:bframes=0:rc-lookahead=0:sync-lookahead=0:mbtree=0:sliced-threads=1:fps={frame_rate}"
+        );
+        all.extend(if encoder.is_empty() {
+            words(&x264)
+        } else {
+            encoder.to_vec()
+        });
+        all.extend(words(&format!("{AS_FLV} pipe:{pipe}")));
+    }
+    if let Some(pipe) = pipes.get(videos.len()) {
+        all.extend(words(&format!(
+            "-map 0:a:0 -af {RESAMPLE} -c:a aac -b:a {AUDIO_BITRATE} {AS_FLV} pipe:{pipe}"
+        )));
+    }
+    all
+}
+
+/// Checks what `ffmpeg -encoders` has printed, on both of its outputs.
+///
+/// # Errors
+/// What is wrong with this FFmpeg.
+pub fn check(printed: &str, encoder: &[String]) -> Result<(), String> {
+    let version = printed
+        .split_once("ffmpeg version ")
+        .ok_or("it is not FFmpeg")?
+        .1;
+    let mut numbers = version
+        .trim_start_matches('n')
+        .split(|it: char| !it.is_ascii_digit());
+    let mut number = || numbers.next().and_then(|it| it.parse::<u32>().ok());
+    // A snapshot has no such numbers.
+    if let Some((major, minor)) = number().zip(number()).filter(|it| *it < (5, 1)) {
+        return Err(format!(
+            "it is release {major}.{minor}, and 5.1 or later is needed"
+        ));
+    }
+    let chosen = encoder
+        .windows(2)
+        .find(|it| ["-c:v", "-vcodec", "-codec:v"].contains(&it[0].as_str()));
+    let has = |name: &str| {
+        printed
+            .lines()
+            .any(|line| line.split_whitespace().nth(1) == Some(name))
+    };
+    match ["aac", chosen.map_or("libx264", |it| &it[1])]
+        .into_iter()
+        .find(|it| !has(it))
+    {
+        Some(name) => Err(format!("it lacks the encoder {name}")),
+        None => Ok(()),
+    }
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}

@@ -1,0 +1,44 @@
+//! Jobs: work that exactly one edge does for the cluster. A job pushes a stream to another server, pulls one, or makes its
+//! renditions.
+//!
+//! ```text
+//!  configuration ─┐                      ┌── Report ── every edge ── Catalog: ladders, pulls on demand
+//!                 ├─▶ Rule ─▶ Scheduler ◀┤
+//!  admin API ─────┘           (leader)   └── Plan ───▶ a worker ───▶ Runner: lease, attempts, back-off
+//! ```
+//!
+//! A [`Rule`] and a stream make a job. The [`Scheduler`] of the leading origin offers each job to one worker. Its state is
+//! soft: a new leader adopts what the workers report. That no job runs twice does not depend on it, but on the job's lease,
+//! which the [`Runner`] obeys.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
+//! | [`via`] | loop detection |
+//! | [`wire`] | messages between edges and origins |
+//! | [`ladder`] | the variants of a stream |
+//! | [`transcoder`], [`ffmpeg`] | what goes into FFmpeg, and what becomes of its output |
+
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod clock;
+pub mod endpoint;
+pub mod ffmpeg;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+pub mod ladder;
+pub mod limits;
+mod rule;
+mod runner;
+mod scheduler;
+pub mod transcoder;
+pub mod via;
+pub mod wire;
+
+pub use catalog::Catalog;
+pub use clock::Clock;
+pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
+pub use runner::{Runner, Standing, Step};
+pub use scheduler::{Listed, Scheduler};

@@ -1,0 +1,324 @@
+//! Rules: which streams get a job, and what the job does.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use access::Pattern;
+use model::{StreamKey, VhostName};
+use serde::{Deserialize, Serialize};
+
+use crate::endpoint::{Endpoint, Host, Scheme};
+use crate::ladder::{self, Renditions};
+use crate::limits::LIST_MAX;
+use crate::via::fingerprint;
+
+/// What the jobs of a rule do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// Sends a stream to another server.
+    #[default]
+    Push,
+    /// Publishes a stream from another server, a camera or an encoder.
+    Pull,
+    /// Makes the renditions of a stream.
+    Renditions,
+}
+
+/// A rule as it is configured or stored, with its secrets. Empty texts are absent values.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Definition {
+    /// Unique in the cluster. The default is a function of the rest.
+    pub name: String,
+    /// What its jobs do.
+    pub kind: Kind,
+    /// See [`Streams`].
+    pub streams: String,
+    /// The destination, or the sources in the order in which they are tried.
+    pub urls: Vec<String>,
+    /// The stream name at an RTMP server.
+    pub key: String,
+    /// A file with the authorities for TLS.
+    pub ca: Option<PathBuf>,
+    /// A pull runs only while it has viewers.
+    pub on_demand: bool,
+    /// FFmpeg does not convert the audio of a pull.
+    pub copy_audio: bool,
+    /// A push sends this rendition instead of the source.
+    pub rendition: String,
+    /// For [`Kind::Renditions`].
+    pub renditions: Renditions,
+}
+
+/// A valid rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// What everybody may know of it.
+    pub about: About,
+    /// Its URLs.
+    pub endpoints: Vec<Endpoint>,
+    /// What it was made of, with its name.
+    pub definition: Definition,
+}
+
+/// A rule without its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct About {
+    /// Its name.
+    pub name: String,
+    /// What its jobs do.
+    pub kind: Kind,
+    /// Which streams get a job.
+    pub streams: Streams,
+    /// Scheme and host of its first URL, or empty.
+    pub target: String,
+    /// The hosts of all its URLs.
+    pub hosts: Vec<Host>,
+    /// See [`Definition::on_demand`].
+    pub on_demand: bool,
+    /// All streams would be pushed to one URL, so only one of them is at a time.
+    pub is_single: bool,
+    /// Its jobs run FFmpeg.
+    pub needs_ffmpeg: bool,
+    /// See [`Definition::renditions`].
+    pub renditions: Renditions,
+}
+
+/// One stream, such as `live/a`, or a pattern of access rules, such as `live` or `live/cam*`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Streams {
+    text: String,
+    /// `None` for one stream.
+    pattern: Option<Pattern>,
+}
+
+/// Why a definition is refused. It has no secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Invalid {
+    /// The field, as configuration and API name it.
+    pub field: &'static str,
+    /// What was expected.
+    pub expected: &'static str,
+}
+
+const NAME_MAX: usize = 64;
+
+impl Kind {
+    /// Its name in the configuration, the API and metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Push => "push",
+            Self::Pull => "pull",
+            Self::Renditions => "renditions",
+        }
+    }
+}
+
+impl Rule {
+    /// Checks a definition.
+    ///
+    /// # Errors
+    /// The first field that makes no sense.
+    pub fn new(mut definition: Definition) -> Result<Self, Invalid> {
+        let it = &definition;
+        let streams = Streams::try_from(it.streams.clone());
+        let streams = streams.map_err(|expected| Invalid {
+            field: "streams",
+            expected,
+        })?;
+        let endpoints = it.urls.iter().map(|url| Endpoint::parse(url, &it.key));
+        let endpoints: Result<Vec<_>, _> = endpoints.collect();
+        let endpoints = endpoints.map_err(|expected| Invalid {
+            field: "url",
+            expected,
+        })?;
+        let is_native = endpoints.iter().all(|it| it.scheme.is_native());
+        let is_per_stream = endpoints.iter().all(Endpoint::is_per_stream);
+        let is_one = streams.only().is_some();
+        let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
+        let rules = [
+            (
+                endpoints.is_empty() == (it.kind == Kind::Renditions),
+                "url",
+                "one for a push or a pull, and none for renditions",
+            ),
+            (
+                !is_push || is_native && endpoints.len() == 1,
+                "url",
+                "rtmp:// or rtmps:// for a push",
+            ),
+            (endpoints.len() <= LIST_MAX, "fallback", "at most 7 URLs"),
+            (
+                !is_pull || is_one || it.on_demand,
+                "streams",
+                "one stream such as live/a, or on_demand = true",
+            ),
+            (
+                !is_pull || is_one || is_per_stream,
+                "url",
+                "{stream} or {name} in it, since streams is a pattern",
+            ),
+            (
+                it.ca.is_none() || endpoints.iter().all(|it| it.scheme != Scheme::Rtsps),
+                "ca",
+                "none with rtsps://, whose certificates FFmpeg does not check",
+            ),
+            (is_pull || !it.on_demand, "on_demand", "it only for a pull"),
+            (
+                is_pull || !it.copy_audio,
+                "copy_audio",
+                "it only for a pull",
+            ),
+            (
+                it.rendition.is_empty() || is_push && ladder::is_name(&it.rendition),
+                "rendition",
+                "the name of a rendition, only for a push",
+            ),
+            (
+                it.kind == Kind::Renditions || it.renditions == Renditions::default(),
+                "transcode",
+                "it only for renditions",
+            ),
+            (
+                it.name.is_empty() || is_name(&it.name),
+                "name",
+                "up to 64 letters, digits and . - _, with a letter or digit first",
+            ),
+        ];
+        if let Some((_, field, expected)) = rules.into_iter().find(|(holds, ..)| !holds) {
+            return Err(Invalid { field, expected });
+        }
+        if it.kind == Kind::Renditions {
+            it.renditions
+                .check()
+                .map_err(|(field, expected)| Invalid { field, expected })?;
+        }
+        if it.name.is_empty() {
+            definition.name = default_name(it, &streams, &endpoints);
+        }
+        let about = About {
+            name: definition.name.clone(),
+            kind: definition.kind,
+            streams,
+            target: endpoints
+                .first()
+                .map(Endpoint::to_string)
+                .unwrap_or_default(),
+            hosts: endpoints.iter().map(|it| it.host.clone()).collect(),
+            on_demand: definition.on_demand,
+            is_single: is_push && !is_per_stream,
+            needs_ffmpeg: !is_native || definition.renditions.needs_ffmpeg(),
+            renditions: definition.renditions.clone(),
+        };
+        Ok(Self {
+            about,
+            endpoints,
+            definition,
+        })
+    }
+}
+
+impl About {
+    /// The lease of its job for a stream. Jobs that must not run side by side have the same one.
+    #[must_use]
+    pub fn lease(&self, stream: &str) -> String {
+        match self.kind {
+            Kind::Push if self.is_single => format!("push {}", self.name),
+            Kind::Push => format!("push {} {stream}", self.name),
+            Kind::Pull | Kind::Renditions => format!("{} {stream}", self.kind.name()),
+        }
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    text.len() <= NAME_MAX
+        && text.bytes().all(is_allowed)
+        && text.starts_with(|it: char| it.is_ascii_alphanumeric())
+}
+
+/// The same at every edge, wherever the rule stands in a file. A stream has one pull, so the name need not depend on its
+/// URL, whose password may be weak enough to be guessed from 24 bits. Pushes to one host differ only in their long keys.
+fn default_name(it: &Definition, streams: &Streams, endpoints: &[Endpoint]) -> String {
+    let secrets = it.urls.iter().chain([&it.key]).map(|it| it.trim());
+    let secrets = secrets.filter(|_| it.kind == Kind::Push);
+    let texts = [it.kind.name(), &streams.text].into_iter().chain(secrets);
+    let host = endpoints.first().map(|it| it.host.name.as_str());
+    let host = host.filter(|host| is_name(host) && host.len() + 7 <= NAME_MAX);
+    format!(
+        "{}-{:06x}",
+        host.unwrap_or(it.kind.name()),
+        fingerprint(texts) >> 8
+    )
+}
+
+impl Streams {
+    /// Whether it includes the stream with this path.
+    #[must_use]
+    pub fn has(&self, path: &str) -> bool {
+        self.pattern
+            .as_ref()
+            .map_or(self.text == path, |it| it.has(path))
+    }
+
+    /// The path, if it is one stream.
+    #[must_use]
+    pub fn only(&self) -> Option<&str> {
+        self.pattern.is_none().then_some(&self.text)
+    }
+
+    /// As it is written.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+}
+
+impl TryFrom<String> for Streams {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, &'static str> {
+        let expected = "a stream such as live/a, or a pattern such as live/*";
+        let text = text.trim().trim_matches('/');
+        let key =
+            |path: &str| StreamKey::at_path(VhostName::default_vhost(), path).map_err(|_| expected);
+        if text.contains('/') && !text.contains('*') {
+            return Ok(Self {
+                text: key(text)?.path(),
+                pattern: None,
+            });
+        }
+        key(&format!("{text}/a"))?;
+        Ok(Self {
+            text: text.to_owned(),
+            pattern: Some(text.parse().map_err(|()| expected)?),
+        })
+    }
+}
+
+impl From<Streams> for String {
+    fn from(streams: Streams) -> Self {
+        streams.text
+    }
+}
+
+impl fmt::Debug for Definition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} {:?} of {:?}",
+            self.kind.name(),
+            self.name,
+            self.streams
+        )
+    }
+}
+
+impl fmt::Display for Invalid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: expected {}", self.field, self.expected)
+    }
+}

@@ -1,0 +1,189 @@
+//! Messages between edges and origins, as JSON. A later release may add fields that have defaults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::via::Via;
+use crate::{About, Definition};
+
+/// What an edge tells every origin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Its name.
+    pub edge: String,
+    /// Whether it takes jobs. An edge that drains does not.
+    pub is_worker: bool,
+    /// Why it cannot run FFmpeg; `None` if it can.
+    pub lacks_ffmpeg: Option<String>,
+    /// How many streams it may transcode.
+    pub transcodes: usize,
+    /// The hosts that rules from the API may name.
+    pub hosts: Vec<String>,
+    /// The rules of its configuration, by name.
+    pub rules: BTreeMap<String, About>,
+    /// Streams that are pulled on demand and have viewers here.
+    pub demand: BTreeMap<String, Via>,
+    /// Streams that the job of another cluster publishes here.
+    pub routes: BTreeMap<String, Via>,
+    /// The jobs that it was offered.
+    pub jobs: Vec<Status>,
+}
+
+/// A rule and a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct JobId {
+    /// The name of the rule.
+    pub rule: String,
+    /// The path of the stream.
+    pub stream: String,
+}
+
+/// How a job does at its worker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The job.
+    pub id: JobId,
+    /// The epoch of its lease, or 0 while the worker waits for it.
+    pub epoch: u64,
+    /// Its state.
+    pub state: State,
+    /// When that began, in seconds since 1970.
+    pub since: u64,
+    /// Attempts that have failed.
+    pub failures: u64,
+    /// Bytes of media that it has sent or published.
+    pub bytes: u64,
+    /// How often a slow destination has missed frames.
+    pub skips: u64,
+    /// How far renditions are behind their source.
+    pub lag_ms: u64,
+    /// The last failure. It stays when the job runs again.
+    pub error: Option<Failure>,
+}
+
+/// The state of a job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// It waits for its lease or its stream, or has nothing to convert.
+    #[default]
+    Idle,
+    /// An attempt has begun.
+    Connecting,
+    /// Media flows.
+    Running,
+    /// The last attempt has failed, and the next one follows.
+    Waiting,
+}
+
+/// Why an attempt has failed. It has no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// For programs.
+    pub code: String,
+    /// For people.
+    pub message: String,
+}
+
+/// What an origin tells an edge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Replaces the last plan.
+    Plan(Plan),
+    /// The jobs of the rule with this name begin a new attempt.
+    Restart(String),
+}
+
+/// What the leader wants of an edge.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Plan {
+    /// Identifies the cluster.
+    pub cluster: u64,
+    /// All rules, by name.
+    pub rules: Vec<About>,
+    /// Streams whose renditions no worker makes.
+    pub unserved: BTreeSet<String>,
+    /// The jobs for this edge.
+    pub offers: Vec<Offer>,
+}
+
+/// A job that a worker runs once it has the lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Offer {
+    /// The job.
+    pub id: JobId,
+    /// Its rule, unless that is in the worker's configuration.
+    pub stored: Option<Definition>,
+    /// What the job passes on.
+    pub via: Via,
+}
+
+impl State {
+    /// All states.
+    pub const ALL: [Self; 4] = [Self::Idle, Self::Connecting, Self::Running, Self::Waiting];
+
+    /// Its name in the API and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Connecting => "connecting",
+            Self::Running => "running",
+            Self::Waiting => "waiting",
+        }
+    }
+}
+
+impl Status {
+    /// As the API and the status of an edge show it.
+    #[must_use]
+    pub fn show(&self) -> serde_json::Value {
+        serde_json::json!({
+            "stream": self.id.stream,
+            "state": self.state.name(),
+            "since": self.since,
+            "failures": self.failures,
+            "bytes": self.bytes,
+            "skips": self.skips,
+            "lag_ms": self.lag_ms,
+            "error": self.error,
+        })
+    }
+}
+
+impl Failure {
+    /// Long messages are cut, since another server has written a part of them.
+    #[must_use]
+    pub fn new(code: &str, message: &str) -> Self {
+        Self {
+            code: code.to_owned(),
+            message: message.chars().take(500).collect(),
+        }
+    }
+}
+
+macro_rules! json {
+    ($($name:ident),*) => {$(
+        impl $name {
+            /// As JSON.
+            #[must_use]
+            pub fn encode(&self) -> Bytes {
+                serde_json::to_vec(self).unwrap_or_default().into()
+            }
+
+            /// Reads JSON. There is no error text, since it could quote a secret.
+            #[must_use]
+            pub fn decode(bytes: &[u8]) -> Option<Self> {
+                serde_json::from_slice(bytes).ok()
+            }
+        }
+    )*};
+}
+
+json!(Report, Command, Definition);

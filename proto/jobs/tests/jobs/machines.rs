@@ -1,0 +1,187 @@
+//! The runner, the scheduler, and the clock of a push.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "a test needs one instant to count from"
+)]
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use model::MediaTime;
+use selvage_jobs::ladder::Renditions;
+use selvage_jobs::via::Via;
+use selvage_jobs::wire::{JobId, Report, Status};
+use selvage_jobs::{Clock, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
+    let (mut runner, mut now) = (Runner::new(30 * SECOND, 7), Instant::now());
+    let lease = Standing::Until(now + 3_600 * SECOND);
+    for (worked, most) in [
+        (0, 0.05),
+        (0, 1.0),
+        (0, 2.0),
+        (0, 4.0),
+        (0, 8.0),
+        (0, 16.0),
+        (0, 30.0),
+        (59, 30.0),
+        (60, 0.05),
+    ] {
+        assert!(matches!(runner.poll(lease, now), Step::Work(_)));
+        now += worked * SECOND;
+        runner.handle_end(true, now);
+        let Step::Rest(Some(due)) = runner.poll(lease, now) else {
+            unreachable!()
+        };
+        assert!(
+            (0.75 * most..=most).contains(&(due - now).as_secs_f64()),
+            "{most}"
+        );
+        now = due;
+    }
+}
+
+#[test]
+fn an_attempt_is_held_through_an_election_and_ends_with_its_lease() {
+    let (mut runner, zero) = (Runner::new(SECOND, 7), Instant::now());
+    let at = |seconds| zero + seconds * SECOND;
+    for (lease, now, step) in [
+        (Standing::Absent, 0, Step::Rest(None)),
+        (Standing::Until(at(2)), 0, Step::Work(at(2))),
+        (Standing::Suspended, 3, Step::Hold(at(5))),
+        (Standing::Until(at(6)), 4, Step::Work(at(6))),
+        (Standing::Suspended, 9, Step::Rest(None)),
+        (Standing::Absent, 10, Step::Reacquire),
+    ] {
+        assert_eq!(runner.poll(lease, at(now)), step, "at {now}");
+    }
+}
+
+fn worker(edge: &str, definition: Definition) -> Report {
+    let about = Rule::new(Definition {
+        name: "r".to_owned(),
+        ..definition
+    })
+    .unwrap()
+    .about;
+    Report {
+        edge: edge.to_owned(),
+        is_worker: true,
+        transcodes: 1,
+        rules: [("r".to_owned(), about)].into(),
+        ..Report::default()
+    }
+}
+
+fn offered(scheduler: &Scheduler, edge: &str) -> Vec<String> {
+    scheduler
+        .plan(edge, 1)
+        .offers
+        .into_iter()
+        .map(|it| it.id.stream)
+        .collect()
+}
+
+#[test]
+fn a_new_leader_adopts_a_job_and_a_silent_worker_that_returns_keeps_it() {
+    let pull = Definition {
+        kind: Kind::Pull,
+        streams: "live/a".to_owned(),
+        urls: vec!["rtmp://a/b/c".to_owned()],
+        ..Definition::default()
+    };
+    let (mut scheduler, now) = (Scheduler::default(), Instant::now());
+    let id = JobId {
+        rule: "r".to_owned(),
+        stream: "live/a".to_owned(),
+    };
+    let running = Report {
+        jobs: vec![Status {
+            id,
+            epoch: 5,
+            ..Status::default()
+        }],
+        ..worker("b", pull.clone())
+    };
+    for (seconds, is_heard, counts) in [(0, true, [0, 1]), (4, false, [1, 1]), (5, true, [0, 1])] {
+        let now = now + seconds * SECOND;
+        scheduler.handle_report(worker("a", pull.clone()), now);
+        if is_heard {
+            scheduler.handle_report(running.clone(), now);
+        }
+        scheduler.schedule(&BTreeSet::new(), now);
+        assert_eq!(
+            ["a", "b"].map(|edge| offered(&scheduler, edge).len()),
+            counts,
+            "after {seconds} s"
+        );
+    }
+}
+
+#[test]
+fn transcodes_are_spread_and_those_beyond_the_limit_are_not_listed_as_variants() {
+    let renditions = Renditions {
+        default_ladder: true,
+        ..Renditions::default()
+    };
+    let rule = Definition {
+        kind: Kind::Renditions,
+        streams: "live".to_owned(),
+        renditions,
+        ..Definition::default()
+    };
+    let (mut scheduler, now) = (Scheduler::default(), Instant::now());
+    for edge in ["a", "b"] {
+        scheduler.handle_report(worker(edge, rule.clone()), now);
+    }
+    scheduler.schedule(
+        &["live/1", "live/2", "live/3", "other/4"]
+            .map(str::to_owned)
+            .into(),
+        now,
+    );
+    assert_eq!(
+        ["a", "b"].map(|edge| offered(&scheduler, edge)),
+        [["live/1"], ["live/2"]]
+    );
+    assert_eq!(
+        scheduler.plan("a", 1).unserved,
+        ["live/3".to_owned()].into()
+    );
+    assert!(
+        scheduler.list()[2]
+            .worker
+            .unwrap_err()
+            .contains("jobs.transcodes")
+    );
+}
+
+#[test]
+fn a_job_finds_itself_among_the_newest_hops() {
+    let pass = |via: Via, cluster| Via::parse(&via.flash_ver("LNX 9,0,124,2", cluster, "r"));
+    let via = (1..=20).fold(Via::default(), pass);
+    assert!(via.has(20, "r") && via.has(9, "r") && !via.has(8, "r") && !via.has(20, "other"));
+}
+
+#[test]
+fn a_push_begins_at_0_and_closes_jumps_of_both_tracks_alike() {
+    let mut clock = Clock::default();
+    let (video, audio) = (model::Kind::Video, model::Kind::Audio);
+    let frames = [
+        (video, 50_000),
+        (audio, 49_990),
+        (video, 50_040),
+        (video, 80),
+        (audio, 50_030),
+        (audio, 100),
+        (video, 120),
+        (video, 110),
+    ];
+    assert_eq!(
+        frames.map(|(kind, time)| clock.place(kind, MediaTime(time))),
+        [0, 0, 40, 41, 30, 61, 81, 81]
+    );
+}

@@ -1,0 +1,8 @@
+//! The machines and parsers of jobs.
+#![allow(
+    clippy::unwrap_used,
+    reason = "tests fail by panicking, in their helpers too"
+)]
+
+mod machines;
+mod rules;
