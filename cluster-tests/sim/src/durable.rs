@@ -1,11 +1,13 @@
-//! Leases and recordings, while processes pause, links fail in one direction, disks are lost and wall clocks are wrong.
+//! Leases, jobs and recordings, while processes pause, links fail in one direction, disks are lost and wall clocks are wrong.
 //!
-//! Both run on a [log](log::Log) that never fails: the ledger's world shows how the log itself survives. Each origin applies
+//! All run on a [log](log::Log) that never fails: the ledger's world shows how the log itself survives. Each origin applies
 //! it in its own time, and its proposals may be late or lost.
 //!
 //! * [`leases`]: at most one node may use a lease at any moment, and the ledger refuses the requests of earlier holders.
+//! * [`jobs`]: at most one worker works on a job at any moment, and exactly one once the faults are over.
 //! * [`recordings`]: every recorded frame is played once and in order, a deletion is final, and copies return to their number.
 
+mod jobs;
 mod leases;
 mod log;
 mod recordings;
@@ -21,6 +23,8 @@ pub struct Durable {
     pub takeovers: u64,
     /// Requests that the ledger refused for an earlier epoch.
     pub fenced: u64,
+    /// Times that a job passed to another worker.
+    pub moves: u64,
     /// Frames of recordings that were checked.
     pub recorded: u64,
     /// Recordings that were deleted.
@@ -33,6 +37,7 @@ impl Durable {
     pub(crate) const fn add(&mut self, other: &Self) {
         self.takeovers += other.takeovers;
         self.fenced += other.fenced;
+        self.moves += other.moves;
         self.recorded += other.recorded;
         self.deletions += other.deletions;
         self.repaired += other.repaired;
@@ -46,5 +51,6 @@ pub(crate) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Durable, 
     // Leases last seconds and segments longer, so both need more time than messages do.
     leases::run(dice.split(), 5 * trouble, trace, &mut counts)?;
     recordings::run(dice.split(), 30 * trouble, trace, &mut counts)?;
+    jobs::run(dice.split(), 5 * trouble, trace, &mut counts)?;
     Ok(counts)
 }

@@ -40,6 +40,7 @@ fn two_hundred_seeds_break_no_rule() {
     let it = total.durable;
     let durable = [
         it.takeovers,
+        it.moves,
         it.fenced,
         it.recorded,
         it.deletions,

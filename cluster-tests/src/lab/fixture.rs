@@ -167,7 +167,7 @@ pub fn encoded(name: &str, args: &str) -> PathBuf {
 
 /// The file with this name, which `make` creates unless another test has done so.
 #[track_caller]
-fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
+pub fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
     let folder = target_dir().join("fixtures");
     std::fs::create_dir_all(&folder).expect("the target folder takes folders");
     let path = folder.join(name);

@@ -19,6 +19,7 @@ pub mod http;
 pub mod instances;
 pub mod jaeger;
 pub mod live;
+pub mod mediamtx;
 pub mod minio;
 pub mod netstream;
 pub mod numbered;

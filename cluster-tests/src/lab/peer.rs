@@ -431,6 +431,11 @@ impl Nginx {
         }
     }
 
+    /// How often its log has a text.
+    pub fn count(&self, text: &str) -> usize {
+        self.process.stderr().matches(text).count()
+    }
+
     /// Its log, for failure messages.
     pub fn log(&self) -> String {
         self.process.tail()

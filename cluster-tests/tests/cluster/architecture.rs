@@ -35,9 +35,13 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model"]),
+    ("jobs", &["access", "flv", "media", "model", "segment"]),
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
-    ("api", &["amf", "fabric", "ledger", "model", "recording"]),
+    (
+        "api",
+        &["amf", "fabric", "jobs", "ledger", "model", "recording"],
+    ),
     // Processes. `node` has what they share, and no protocol.
     ("node", &["ledger", "model"]),
     ("script", &["amf"]),
@@ -57,6 +61,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "fabric",
             "flv",
             "group",
+            "jobs",
             "ledger",
             "media",
             "model",
@@ -82,6 +87,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "fabric",
             "flv",
             "group",
+            "jobs",
             "ledger",
             "media",
             "member",
@@ -120,6 +126,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         &[
             "consensus",
             "fabric",
+            "jobs",
             "ledger",
             "media",
             "member",

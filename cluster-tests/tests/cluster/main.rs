@@ -13,6 +13,7 @@ mod commands;
 mod groups;
 mod guarantees;
 mod hls;
+mod jobs;
 mod multi;
 mod objects;
 mod observe;

@@ -3,4 +3,4 @@
 mod api;
 mod console;
 mod serve;
-mod site;
+pub(crate) mod site;

@@ -2,6 +2,7 @@
 
 mod cases;
 mod encoder;
+mod jobs;
 mod matrix;
 mod needs_system;
 mod probe;

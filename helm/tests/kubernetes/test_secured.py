@@ -79,7 +79,7 @@ def test_pods_are_unprivileged_and_publishers_need_a_key(release: Release, clien
     until("the old key is no longer valid", lambda: first.poll() is not None)
     publish("three", "another")
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{edge}/selvage/hls.js") as answer:
-        assert answer.read() == (libraries / "hls.js/dist/hls.light.min.js").read_bytes()
+        assert answer.read() == (libraries / "hls.js/dist/hls.min.js").read_bytes()
     assert set(pods) == set(release.pods("edge") | release.pods("origin"))
     release.assert_no_restarts()
 

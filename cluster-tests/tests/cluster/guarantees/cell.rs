@@ -56,8 +56,12 @@ pub(super) fn run(cell: &Cell, seed: u64) -> Vec<Outcome> {
     for origin in &mut field.origins {
         origin.set("apps.folder", apps.path().to_str().unwrap());
     }
+    let push = format!(
+        "[[push]]\nstreams = 'live/s1'\nurl = 'rtmp://{}/copy/s1'\n",
+        field.edges[1].addr
+    );
     for edge in &mut field.edges {
-        edge.configure("[[access.allow]]\nmay = ['delete']\n");
+        edge.configure(&format!("[[access.allow]]\nmay = ['delete']\n{push}"));
         // A fault lasts longer on a slow machine.
         edge.set("publish.keep", "10m");
         edge.set("play.interrupted", "10m");
@@ -75,6 +79,7 @@ pub(super) fn run(cell: &Cell, seed: u64) -> Vec<Outcome> {
         fault,
         workload,
         folders,
+        metrics: field.edges.iter().map(|it| it.http).collect(),
         during: began..began,
         since: began,
     };

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::judge::{Answer, Violation};
+use selvage_cluster_tests::lab::http;
 use selvage_cluster_tests::lab::instances::{Call, Reply, overlap};
 use selvage_cluster_tests::lab::numbered::{
     Encoder, End, FrameId, describe, frames_in, frames_of, has_frames, has_no_copy, has_two_copies,
@@ -58,6 +59,8 @@ pub(super) struct Evidence {
     pub(super) workload: Workload,
     /// The disks of the origins.
     pub(super) folders: Vec<PathBuf>,
+    /// Where the edges have their metrics.
+    pub(super) metrics: Vec<std::net::SocketAddr>,
     /// When the fault was in effect; known from [`Phase::Recovered`] on.
     pub(super) during: Range<Instant>,
     /// When the current phase began. Only what clients have sent since then counts as progress.
@@ -107,6 +110,10 @@ pub(super) const GUARANTEES: &[Guarantee] = &[
             check(Phase::Fault, a_link_is_cut, streams_flow),
             check(Phase::Fault, a_link_is_cut, calls_are_answered),
         ],
+    },
+    Guarantee {
+        sentence: "A push runs again after the fault, at exactly one edge.",
+        checks: &[check(Phase::Recovered, always, one_push)],
     },
     Guarantee {
         sentence: "An HLS file name has one content.",
@@ -558,6 +565,18 @@ enum Rule {
     AtMostOnce,
     Answered,
     RefusalIsFinal,
+}
+
+fn one_push(it: &Evidence) -> Checked {
+    let running = |edge: &_| http::metric(*edge, r#"selvage_jobs{kind="push",state="running"}"#);
+    let running: Vec<_> = it.metrics.iter().map(running).collect();
+    let copy = http::get(it.workload.edges[1], "/copy/s1/tracks.json");
+    match (running.iter().flatten().sum(), copy) {
+        (1_u64, Ok((200, _))) => Ok(()),
+        (_, copy) => Err(format!(
+            "the edges run {running:?} pushes, and the copy has {copy:?}"
+        )),
+    }
 }
 
 fn objects(it: &Evidence, rule: Rule) -> Checked {

@@ -361,7 +361,11 @@ mod needs_system {
         .unwrap();
         let config = ["--config", config.to_str().unwrap()];
         let edge = folder.path().join("edge.toml");
-        std::fs::write(&edge, streams).unwrap();
+        let failing = format!(
+            "[[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/a'\n",
+            ports::free(1)[0]
+        );
+        std::fs::write(&edge, format!("{streams}{failing}")).unwrap();
         let edge = ["--config", edge.to_str().unwrap()];
         let mut cluster = Cluster::start_configured(3, &config, 2, &edge);
         let load = Load::start(&mut cluster).await;

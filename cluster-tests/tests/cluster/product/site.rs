@@ -9,17 +9,17 @@ use selvage_cluster_tests::lab::{Cluster, SOON, ports, until_ok};
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub(super) const TOKEN: &str = "s3cret-of-the-operator";
-pub(super) const READ_TOKEN: &str = "s3cret-of-the-reader";
+pub(crate) const TOKEN: &str = "s3cret-of-the-operator";
+pub(crate) const READ_TOKEN: &str = "s3cret-of-the-reader";
 
 /// The admin API of one node.
 #[derive(Clone, Debug)]
-pub(super) struct Api {
+pub(crate) struct Api {
     pub addr: SocketAddr,
     pub token: String,
 }
 
-pub(super) struct Site {
+pub(crate) struct Site {
     pub cluster: Cluster,
     pub origins: Vec<Api>,
     pub edges: Vec<Api>,
@@ -29,7 +29,7 @@ pub(super) struct Site {
 impl Api {
     /// `request` has a method, a target and perhaps a body, separated by spaces.
     #[track_caller]
-    pub(super) fn ask(&self, request: &str) -> (u16, Value) {
+    pub(crate) fn ask(&self, request: &str) -> (u16, Value) {
         let mut words = request.splitn(3, ' ');
         let mut word = || words.next().unwrap_or_default();
         let request = Request::new(word(), &format!("/api/v1{}", word())).body(word().as_bytes());
@@ -43,7 +43,7 @@ impl Api {
     }
 
     #[track_caller]
-    pub(super) fn must(&self, request: &str) -> Value {
+    pub(crate) fn must(&self, request: &str) -> Value {
         let (status, value) = self.ask(request);
         assert_eq!(status, 200, "{request}: {value}");
         value
@@ -51,7 +51,7 @@ impl Api {
 
     /// The first response to `GET target` that is as wanted.
     #[track_caller]
-    pub(super) fn until(&self, target: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn until(&self, target: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         until_ok(SOON, || match self.ask(&format!("GET {target}")) {
             (200, value) if is_wanted(&value) => Ok(value),
             (_, value) => Err(format!("{target} is {value}")),
@@ -61,7 +61,12 @@ impl Api {
 
 impl Site {
     /// It records `live/rec*`, and has the application `chat`.
-    pub(super) fn start(origins: usize, edges: usize) -> Self {
+    pub(crate) fn start(origins: usize, edges: usize) -> Self {
+        Self::start_with(origins, edges, "")
+    }
+
+    /// `tables` are appended to the configuration of the edges.
+    pub(crate) fn start_with(origins: usize, edges: usize, tables: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = folder.path().join(name);
@@ -83,7 +88,7 @@ impl Site {
         let (apps, libraries) = (folder.path().join("apps"), Libraries::Installed.setting());
         let origin = format!("record.streams = ['live/rec*']\napps.folder = {apps:?}\n{admin}");
         let edge = format!(
-            "http.player_libraries = {libraries:?}\nlimits.connections_per_address = 16000\n{admin}public = true\n"
+            "http.player_libraries = {libraries:?}\nlimits.connections_per_address = 16000\n{admin}public = true\n{tables}"
         );
         let (origin, edge) = (write("origin.toml", &origin), write("edge.toml", &edge));
         let mut cluster =
@@ -108,11 +113,11 @@ impl Site {
     }
 
     /// The port of an edge for clients.
-    pub(super) fn public(&self, edge: usize) -> SocketAddr {
+    pub(crate) fn public(&self, edge: usize) -> SocketAddr {
         self.cluster.edges[edge].addr
     }
 }
 
-pub(super) fn len(list: &Value) -> usize {
+pub(crate) fn len(list: &Value) -> usize {
     list.as_array().map_or(0, Vec::len)
 }

@@ -116,10 +116,17 @@ pub(super) struct Stage {
     pub(super) origin: SocketAddr,
     pub(super) edge: SocketAddr,
     pub(super) folder: TempDir,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 impl Stage {
+    /// Whether `live/NAME` has been published.
+    pub(super) fn has_had(&self, name: &str) -> bool {
+        let log = self.cluster.edges[0].process.stderr();
+        log.lines()
+            .any(|it| it.contains("publish begins") && it.contains(&format!("/{name} ")))
+    }
+
     /// Records `live/*`, and has each case as `vod/NAME`.
     pub(super) fn start(cases: &[Case], edge_settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -143,7 +150,7 @@ impl Stage {
             origin: cluster.origins[0].addr,
             edge: cluster.edges[0].addr,
             folder,
-            _cluster: cluster,
+            cluster,
         }
     }
 }

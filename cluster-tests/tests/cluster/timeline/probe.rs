@@ -24,7 +24,7 @@ pub(super) struct Probed {
 pub(super) struct Track {
     /// Presentation times in milliseconds, and hashes.
     packets: Vec<(f64, String)>,
-    decoded: usize,
+    pub(super) decoded: usize,
 }
 
 impl Track {

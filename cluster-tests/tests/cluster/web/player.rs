@@ -10,7 +10,7 @@ use super::watch::publish_large;
 
 /// The packages, and the file of each that an edge serves.
 const FILES: [(&str, &str); 2] = [
-    ("hls.js", "dist/hls.light.min.js"),
+    ("hls.js", "dist/hls.min.js"),
     ("mpegts.js", "dist/mpegts.js"),
 ];
 
@@ -60,7 +60,7 @@ fn a_folder_without_the_libraries_is_refused_with_the_missing_file() {
     let args = "dev --rtmp-port 0 --rtmps-port 0 --http-port 0 --admin-port 0 --player-libraries";
     let ended = Process::selvage("dev", args.split(' ').chain([folder])).wait(SOON);
     assert!(!ended.status.success());
-    let missing = format!("{folder}/hls.js/dist/hls.light.min.js");
+    let missing = format!("{folder}/hls.js/dist/hls.min.js");
     for part in ["http.player_libraries", &missing] {
         assert!(ended.stderr.contains(part), "{}", ended.stderr);
     }

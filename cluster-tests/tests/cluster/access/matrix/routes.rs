@@ -40,6 +40,7 @@ pub(crate) enum Route {
     HlsPlaylist,
     HlsSegment,
     HlsPart,
+    HlsVariant,
     Thumbnail,
     ConsoleData,
     RecordingPlaylist,
@@ -94,6 +95,7 @@ impl Route {
             Self::HlsPlaylist,
             Self::HlsSegment,
             Self::HlsPart,
+            Self::HlsVariant,
             Self::Thumbnail,
             Self::ConsoleData,
             Self::RecordingPlaylist,
@@ -126,7 +128,8 @@ impl Route {
             | Self::WebSocketFlv
             | Self::HlsPlaylist
             | Self::HlsSegment
-            | Self::HlsPart => &["/{*path}"],
+            | Self::HlsPart
+            | Self::HlsVariant => &["/{*path}"],
             Self::Thumbnail => &["/selvage/pictures/{*path}"],
             Self::ConsoleData => &["/selvage/cluster"],
             Self::RecordingPlaylist
@@ -176,6 +179,7 @@ impl Route {
             Self::HlsPlaylist => fetch("/live/a/index.m3u8"),
             Self::HlsSegment => fetch(&stage.newest("/live/a/live.m3u8")),
             Self::HlsPart => fetch(&stage.newest("/live/a/low.m3u8")),
+            Self::HlsVariant => fetch("/live/a/@v0.video/low.m3u8"),
             Self::Thumbnail => fetch("/selvage/pictures/live/a"),
             Self::ConsoleData => get("/selvage/cluster").and_then(|json| {
                 let is_listed = String::from_utf8_lossy(&json).contains("live/a");
@@ -210,6 +214,7 @@ impl Route {
             | Self::HlsPlaylist
             | Self::HlsSegment
             | Self::HlsPart
+            | Self::HlsVariant
             | Self::Thumbnail
             | Self::ConsoleData
             | Self::RecordingPlaylist

@@ -1,0 +1,363 @@
+//! Workers run the jobs that a scheduler offers them. Each worker shares the faults of one origin.
+//!
+//! The lead moves at any time, and plans of the former leader may still arrive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use jobs::limits::REPORT_EVERY;
+use jobs::wire::{JobId, Plan, Report, State, Status};
+use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
+use ledger::lease::{self, Holder, Observer};
+use ledger::{Command, Effect};
+use model::Epoch;
+
+use super::Durable;
+use super::log::{Fault, Log, ORIGINS};
+use crate::dice::Dice;
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// Longer than a takeover and the longest back-off.
+const CALM: Duration = Duration::from_secs(12);
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+
+const STREAMS: [&str; 2] = ["live/a", "live/b"];
+
+struct Node {
+    holder: Holder,
+    observer: Observer,
+    /// The number and the sequence number of its newest request.
+    asked: (u64, u64),
+    zero: Instant,
+    /// The speed of its clock, in thousandths.
+    rate: u32,
+    is_draining: bool,
+    reported: Duration,
+    jobs: BTreeMap<JobId, Job>,
+    scheduler: Scheduler,
+}
+
+struct Job {
+    lease: String,
+    epoch: Option<Epoch>,
+    runner: Runner,
+    step: Step,
+}
+
+enum Message {
+    Proposal(Command),
+    Report(usize, Report),
+    Plan(usize, Plan),
+}
+
+struct World {
+    dice: Dice,
+    now: Duration,
+    log: Log,
+    nodes: Vec<Node>,
+    rules: BTreeMap<String, About>,
+    published: BTreeSet<String>,
+    leader: usize,
+    /// What is on its way, and when it arrives.
+    messages: Vec<(Duration, Message)>,
+    numbers: u64,
+    /// Who worked last under each lease.
+    workers: BTreeMap<String, usize>,
+    trace: bool,
+}
+
+pub(super) fn run(
+    mut dice: Dice,
+    trouble: Duration,
+    trace: bool,
+    counts: &mut Durable,
+) -> Result<(), String> {
+    let rules = [
+        (Kind::Push, "live/*", "rtmp://each.example/live/{name}"),
+        (Kind::Push, "live/*", "rtmp://one.example/live/key"),
+        (Kind::Pull, "cameras/a", "rtmp://camera.example/live/a"),
+    ];
+    let rules = rules.map(|(kind, streams, url)| {
+        let (streams, urls) = (streams.to_owned(), vec![url.to_owned()]);
+        let about = Rule::new(Definition {
+            kind,
+            streams,
+            urls,
+            ..Definition::default()
+        })
+        .unwrap()
+        .about;
+        (about.name.clone(), about)
+    });
+    let base = Instant::now();
+    let mut world = World {
+        nodes: (0..ORIGINS)
+            .map(|number| Node::new(number, base, &mut dice))
+            .collect(),
+        dice,
+        now: Duration::ZERO,
+        log: Log::default(),
+        rules: rules.into(),
+        published: STREAMS.map(str::to_owned).into(),
+        leader: 0,
+        messages: Vec::new(),
+        numbers: 0,
+        workers: BTreeMap::new(),
+        trace,
+    };
+    world
+        .play(trouble, counts)
+        .map_err(|error| format!("{:?}: {error}", world.now))
+}
+
+impl Node {
+    fn new(number: usize, base: Instant, dice: &mut Dice) -> Self {
+        Self {
+            holder: Holder::new(dice.draw(), format!("edge-{number}")),
+            observer: Observer::default(),
+            asked: (0, 0),
+            zero: base + dice.between(Duration::ZERO, Duration::from_secs(3_600)),
+            rate: 960 + dice.below(81) as u32,
+            is_draining: false,
+            reported: Duration::ZERO,
+            jobs: BTreeMap::new(),
+            scheduler: Scheduler::default(),
+        }
+    }
+
+    fn clock(&self, now: Duration) -> Instant {
+        self.zero + now * self.rate / 1_000
+    }
+
+    fn follow(&mut self, plan: &Plan, seed: u64, now: Instant) {
+        let offers: Vec<_> = plan
+            .offers
+            .iter()
+            .filter(|_| !self.is_draining)
+            .map(|it| &it.id)
+            .collect();
+        for (_, job) in self.jobs.extract_if(.., |id, _| !offers.contains(&id)) {
+            self.holder.release(&job.lease, now);
+        }
+        for id in offers {
+            self.jobs.entry(id.clone()).or_insert_with(|| {
+                let lease = plan
+                    .rules
+                    .iter()
+                    .find(|it| it.name == id.rule)
+                    .unwrap()
+                    .lease(&id.stream);
+                self.holder.acquire(&lease, now);
+                Job {
+                    lease,
+                    epoch: None,
+                    runner: Runner::new(PAUSE_MAX, seed),
+                    step: Step::Rest(None),
+                }
+            });
+        }
+    }
+
+    fn poll_jobs(&mut self, now: Instant) {
+        for job in self.jobs.values_mut() {
+            let standing = match self.holder.standing(&job.lease) {
+                lease::Standing::Held { epoch, .. } if *job.epoch.get_or_insert(epoch) != epoch => {
+                    Standing::Absent
+                }
+                lease::Standing::Held { until, .. } if now < until => Standing::Until(until),
+                lease::Standing::Held { .. } => Standing::Suspended,
+                _ => Standing::Absent,
+            };
+            job.step = job.runner.poll(standing, now);
+            if job.step == Step::Reacquire {
+                self.holder.release(&job.lease, now);
+                self.holder.acquire(&job.lease, now);
+                job.epoch = None;
+            }
+        }
+    }
+}
+
+impl World {
+    fn play(&mut self, trouble: Duration, counts: &mut Durable) -> Result<(), String> {
+        while self.now < trouble {
+            self.disturb();
+            self.tick(true, counts)?;
+        }
+        self.log.faults = Default::default();
+        self.published = STREAMS.map(str::to_owned).into();
+        self.nodes[0].is_draining = false;
+        let mut working = 0;
+        while self.now < trouble + CALM {
+            working = self.tick(false, counts)?;
+        }
+        // Two pushes of one rule, one of the other, and the pull.
+        match (
+            working,
+            self.nodes.iter().map(|it| it.jobs.len()).sum::<usize>(),
+        ) {
+            (4, 4) => Ok(()),
+            (working, offered) => Err(format!(
+                "{working} of 4 jobs run, and {offered} are offered"
+            )),
+        }
+    }
+
+    fn disturb(&mut self) {
+        let node = self.dice.below(ORIGINS);
+        if self.dice.in_thousand(40) {
+            let is_well = self.log.faults[node] == Fault::None;
+            self.log.faults[node] = if is_well {
+                Fault::draw(&mut self.dice)
+            } else {
+                Fault::None
+            };
+            self.note(format_args!("node {node}: {:?}", self.log.faults[node]));
+        } else if self.dice.in_thousand(8) {
+            self.note(format_args!("node {node} is killed and starts again"));
+            self.nodes[node] = Node::new(node, self.nodes[node].zero, &mut self.dice);
+        } else if self.dice.in_thousand(8) {
+            self.nodes[node].is_draining = true;
+        } else if self.dice.in_thousand(20) {
+            self.leader = node;
+        } else if self.dice.in_thousand(20) {
+            let stream = STREAMS[self.dice.below(STREAMS.len())];
+            if !self.published.remove(stream) {
+                self.published.insert(stream.to_owned());
+            }
+        }
+    }
+
+    /// Returns how many jobs are worked on.
+    fn tick(&mut self, is_troubled: bool, counts: &mut Durable) -> Result<usize, String> {
+        self.now += TICK;
+        let now = self.now;
+        for (_, message) in self
+            .messages
+            .extract_if(.., |(at, _)| *at <= now)
+            .collect::<Vec<_>>()
+        {
+            match message {
+                Message::Proposal(command) => drop(self.log.commit(&command)),
+                Message::Report(to, report) if self.log.faults[to].hears() => {
+                    let now = self.nodes[to].clock(now);
+                    self.nodes[to].scheduler.handle_report(report, now);
+                }
+                Message::Plan(to, plan) if self.log.faults[to].hears() => {
+                    let now = self.nodes[to].clock(now);
+                    self.nodes[to].follow(&plan, self.dice.draw(), now);
+                }
+                Message::Report(..) | Message::Plan(..) => {}
+            }
+        }
+        for node in 0..ORIGINS {
+            if self.log.faults[node] != Fault::Paused {
+                self.step(node, is_troubled);
+            }
+        }
+        let mut working = BTreeMap::new();
+        for (number, node) in self.nodes.iter().enumerate() {
+            // A paused node counts, too: it would go on if it woke now.
+            for job in node
+                .jobs
+                .values()
+                .filter(|it| matches!(it.step, Step::Work(until) if node.clock(now) < until))
+            {
+                if let Some(other) = working.insert(&job.lease, number) {
+                    return Err(format!("nodes {other} and {number} both run {}", job.lease));
+                }
+                counts.moves += u64::from(
+                    self.workers
+                        .insert(job.lease.clone(), number)
+                        .is_some_and(|it| it != number),
+                );
+            }
+        }
+        Ok(working.len())
+    }
+
+    fn step(&mut self, number: usize, is_troubled: bool) {
+        let node = &mut self.nodes[number];
+        let (now, mut sent) = (node.clock(self.now), Vec::new());
+        while let Some(applied) = self.log.apply_next(number) {
+            for effect in applied.effects {
+                if let Effect::Lease(lease::Effect::Kept { number, reply }) = effect
+                    && let Some(reply) = reply.filter(|_| number == node.asked.0)
+                {
+                    node.holder.handle_reply(node.asked.1, reply, now);
+                }
+            }
+        }
+        for job in node
+            .jobs
+            .values_mut()
+            .filter(|it| matches!(it.step, Step::Work(_)))
+        {
+            if is_troubled && self.dice.in_thousand(20) {
+                job.runner.handle_end(true, now);
+            }
+        }
+        node.poll_jobs(now);
+        let leases = self.log.ledgers[number].leases();
+        node.observer.handle_leases(leases, now);
+        if let Some(keep) = node.holder.poll_request(now) {
+            self.numbers += 1;
+            node.asked = (self.numbers, keep.seq);
+            sent.push(Message::Proposal(Command::Lease(node.observer.entry(
+                self.numbers,
+                keep,
+                leases,
+                now,
+            ))));
+        }
+        if self.now >= node.reported + REPORT_EVERY {
+            node.reported = self.now;
+            let jobs = node.jobs.iter().map(|(id, job)| Status {
+                id: id.clone(),
+                epoch: job.epoch.map_or(0, |it| it.0),
+                state: if self.published.contains(&id.stream) {
+                    State::Running
+                } else {
+                    State::Idle
+                },
+                ..Status::default()
+            });
+            let report = Report {
+                edge: number.to_string(),
+                is_worker: !node.is_draining,
+                rules: self.rules.clone(),
+                jobs: jobs.collect(),
+                ..Report::default()
+            };
+            sent.extend((0..ORIGINS).map(|to| Message::Report(to, report.clone())));
+            node.scheduler.schedule(&self.published, now);
+            if number == self.leader {
+                sent.extend(
+                    (0..ORIGINS)
+                        .map(|to| Message::Plan(to, node.scheduler.plan(&to.to_string(), 1))),
+                );
+            }
+        }
+        for message in sent
+            .into_iter()
+            .filter(|_| self.log.faults[number].is_heard())
+        {
+            let longest = if is_troubled && self.dice.in_thousand(100) {
+                2 * lease::TERM
+            } else {
+                TICK
+            };
+            self.messages.push((
+                self.now + self.dice.between(Duration::ZERO, longest),
+                message,
+            ));
+        }
+    }
+
+    fn note(&self, what: std::fmt::Arguments<'_>) {
+        if self.trace {
+            println!("{:>10?} {what}", self.now);
+        }
+    }
+}

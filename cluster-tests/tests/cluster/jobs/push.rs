@@ -1,0 +1,365 @@
+//! Pushes to MediaMTX, nginx-rtmp and Selvage.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::mediamtx::MediaMtx;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
+use selvage_cluster_tests::lab::process::PLANTED;
+use selvage_cluster_tests::lab::{PLAYER, SOON, http, ports, tier, until, until_ok};
+use serde_json::Value;
+
+use super::stage::{Site, encoder, index, worker};
+
+fn push(name: &str, url: &str, more: &str) -> String {
+    format!("[[push]]\nname = '{name}'\nstreams = 'live/a'\nurl = '{url}'\n{more}\n")
+}
+
+/// Waits until a push has sent some seconds more.
+fn until_more_is_sent(site: &Site, rule: &str) {
+    let bytes = |job: &Value| job["bytes"].as_u64().unwrap();
+    let before = bytes(&site.until_job(rule, |it| it["state"] == "running"));
+    let second = std::fs::metadata(Fixture::H264.path()).unwrap().len() / 10;
+    site.until_job(rule, |it| bytes(it) > before + 2 * second);
+}
+
+/// Kills the origin that carries the stream, which is made the leader, and then restarts the encoder in both ways. Meanwhile
+/// the destinations at `urls` must show the source's frames.
+fn survives_an_origin_and_the_encoder(mut site: Site, rules: &[&str], urls: &[String]) {
+    let url = site.cluster.url(0, "live", "a");
+    let mut publisher = peer::publish(Fixture::H264, &url);
+    for rule in rules {
+        until_more_is_sent(&site, rule);
+    }
+    let owner = index(&site.edges[0].must("GET /streams/live/a")["origin"]);
+    until("the stream's origin leads", SOON, || {
+        let name = &site.cluster.origins[owner].id;
+        selvage_cluster_tests::lab::origins::command(
+            site.cluster.origins[0].addr,
+            &["transfer", name],
+        );
+        site.leader() == owner
+    });
+    let file = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    let shows_the_source = |seconds: u32, meanwhile: &mut dyn FnMut()| {
+        std::thread::scope(|scope| {
+            let players: Vec<_> = urls
+                .iter()
+                .map(|url| scope.spawn(move || peer::decode(Ffmpeg::Legacy, url, seconds)))
+                .collect();
+            meanwhile();
+            for player in players {
+                player.join().unwrap().but_the_last(3).shows(&file);
+            }
+        });
+    };
+    shows_the_source(8, &mut || {
+        until_more_is_sent(&site, rules[0]);
+        site.cluster.origins[owner].process.kill();
+    });
+    publisher.kill();
+    site.edges[0].until("/overview", |it| it["streams"] == 0);
+    publisher = peer::publish(Fixture::H264, &url);
+    until_more_is_sent(&site, rules[0]);
+    publisher.terminate();
+    site.edges[0].until("/overview", |it| it["streams"] == 0);
+    let _publisher = peer::publish(Fixture::H264, &url);
+    until_more_is_sent(&site, rules[0]);
+    shows_the_source(2, &mut || {});
+    for rule in rules {
+        assert_eq!(site.jobs(rule).unwrap()[0]["error"], Value::Null);
+    }
+}
+
+#[test]
+fn mediamtx_has_one_connection_and_all_frames_while_an_origin_is_killed_and_the_encoder_restarts() {
+    let server = MediaMtx::start();
+    let tls = format!("key = 'tls'\nca = {:?}", server.authority());
+    let rules = push("plain", &format!("rtmp://{}/live/plain", server.rtmp), "")
+        + &push("tls", &format!("rtmps://{}/live", server.rtmps), &tls);
+    let urls = ["plain", "tls"].map(|name| format!("rtmp://{}/live/{name}", server.rtmp));
+    survives_an_origin_and_the_encoder(Site::start_with(3, 2, &rules), &["plain", "tls"], &urls);
+    assert_eq!(
+        [server.publishes("live/plain"), server.publishes("live/tls")],
+        [1, 1]
+    );
+}
+
+/// Passes one connection on until the publish has begun, and then reads no more.
+fn deaf(server: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind(ports::any()).unwrap();
+    rustix::net::sockopt::set_socket_recv_buffer_size(&listener, 4096).unwrap();
+    let addr = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let (mut client, mut server) = (
+            listener.accept().unwrap().0,
+            TcpStream::connect(server).unwrap(),
+        );
+        let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        let _ = std::io::copy(&mut (&mut client).take(20_000), &mut server);
+        let _ = server.flush();
+        loop {
+            std::thread::park();
+        }
+    });
+    addr
+}
+
+#[test]
+fn each_failing_destination_has_its_message_and_delays_nobody() {
+    let (server, down) = (MediaMtx::start(), ports::free(1)[0]);
+    let other = Site::start_with(1, 1, "[[access.allow]]\nmay = ['publish']\nkey = 'right'\n");
+    let rules = [
+        ("good", format!("rtmp://{}/live/good", server.rtmp)),
+        ("down", format!("rtmp://{down}/live/{PLANTED}")),
+        (
+            "deaf",
+            format!("rtmp://{}/live/{PLANTED}", deaf(server.rtmp)),
+        ),
+        ("closes", format!("rtmp://{}/other/{PLANTED}", server.rtmp)),
+        (
+            "refuses",
+            format!("rtmp://{}/live/a?key={PLANTED}", other.public(0)),
+        ),
+        (
+            "certificate",
+            format!("rtmps://{}/live/{PLANTED}", server.rtmps),
+        ),
+    ];
+    let site = Site::start_with(
+        1,
+        1,
+        &rules.map(|(name, url)| push(name, &url, "")).concat(),
+    );
+    let source = "-re -f lavfi -i color=s=160x120:r=25,noise=alls=90:allf=t -c:v libx264 -preset ultrafast -g 25 -b:v 3M";
+    let _publisher = encoder(
+        Ffmpeg::Legacy,
+        &format!("{source} -f flv {}", site.cluster.url(0, "live", "a")),
+    );
+    for (rule, code, text) in [
+        // Its next attempt fails in another way.
+        ("deaf", "stalled", "has read nothing for 10 s"),
+        ("down", "unreachable", "Connection refused"),
+        ("closes", "refused", "check the URL and the key"),
+        ("refuses", "refused", "the server refused publish"),
+        ("certificate", "certificate", "UnknownIssuer"),
+    ] {
+        let message = site.until_error(rule, code);
+        assert!(message.contains(text), "{rule}: {message}");
+        let (_, metrics) = http::get(site.cluster.edges[0].http, "/metrics").unwrap();
+        let counted = format!("error=\"{code}\",kind=\"push\",name=\"{rule}\"");
+        assert!(
+            metrics.contains(&counted) && !metrics.contains(PLANTED),
+            "{metrics}"
+        );
+    }
+    for command in ["status", "push list"] {
+        let shown = site.cli(command).well(command).stdout;
+        assert!(
+            shown.contains("UnknownIssuer") && !shown.contains(PLANTED),
+            "{shown}"
+        );
+    }
+    let good = site.until_job("good", |it| it["state"] == "running");
+    assert_eq!(
+        (
+            &good["skips"],
+            &good["failures"],
+            server.publishes("live/good")
+        ),
+        (&0.into(), &0.into(), 1)
+    );
+}
+
+#[test]
+fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
+    let server = MediaMtx::start();
+    let configured = push("fixed", "rtmp://127.0.0.1/x/y", "").replace("live/a", "live/none");
+    let mut site = Site::start_with(
+        1,
+        2,
+        &format!("[jobs]\nhosts = ['{}']\n{configured}", server.rtmp),
+    );
+    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    site.until_no_job("fixed");
+    for (line, why) in [
+        (
+            format!("push add live/a rtmp://{}/live/a", server.rtsp),
+            "is not in jobs.hosts",
+        ),
+        (
+            format!("push add live/a rtsp://{}/{PLANTED}", server.rtmp),
+            "rtmp:// or rtmps://",
+        ),
+        (
+            "push remove fixed".to_owned(),
+            "in the configuration of an edge",
+        ),
+        ("push restart none".to_owned(), "there is no rule none"),
+    ] {
+        let refused = site.cli(&line);
+        assert!(
+            !refused.status.success() && refused.stderr.contains(why),
+            "{line}: {}",
+            refused.stderr
+        );
+    }
+    let add = format!(
+        "push add live/* rtmp://{}/live/{{name}}-{PLANTED}",
+        server.rtmp
+    );
+    let [name, again] = [(); 2].map(|()| site.cli(&add).well("push add").stdout.trim().to_owned());
+    assert_eq!(name, again);
+    let publishes = |count: usize| {
+        until("the destination has the publish", SOON, || {
+            server.publishes(&format!("live/a-{PLANTED}")) == count
+        });
+    };
+    publishes(1);
+    site.cli(&format!("push restart {name}"))
+        .well("push restart");
+    publishes(2);
+
+    // The rule is in the log.
+    let at = site.until_running(&name);
+    site.cluster.origins[0].restart();
+    site.edges[at].until("/jobs", |it| it["rules"].as_array().unwrap().len() == 2);
+    until_more_is_sent(&site, &name);
+    site.cli(&format!("push remove {name}")).well("push remove");
+    until("the push has ended", SOON, || {
+        let metrics = site
+            .cluster
+            .edges
+            .iter()
+            .map(|it| http::get(it.http, "/metrics").unwrap().1);
+        metrics
+            .collect::<String>()
+            .lines()
+            .filter(|it| it.starts_with("selvage_jobs{"))
+            .all(|it| it.ends_with(" 0"))
+    });
+}
+
+#[test]
+fn a_push_that_would_push_its_own_copy_is_refused_and_a_push_ends_after_its_stream() {
+    let site = Site::start_with(1, 2, "[jobs]\nhosts = ['*']\n");
+    for (streams, to, name) in [
+        ("live/*", "live/{name}-again", "again"),
+        ("live/a", "copy/a", "copy"),
+    ] {
+        site.cli(&format!(
+            "push add {streams} rtmp://{}/{to} --name {name}",
+            site.public(1)
+        ))
+        .well("push add");
+    }
+    let mut publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    assert!(
+        site.until_error("again", "refused")
+            .contains("This is a loop")
+    );
+    site.until_running("copy");
+    let names = site.edges[0].must("GET /overview?names=true")["names"].clone();
+    assert_eq!(
+        names.as_object().unwrap().keys().collect::<Vec<_>>(),
+        ["copy/a", "live/a"]
+    );
+    publisher.terminate();
+    site.until_no_job("copy");
+    site.edges[0].until("/overview", |it| it["streams"] == 0);
+}
+
+/// Kills, freezes and drains the worker of a push. Returns how long each takeover took.
+fn lose_three_workers() -> [Duration; 3] {
+    let server = MediaMtx::start();
+    let mut site = Site::start_with(
+        1,
+        4,
+        &push("one", &format!("rtmp://{}/live/b", server.rtmp), ""),
+    );
+    // The last edge stays, and new jobs go to the first of equal workers.
+    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(3, "live", "a"));
+    let mut count = 1;
+    let mut lose = |how: fn(&mut selvage_cluster_tests::lab::Process)| {
+        until("the destination has the publish", SOON, || {
+            server.publishes("live/b") == count
+        });
+        let is_alive = |it: &Value| it["state"] == "running" && worker(it) == count - 1;
+        let at = worker(&site.until_job("one", is_alive));
+        how(&mut site.cluster.edges[at].process);
+        let lost = Instant::now();
+        count += 1;
+        until("another edge pushes", SOON, || {
+            server.publishes("live/b") == count
+        });
+        lost.elapsed()
+    };
+    let times = [
+        lose(|it| it.kill()),
+        lose(|it| it.freeze()),
+        lose(|it| it.terminate()),
+    ];
+    site.cluster.edges[1].process.thaw();
+    until_ok(SOON, || {
+        let status = http::Request::new("GET", "/status")
+            .headers(&[format!("Authorization: Bearer {}", site.edges[1].token)]);
+        let status = status.send(site.edges[1].addr).unwrap().text();
+        status.contains("\"jobs\":[]").then_some(()).ok_or(status)
+    });
+    until_more_is_sent(&site, "one");
+    // Only the frozen worker's connection was still open when the next one came, and that worker has not come back.
+    assert_eq!(
+        (
+            server.publishes("live/b"),
+            server.count("closing existing publisher")
+        ),
+        (4, 1)
+    );
+    times
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn another_worker_pushes_within_8_s_after_a_kill_a_freeze_and_a_drain() {
+        let [kill, freeze, drain] = lose_three_workers();
+        tier::within("the takeover after kill -9", Duration::from_secs(8), kill);
+        tier::within("the takeover after SIGSTOP", Duration::from_secs(8), freeze);
+        tier::within("the takeover after a drain", Duration::from_secs(2), drain);
+    }
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn nginx_has_one_connection_and_all_frames_while_an_origin_is_killed_and_the_encoder_restarts()
+    {
+        let nginx = Nginx::start(
+            "application live { live on; wait_key on; wait_video on; } application shut { live on; deny publish all; }",
+        );
+        let [url, shut] = ["live", "shut"].map(|app| format!("rtmp://{}/{app}/b", nginx.addr));
+        let site = Site::start_with(
+            3,
+            2,
+            &(push("nginx", &url, "") + &push("shut", &shut, "").replace("live/a", "live/c")),
+        );
+        let refused = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "c"));
+        assert!(
+            site.until_error("shut", "refused")
+                .contains("check the URL and the key")
+        );
+        drop(refused);
+        site.until_no_job("shut");
+        let before = nginx.count("publish: name='b'");
+        survives_an_origin_and_the_encoder(site, &["nginx"], &[url]);
+        until("nginx has logged the publish", PLAYER, || {
+            nginx.count("publish: name='b'") > before
+        });
+        assert_eq!(nginx.count("publish: name='b'"), before + 1);
+    }
+}
