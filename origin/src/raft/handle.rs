@@ -318,6 +318,7 @@ impl RaftHandle {
         let mut status = v1::ClusterStatus {
             name: self.0.name.clone(),
             cluster: self.0.cluster,
+            known: ledger::command::KNOWN,
             ..v1::ClusterStatus::default()
         };
         let stage = self.0.stage.borrow().clone();
