@@ -193,15 +193,16 @@ pub(crate) fn list(flags: &Flags, kind: Option<&str>) -> ExitCode {
 
 /// A line about the last error of a job, or nothing.
 fn last_error(name: &Value, job: &Value) -> String {
-    match &job["error"]["message"] {
-        Value::Null => String::new(),
-        message => format!(
-            "{} {}: last error: {}\n",
-            text(name),
-            text(&job["stream"]),
-            text(message)
-        ),
+    let message = &job["error"]["message"];
+    if message.is_null() {
+        return String::new();
     }
+    format!(
+        "{} {}: last error: {}\n",
+        text(name),
+        text(&job["stream"]),
+        text(message)
+    )
 }
 
 fn url_of(argument: &str) -> Result<String, Failure> {

@@ -113,7 +113,7 @@ impl Renditions {
         rungs.sort_by_key(|it| std::cmp::Reverse((it.height, it.bitrate)));
         match video.size.map(|(width, height)| width.min(height)) {
             Some(side) => {
-                rungs.retain(|it| it.height < side || it.height == side && !self.default_ladder)
+                rungs.retain(|it| it.height < side || it.height == side && !self.default_ladder);
             }
             None => {
                 let lowest = rungs.iter().rposition(|it| it.height >= UNKNOWN_HEIGHT);

@@ -264,7 +264,7 @@ impl Scheduler {
                 (Kind::Push | Kind::Pull, Some(only)) => drop(paths.insert(only)),
                 (Kind::Pull, None) => paths.extend(demand.keys()),
                 (Kind::Push | Kind::Renditions, _) => {
-                    paths.extend(published.iter().map(String::as_str))
+                    paths.extend(published.iter().map(String::as_str));
                 }
             }
             let is_own = |path: &str| {

@@ -203,7 +203,9 @@ impl Column {
 fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session {
     until_costly(&format!("{route:?} delivers"), PLAYER, || {
         let opened = route.open(stage, edge, visitor);
-        let is_early = |why: &str| why.contains("status 404") || route == Route::ConsoleData;
+        // The console shows nothing until the edge knows which applications have scripts.
+        let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
+        let is_early = |why: &str| why.contains("status 404") || is_console;
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
             .ok()

@@ -174,7 +174,7 @@ mod needs_system {
             await plays(page.locator("video"));
             await page.locator("#poster").waitFor({{ state: "hidden" }});
             for (const way of ["ws", "hls"]) {{
-                await page.locator("select").selectOption(way);
+                await page.getByLabel("Protocol").selectOption(way);
                 await plays(page.locator("video"));
             }}
             await page.goto("http://{proxy}/tv/recordings/live/rec");
