@@ -67,7 +67,16 @@ pub(super) async fn playlist(
         })
     });
     let (variants, languages) = tokio::join!(join_all(variants), join_all(languages));
-    let variants: Vec<_> = variants.into_iter().flatten().collect();
+    let mut variants: Vec<_> = variants.into_iter().flatten().collect();
+    // Players rank by the peak, and the source of a still scene may have a lower one than its renditions.
+    if let [(_, source), others @ ..] = &mut variants[..] {
+        let smaller = others
+            .iter()
+            .filter(|(_, it)| it.size.is_some() && it.size < source.size);
+        source.peak = smaller
+            .map(|(_, it)| it.peak + 1_000)
+            .fold(source.peak, u64::max);
+    }
     let languages: Vec<_> = languages.into_iter().flatten().collect();
     (!variants.is_empty()).then(|| multivariant::write(&variants, &languages, suffix))
 }

@@ -44,7 +44,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         match job.rule.definition.rendition.as_str() {
             "" => waiting.begin().await,
             name => timeout(RENDITION_TIMEOUT, waiting.begin()).await.map_err(|_| {
-                Failure::new("absent", &format!("the stream has no rendition {name}: only those below its own height are made"))
+                Failure::new("absent", &format!("the stream has no rendition {name}: check that a rule makes it for a source of this height"))
             })?,
         }
         job.enter(State::Connecting);

@@ -147,6 +147,19 @@ impl Service {
             return Err(Status::failed_precondition(why));
         }
         self.raft.barrier().await?;
+        if let Some(Row(other)) = self
+            .raft
+            .tables()
+            .get::<Row>(&name)
+            .row
+            .filter(|it| it.0.kind != rule.about.kind)
+        {
+            let why = format!(
+                "{name} is a rule of the kind {}: remove it, or choose another name",
+                other.kind.name()
+            );
+            return Err(Status::failed_precondition(why));
+        }
         if self
             .raft
             .tables()

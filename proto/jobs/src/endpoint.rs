@@ -206,7 +206,8 @@ impl Endpoint {
             }
         }
         secrets.sort_by_key(|it| std::cmp::Reverse(it.len()));
-        for secret in secrets.iter().filter(|it| !it.is_empty()) {
+        // A single character is no secret, and may be a word of the message.
+        for secret in secrets.iter().filter(|it| it.len() > 1) {
             text = without(&text, secret);
         }
         text

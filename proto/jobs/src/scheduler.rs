@@ -308,7 +308,11 @@ impl Scheduler {
                     } else {
                         &routes
                     };
-                    let via = via.get(path).cloned().unwrap_or_default();
+                    // A pull that outlasts its demand keeps its hops. Otherwise it would start the pull that has started it.
+                    let lingering = before
+                        .filter(|_| about.kind == Kind::Pull)
+                        .map(|it| &it.via);
+                    let via = via.get(path).or(lingering).cloned().unwrap_or_default();
                     own.push((
                         id,
                         Job {

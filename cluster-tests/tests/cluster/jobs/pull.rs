@@ -231,6 +231,9 @@ fn clusters_that_pull_from_each_other_find_the_loop() {
     for site in &sites {
         site.until_no_job("other");
     }
+    let mistyped = play(&sites[0], 0, "typo");
+    sites[1].until_job("other", |it| it["stream"] == "live/typo");
+    drop(mistyped);
     let viewer = encoder(
         Ffmpeg::Legacy,
         &format!(
@@ -249,9 +252,13 @@ fn clusters_that_pull_from_each_other_find_the_loop() {
     // A real publisher in either cluster serves both.
     let _publisher = peer::publish(Fixture::H264, &sites[1].cluster.url(0, "live", "a"));
     viewer.wait(PLAYER).well("the viewer");
-    for site in &sites {
-        site.until_no_job("other");
-    }
+    let are_over = || sites.iter().all(|it| it.jobs("other").unwrap().is_empty());
+    until("all pulls have ended", PLAYER, are_over);
+    stays(
+        "no pull starts the other one again",
+        Duration::from_secs(5),
+        are_over,
+    );
 }
 
 #[test]

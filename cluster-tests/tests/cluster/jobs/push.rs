@@ -219,6 +219,15 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
         });
     };
     publishes(1);
+    let other = site.cli(&format!(
+        "pull add x/y rtmp://{}/live/a --name {name}",
+        server.rtmp
+    ));
+    assert!(
+        other.stderr.contains("is a rule of the kind push"),
+        "{}",
+        other.stderr
+    );
     site.cli(&format!("push restart {name}"))
         .well("push restart");
     publishes(2);
