@@ -16,19 +16,17 @@ mod socket;
 pub(crate) mod tunnel;
 
 use std::io::{self, IoSlice};
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use rtmp::{Carrier, Message};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use self::outbox::Outbox;
 pub(crate) use self::pages::{PageFile, Pages};
-use self::shared::Shared;
+pub(crate) use self::shared::Shared;
 use self::socket::Socket;
 use crate::limits::{OUTBOX_HIGH_WATER, READ_BUFFER, WRITE_SLICES};
 use crate::observe::metrics::Protocol;
@@ -90,7 +88,7 @@ pub(crate) struct HttpParts {
     pub(crate) first: Option<u8>,
     pub(crate) connection: Box<dyn Connection>,
     /// The same socket, if its bytes are those of HTTP.
-    pub(crate) tcp: Option<Arc<TcpStream>>,
+    pub(crate) tcp: Option<Shared>,
 }
 
 /// A byte stream.
@@ -112,8 +110,8 @@ impl HttpSocket {
     pub(crate) fn into_parts(self) -> HttpParts {
         let (connection, tcp) = match self.socket {
             Socket::Tcp(tcp) => {
-                let tcp = Arc::new(tcp);
-                let connection: Box<dyn Connection> = Box::new(Shared(tcp.clone()));
+                let tcp = Shared::new(tcp);
+                let connection: Box<dyn Connection> = Box::new(tcp.clone());
                 (connection, Some(tcp))
             }
             other @ (Socket::Tls(_) | Socket::Pipe(..)) => (other.into_connection(), None),

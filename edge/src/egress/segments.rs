@@ -1,19 +1,23 @@
 //! Streams that are packed into segments: each once, for all players.
 
+mod popular;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use model::StreamKey;
 use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
-use segment::Packager;
 use segment::aligner::Selection;
+use segment::{Latency, Packager};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::popular::{Popular, Whole};
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, Subscription};
@@ -38,12 +42,15 @@ type Named = (Key, Weak<Live>);
 pub(crate) struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
+    popular: Mutex<Popular>,
     subscription: Subscription,
 }
 
 /// Written by the stream, read by requests.
 struct Packed {
     packager: Mutex<Packager>,
+    /// The media playlists that were made since the last event, by [`Latency`]. Locked after the packager.
+    playlists: Mutex<[Option<Bytes>; 2]>,
     /// Parts that were finished. Changes when a request may find something new.
     parts: watch::Sender<u64>,
     /// Whether the stream has a publisher, or had one.
@@ -95,6 +102,7 @@ impl Lives {
         }
         let packed = Arc::new(Packed {
             packager: Mutex::new(Packager::of(selection)),
+            playlists: Mutex::default(),
             parts: watch::Sender::default(),
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
@@ -105,6 +113,7 @@ impl Lives {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
             packed,
             asked: Mutex::new(Instant::now()),
+            popular: Mutex::default(),
         });
         by_key.insert(key.clone(), live.clone());
         self.give_up_oldest(&mut by_key, (key.clone(), Arc::downgrade(&live)));
@@ -170,6 +179,25 @@ impl Live {
         Fault::absent(self.subscription.is_cut_off(), is_published)
     }
 
+    /// Counts a request for a segment or a part. Returns it in one piece if many players ask for it.
+    pub(crate) fn ask(&self, name: &str, slices: &[Bytes]) -> Option<Arc<Whole>> {
+        lock(&self.popular).ask(name, slices)
+    }
+
+    /// A media playlist. `make` is called once for all players, and must not depend on anything but the packager. Call this
+    /// while [looking](Self::look) at the packager.
+    pub(crate) fn playlist(
+        &self,
+        latency: Latency,
+        make: impl FnOnce() -> Option<String>,
+    ) -> Option<Bytes> {
+        let made = &mut lock(&self.packed.playlists)[usize::from(latency == Latency::Low)];
+        if made.is_none() {
+            *made = make().map(Bytes::from);
+        }
+        made.clone()
+    }
+
     /// Looks at the segments.
     pub(crate) fn look<R>(&self, look: impl Fn(&Packager) -> R) -> R {
         look(&lock(&self.packed.packager))
@@ -181,6 +209,9 @@ impl Live {
         patience: Duration,
         look: impl Fn(&Packager) -> Option<R>,
     ) -> Option<R> {
+        if let Some(found) = self.look(&look) {
+            return Some(found);
+        }
         let mut parts = self.packed.parts.subscribe();
         let found = async {
             loop {
@@ -213,6 +244,7 @@ impl Output<Spans> for Packed {
             *lock(&self.publish) = *publish;
         }
         let mut packager = lock(&self.packager);
+        *lock(&self.playlists) = Default::default();
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
             Event::Media { items, .. } => {

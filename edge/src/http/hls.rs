@@ -3,6 +3,7 @@
 //! [`segment::Packager`] makes the files. All edges have the same ones, so a player may take each request to another
 //! edge.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,8 +12,9 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use jobs::ladder::Folder;
 use model::{StreamKey, VhostName};
-use segment::{Packager, Refusal, Request};
+use segment::{Latency, Packager, Refusal, Request};
 
+use super::connection::Bypass;
 use super::ladder;
 use super::playlist::{self, QUERY};
 use super::refusal::{absent, because, full, refuse};
@@ -84,7 +86,7 @@ pub(super) fn parse<'a>(path: &'a str, jobs: &Directory) -> Option<(StreamKey, F
 /// Answers a request for a file of a stream.
 pub(super) async fn serve(
     (visits, lives): (&Visits, &Lives),
-    sender: &Sender,
+    (sender, bypass): (&Sender, Option<&Bypass>),
     key: StreamKey,
     (folder, file): (&Folder, &str),
 ) -> Response {
@@ -108,7 +110,10 @@ pub(super) async fn serve(
         folder,
         live: &live,
     };
-    match guest.unless_ended(find(asked, sender, file)).await {
+    match guest
+        .unless_ended(find(asked, (sender, bypass), file))
+        .await
+    {
         Ok(response) => {
             if response.status() == StatusCode::OK {
                 guest.keep_live();
@@ -129,16 +134,40 @@ struct Asked<'a> {
     live: &'a Live,
 }
 
-async fn find(asked: Asked<'_>, sender: &Sender, file: &str) -> Response {
+/// The content of a response.
+enum Found {
+    /// With [`QUERY`] in its URLs.
+    Playlist(Bytes),
+    Media(Vec<Bytes>),
+}
+
+async fn find(
+    asked: Asked<'_>,
+    (sender, bypass): (&Sender, Option<&Bypass>),
+    file: &str,
+) -> Response {
     let (Asked { lives, live, .. }, query) = (asked, sender.query());
     match answer(asked, query, file).await {
-        Ok(segment::Response::Playlist(template)) => playlist::respond(
-            template.into(),
-            segment::suffix(query),
-            CHANGES,
-            &sender.headers,
-        ),
-        Ok(segment::Response::Media(data)) => media(data, content_type(is_transport(file))),
+        Ok(Found::Playlist(template)) => {
+            playlist::respond(template, segment::suffix(query), CHANGES, &sender.headers)
+        }
+        Ok(Found::Media(slices)) => {
+            let len = slices.iter().map(Bytes::len).sum();
+            let body = match live.ask(file, &slices) {
+                Some(whole) => {
+                    if let Some((bypass, pages)) =
+                        bypass.filter(|_| !sender.is_head).zip(whole.pages.clone())
+                    {
+                        bypass.expect(whole.bytes.clone(), pages);
+                    }
+                    Body::from(whole.bytes.clone())
+                }
+                None => Body::from_stream(futures_util::stream::iter(
+                    slices.into_iter().map(Ok::<_, Infallible>),
+                )),
+            };
+            media(body, len, content_type(is_transport(file)))
+        }
         Err(Refusal::NotPublished) => because(absent(lives.is_cut_off()), live.why_no_media()),
         Err(refusal) => {
             let status = match refusal {
@@ -160,7 +189,7 @@ async fn find(asked: Asked<'_>, sender: &Sender, file: &str) -> Response {
     }
 }
 
-async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<segment::Response, Refusal> {
+async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<Found, Refusal> {
     let Asked {
         lives,
         grant,
@@ -181,7 +210,9 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<segment::Re
             };
             if let Some(ladder) = live.wait(timeout, ladder).await.ok_or_else(late)? {
                 let playlist = Box::pin(ladder::playlist(lives, grant, &ladder, QUERY)).await;
-                return playlist.map(segment::Response::Playlist).ok_or_else(late);
+                return playlist
+                    .map(|it| Found::Playlist(it.into()))
+                    .ok_or_else(late);
             }
         }
         Request::Playlist => {
@@ -201,25 +232,35 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<segment::Re
         Request::Multivariant | Request::LowLatency(_) | Request::Media(_) => {}
     }
     let respond = |packager: &Packager| {
-        let mut response = packager.respond(request, QUERY)?;
-        if let (Ok(segment::Response::Playlist(text)), Request::LowLatency(_)) =
-            (&mut response, request)
-        {
+        let latency = match request {
+            Request::Playlist => Latency::Usual,
+            Request::LowLatency(_) if packager.blocks(request) => return None,
+            Request::LowLatency(_) => Latency::Low,
+            Request::Multivariant | Request::Media(_) => {
+                return Some(packager.respond(request, QUERY)?.map(|it| match it {
+                    segment::Response::Playlist(text) => Found::Playlist(text.into()),
+                    segment::Response::Media(slices) => Found::Media(slices),
+                }));
+            }
+        };
+        let mut playlist = live.playlist(latency, || packager.playlist(latency, QUERY))?;
+        if latency == Latency::Low {
             let own = (*folder == Folder::default()).then(|| ladder::of(lives, grant, packager));
             let own = own.flatten().map(|it| it.others(folder));
-            packager.report(text, own.as_ref().unwrap_or(&others), QUERY);
+            let mut reports = String::new();
+            packager.report(&mut reports, own.as_ref().unwrap_or(&others), QUERY);
+            if !reports.is_empty() {
+                playlist = [&playlist, reports.as_bytes()].concat().into();
+            }
         }
-        Some(response)
+        Some(Ok(Found::Playlist(playlist)))
     };
     live.wait(timeout, respond)
         .await
         .unwrap_or_else(|| Err(late()))
 }
 
-fn media(data: Vec<Bytes>, kind: &'static str) -> Response {
-    let len: usize = data.iter().map(Bytes::len).sum();
-    let pieces = data.into_iter().map(Ok::<_, std::convert::Infallible>);
-    let body = Body::from_stream(futures_util::stream::iter(pieces));
+fn media(body: Body, len: usize, kind: &'static str) -> Response {
     let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, STAYS)];
     let mut response = (headers, body).into_response();
     response

@@ -90,7 +90,13 @@ impl Streams {
     ) -> Response {
         let web = &self.web;
         if let Some((key, folder, file)) = hls::parse(path, web.segments.jobs()) {
-            return hls::serve((&web.visits, &web.segments), &sender, key, (&folder, file)).await;
+            return hls::serve(
+                (&web.visits, &web.segments),
+                (&sender, bypass.as_ref()),
+                key,
+                (&folder, file),
+            )
+            .await;
         }
         if let Some(key) = tracks::parse(path) {
             let parts = (&web.visits, &web.readers, &*self.responses);

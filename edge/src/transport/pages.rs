@@ -1,7 +1,7 @@
 //! Bytes that many sockets send without a copy for each.
 //!
 //! `send` copies its bytes into new pages of the kernel, which is most of the cost of a long write.
-//! `sendfile` only refers to the pages of a file. So a burst for a large audience is copied once, into a
+//! `sendfile` only refers to the pages of a file. So a burst or a segment for a large audience is copied once, into a
 //! file in memory, and sent from there.
 //!
 //! Sockets read those pages until their bytes are acknowledged. So a file is only appended to, and never
@@ -11,12 +11,15 @@ use std::fs::File;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
-use std::rc::{Rc, Weak};
+use std::sync::{Arc, Weak};
+
+/// Sends bytes that leave together with the pages after them.
+pub(super) use self::system::send_head;
 
 /// A file in memory. It is opened by the first bytes, and closed when this value is dropped.
 #[derive(Default)]
 pub(crate) struct PageFile {
-    file: Option<Rc<File>>,
+    file: Option<Arc<File>>,
     len: u64,
 }
 
@@ -35,12 +38,12 @@ impl PageFile {
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<Pages> {
         let file = match &self.file {
             Some(file) => file,
-            None => self.file.insert(Rc::new(system::create()?)),
+            None => self.file.insert(Arc::new(system::create()?)),
         };
         let offset = self.len;
         file.write_all_at(bytes, offset)?;
         self.len += bytes.len() as u64;
-        let file = Rc::downgrade(file);
+        let file = Arc::downgrade(file);
         Ok(Pages { file, offset })
     }
 }
@@ -69,6 +72,7 @@ impl Pages {
 #[cfg(target_os = "linux")]
 mod system {
     use rustix::fs::{MemfdFlags, memfd_create, sendfile};
+    use rustix::net::SendFlags;
     use rustix::process::{Resource, getrlimit};
 
     use super::{BorrowedFd, File, io};
@@ -79,6 +83,14 @@ mod system {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         Ok(memfd_create(c"selvage-bursts", MemfdFlags::CLOEXEC)?.into())
+    }
+
+    pub(in super::super) fn send_head(to: BorrowedFd<'_>, head: &[u8]) -> io::Result<usize> {
+        Ok(rustix::net::send(
+            to,
+            head,
+            SendFlags::MORE | SendFlags::NOSIGNAL,
+        )?)
     }
 
     pub(super) fn send(
@@ -97,6 +109,10 @@ mod system {
 
     pub(super) fn create() -> io::Result<File> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(in super::super) fn send_head(to: BorrowedFd<'_>, head: &[u8]) -> io::Result<usize> {
+        Ok(rustix::io::write(to, head)?)
     }
 
     pub(super) fn send(_: BorrowedFd<'_>, _: &File, _: u64, _: usize) -> io::Result<usize> {

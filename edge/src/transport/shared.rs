@@ -1,15 +1,82 @@
 //! A TCP socket that several parts of the edge write to, one after the other.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
-pub(super) struct Shared(pub(super) Arc<TcpStream>);
+use super::pages::{Pages, send_head};
+
+/// Clones are the same socket.
+#[derive(Clone)]
+pub(crate) struct Shared(Arc<Inner>);
+
+struct Inner {
+    tcp: TcpStream,
+    /// See [`Shared::expect`].
+    expected: Mutex<Option<(Bytes, Pages)>>,
+}
+
+impl Shared {
+    pub(super) fn new(tcp: TcpStream) -> Self {
+        Self(Arc::new(Inner {
+            tcp,
+            expected: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn tcp(&self) -> &TcpStream {
+        &self.0.tcp
+    }
+
+    /// These bytes will be written soon, and `pages` has a copy of them. Hyper knows nothing of `sendfile`, so writes recognize
+    /// the bytes by their address. If they are copied on their way, or the pages are gone, they are written as any others.
+    pub(crate) fn expect(&self, bytes: Bytes, pages: Pages) {
+        *self.expected() = Some((bytes, pages));
+    }
+
+    fn expected(&self) -> MutexGuard<'_, Option<(Bytes, Pages)>> {
+        self.0
+            .expected
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self, from: &[IoSlice<'_>]) -> io::Result<usize> {
+        let (tcp, mut expected) = (self.tcp(), self.expected());
+        let Some((bytes, pages)) = &*expected else {
+            return tcp.try_write_vectored(from);
+        };
+        let is_rest = |slice: &IoSlice<'_>| {
+            slice.len() <= bytes.len() && slice.as_ptr_range().end == bytes.as_ptr_range().end
+        };
+        match from {
+            [rest, ..] if is_rest(rest) => {
+                let mut pages = pages.clone();
+                pages.advance(bytes.len() - rest.len());
+                match tcp.try_io(Interest::WRITABLE, || pages.send(tcp.as_fd(), rest.len())) {
+                    Ok(sent @ 1..) => {
+                        expected.take_if(|_| sent == rest.len());
+                        return Ok(sent);
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
+                    Ok(0) | Err(_) => *expected = None,
+                }
+            }
+            [head, rest, ..] if is_rest(rest) && !head.is_empty() => {
+                return tcp.try_io(Interest::WRITABLE, || send_head(tcp.as_fd(), head));
+            }
+            _ => {}
+        }
+        tcp.try_write_vectored(from)
+    }
+}
 
 impl AsyncRead for Shared {
     fn poll_read(
@@ -18,10 +85,9 @@ impl AsyncRead for Shared {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         loop {
-            ready!(self.0.poll_read_ready(cx))?;
-            match self.0.try_read_buf(into) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                done => return Poll::Ready(done.map(drop)),
+            ready!(self.tcp().poll_read_ready(cx))?;
+            if let Some(read) = super::socket::read_ready(self.tcp(), into) {
+                return Poll::Ready(read.map(drop));
             }
         }
     }
@@ -42,8 +108,8 @@ impl AsyncWrite for Shared {
         from: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.0.poll_write_ready(cx))?;
-            match self.0.try_write_vectored(from) {
+            ready!(self.tcp().poll_write_ready(cx))?;
+            match self.write(from) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 done => return Poll::Ready(done),
             }
@@ -59,6 +125,34 @@ impl AsyncWrite for Shared {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(SockRef::from(&*self.0).shutdown(std::net::Shutdown::Write))
+        Poll::Ready(SockRef::from(self.tcp()).shutdown(std::net::Shutdown::Write))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+    use crate::transport::PageFile;
+
+    /// The file gets other bytes than the writer, which shows where each byte came from.
+    #[tokio::test]
+    async fn only_the_expected_bytes_come_from_their_pages_and_only_once() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let mut socket = Shared::new(listener.accept().await.unwrap().0);
+        let (mut file, bytes) = (PageFile::default(), Bytes::from(b"memory".to_vec()));
+        socket.expect(bytes.clone(), file.append(b"PAGES!").unwrap());
+        socket.write_all(b"memory ").await.unwrap();
+        let mut both = bytes::Buf::chain(&b"head "[..], &bytes[2..]);
+        socket.write_all_buf(&mut both).await.unwrap();
+        socket.write_all(&bytes).await.unwrap();
+        drop(socket);
+        let mut received = String::new();
+        client.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "memory head GES!memory");
     }
 }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -87,24 +87,9 @@ impl Socket {
     ) -> Poll<io::Result<usize>> {
         match self {
             Self::Tcp(tcp) => loop {
-                let mut read = None;
-                // A read that does not fill the buffer has emptied the socket. `WouldBlock` clears its
-                // readiness and saves the next read, which would find nothing.
-                let outcome = tcp.try_io(Interest::READABLE, || {
-                    let room = buffer.capacity() - buffer.len();
-                    let taken = tcp.try_read_buf(buffer)?;
-                    read = Some(taken);
-                    if taken > 0 && taken < room {
-                        return Err(io::ErrorKind::WouldBlock.into());
-                    }
-                    Ok(taken)
-                });
-                match (outcome, read) {
-                    (_, Some(taken)) => return Poll::Ready(Ok(taken)),
-                    (Err(error), None) if error.kind() == io::ErrorKind::WouldBlock => {
-                        ready!(tcp.poll_read_ready(cx))?;
-                    }
-                    (done, None) => return Poll::Ready(done),
+                match read_ready(tcp, buffer) {
+                    Some(read) => return Poll::Ready(read),
+                    None => ready!(tcp.poll_read_ready(cx))?,
                 }
             },
             Self::Tls(tls) => poll_read(&mut **tls, cx, buffer),
@@ -171,6 +156,25 @@ impl Socket {
             Self::Tls(tls) => Pin::new(&mut **tls).poll_shutdown(cx),
             Self::Pipe(_, pipe) => Pin::new(pipe).poll_shutdown(cx),
         }
+    }
+}
+
+/// Appends what is there; `None` if that is nothing. A read that does not fill the buffer has emptied the socket. So its
+/// readiness is cleared, which saves the next read.
+pub(super) fn read_ready(tcp: &TcpStream, into: &mut impl BufMut) -> Option<io::Result<usize>> {
+    let mut read = None;
+    let outcome = tcp.try_io(Interest::READABLE, || {
+        let room = into.chunk_mut().len();
+        let taken = *read.insert(tcp.try_read_buf(into)?);
+        if taken > 0 && taken < room {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        Ok(taken)
+    });
+    match (outcome, read) {
+        (_, Some(taken)) => Some(Ok(taken)),
+        (Err(error), None) if error.kind() == io::ErrorKind::WouldBlock => None,
+        (done, None) => Some(done),
     }
 }
 

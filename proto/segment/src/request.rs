@@ -78,11 +78,7 @@ impl Packager {
         let playlist = match request {
             Request::Multivariant => self.multivariant(suffix),
             Request::Playlist => self.playlist(Latency::Usual, suffix),
-            Request::LowLatency(Some((number, part)))
-                if !self.has_ended && !self.has(number, part) =>
-            {
-                None
-            }
+            Request::LowLatency(_) if self.blocks(request) => None,
             Request::LowLatency(_) => self.playlist(Latency::Low, suffix),
             Request::Media(name) => {
                 return match self.file(name) {
@@ -94,6 +90,12 @@ impl Packager {
             }
         };
         playlist.map(|text| Ok(Response::Playlist(text)))
+    }
+
+    /// Whether a request waits for a later playlist.
+    #[must_use]
+    pub fn blocks(&self, request: Request<'_>) -> bool {
+        matches!(request, Request::LowLatency(Some((number, part))) if !self.has_ended && !self.has(number, part))
     }
 
     /// How long a request should wait, at least: three target durations (RFC 8216bis, 6.2.5.2).

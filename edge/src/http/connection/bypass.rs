@@ -11,17 +11,17 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use node::metrics::Counter;
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::limits::WRITE_STALL;
+use crate::transport::{Pages, Shared};
 
 /// The socket of a client of HTTP/1.1 without TLS. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Bypass {
-    socket: Arc<TcpStream>,
+    socket: Shared,
     sent: Counter,
     turn: Arc<Turn>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Chunks {
 }
 
 impl Bypass {
-    pub(super) fn new(socket: Arc<TcpStream>, sent: Counter) -> Self {
+    pub(super) fn new(socket: Shared, sent: Counter) -> Self {
         let turn = Arc::default();
         Self { socket, sent, turn }
     }
@@ -54,6 +54,11 @@ impl Bypass {
         if self.turn.is_wanted.swap(false, Ordering::Relaxed) {
             self.turn.begins.notify_one();
         }
+    }
+
+    /// See [`Shared::expect`].
+    pub(crate) fn expect(&self, bytes: Bytes, pages: Pages) {
+        self.socket.expect(bytes, pages);
     }
 
     /// A body that `write` writes, at most until `end`. `alive` is set with each write.
@@ -107,14 +112,14 @@ impl Chunks {
 impl Bypass {
     async fn write(&self, mut rest: &[u8]) -> io::Result<()> {
         while !rest.is_empty() {
-            match self.socket.try_write(rest) {
+            match self.socket.tcp().try_write(rest) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(taken) => {
                     self.sent.inc_by(taken as u64);
                     rest = &rest[taken..];
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    timeout(WRITE_STALL, self.socket.writable()).await??;
+                    timeout(WRITE_STALL, self.socket.tcp().writable()).await??;
                 }
                 Err(error) => return Err(error),
             }
