@@ -19,6 +19,7 @@
 mod address;
 mod admission;
 mod detour;
+mod direct;
 mod handshake;
 mod io;
 mod listen;
@@ -47,6 +48,7 @@ use crate::limits;
 pub use address::{Address, Addresses, BadAddress, Duplex, DuplexListener, duplex};
 pub use admission::Admission;
 pub use detour::Detour;
+pub use direct::Call;
 pub use io::{Io, Peer};
 pub use listen::{Incoming, Listener};
 pub use policy::Policy;

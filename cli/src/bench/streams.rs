@@ -15,9 +15,10 @@ use tokio::time::{sleep, timeout};
 use self::servers::{Part, Server, Servers};
 use super::audience::{Crowd, Players};
 use super::fanout::print;
-use super::peer::{Kind, Other, this_program};
+use super::peer::{Kind, Observation, Other, this_program};
 use super::report::{Spread, middle};
 use super::stream::Tracks;
+use super::wait::Wait;
 use super::{SETTLE, TAIL, WARM_UP, usage, wall_micros};
 use crate::exit::{self, Failure};
 
@@ -67,7 +68,8 @@ pub(crate) struct Flags {
 
 const HELP: &str = "\
 Everything runs on this machine over the loopback, one server after the other. Selvage runs as three
-processes: the edge that takes in the publishers, an origin, and the edge that serves the players.";
+processes: the edge that takes in the publishers, an origin, and the edge that serves the players. Unless a
+wait is set, it also runs as one process (selvage-1).";
 
 /// From the last join until the backlogs are full. Memory grows until then.
 const FILLED: Duration = Duration::from_secs(8);
@@ -129,6 +131,13 @@ fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
         coalesce: flags.coalesce.clone(),
         publish_coalesce: flags.publish_coalesce.clone(),
     }];
+    if flags.coalesce.is_none() && flags.publish_coalesce.is_none() {
+        servers.push(Server::Peer(Kind::Selvage {
+            wait: Wait::Picture,
+            shards: 0,
+            observed_by: Observation::default(),
+        }));
+    }
     servers.extend((!flags.without_floor).then_some(Server::Floor));
     for other in &flags.against {
         match other {
@@ -169,7 +178,7 @@ async fn measure(flags: &Flags, server: &Server) -> Result<(Vec<&'static str>, S
         return Err(Failure::Ended("no player could join".to_owned()));
     }
     sleep(match server {
-        Server::Cluster { .. } => FILLED,
+        Server::Cluster { .. } | Server::Peer(Kind::Selvage { .. }) => FILLED,
         Server::Floor | Server::Peer(_) => SETTLE,
     })
     .await;

@@ -18,7 +18,7 @@
 //! | A frame of an encoder has one position, also if its publish restarts under a new epoch | at every frame |
 //! | A publisher loses its name only to another encoder | whenever a publish is ended |
 //! | An epoch of a stream has one publisher | whenever frames are sent to an origin |
-//! | Each stream is live again, at one origin | [`RECOVERY`] after the last fault |
+//! | Each stream is live again, at one origin, and each edge has one subscription to it | [`RECOVERY`] after the last fault |
 //! | Viewers get the last frame of a stream, and then its end | after its publisher ended it |
 
 mod edge;
@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use model::{Epoch, Position, StreamKey, VhostName};
-use relay::{LinkId, Parting, PublicationId};
+use relay::{LinkId, Parting, PublicationId, Reach};
 
 use self::edge::{Edge, Effect, WAITS};
 use self::encoders::Encoder;
@@ -118,7 +118,9 @@ impl World {
         let streams: Vec<_> = (0..1 + dice.below(2)).map(stream_key).collect();
         let viewers = (0..edges).flat_map(|edge| {
             let keys = streams.iter().cloned();
-            keys.map(move |key| Viewer::new(edge, key))
+            keys.flat_map(move |key| {
+                [Reach::Live, Reach::Past].map(|reach| Viewer::new(edge, key.clone(), reach))
+            })
         });
         let mut world = Self {
             trace,
@@ -209,6 +211,10 @@ impl World {
                 return Err(format!(
                     "a viewer at e{edge} gets nothing of {key} since {since:?}"
                 ));
+            }
+            let count = self.edges[edge].subscriptions(key);
+            if count != 1 {
+                return Err(format!("e{edge} has {count} subscriptions to {key}"));
             }
             let origins = self.origins.iter().enumerate();
             let owners: Vec<_> = origins

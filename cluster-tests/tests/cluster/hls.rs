@@ -2,6 +2,7 @@
 
 mod balancer;
 mod clocks;
+mod costs;
 mod gzip;
 mod hostile;
 mod http_flv;

@@ -1,4 +1,5 @@
-//! Links to origins: one gRPC stream each, which carries all media between the edge and the origin.
+//! Links to origins: one gRPC stream each, which carries all media between the edge and the origin. To an origin in this
+//! process, the same messages go by a [direct call](node::link::Call).
 //!
 //! A link's task connects, greets, and then writes commands in batches while it passes on what the
 //! origin sends: frames to their [`Stream`], grants and credit to the publisher, everything else to the
@@ -16,6 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fabric::v1::{self, media_client::MediaClient, to_edge, to_origin};
+use futures_util::TryStreamExt as _;
+use futures_util::stream::BoxStream;
 use model::{EdgeId, Epoch, OriginId, RecordMode, StreamKey};
 use node::failure::{Failure, chain};
 use node::link::{Address, Backoff, Reconnect};
@@ -304,14 +307,14 @@ pub(crate) async fn keep(
 struct Connection {
     origin: OriginId,
     out: mpsc::Sender<v1::ToOrigin>,
-    incoming: tonic::Streaming<v1::ToEdge>,
+    incoming: Incoming,
+    /// The origin is in this process.
+    is_direct: bool,
 }
 
+type Incoming = BoxStream<'static, Result<v1::ToEdge, tonic::Status>>;
+
 async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Failure> {
-    let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
-    let mut client = MediaClient::new(setup.calls.timed(channel))
-        .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
-        .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
     let (out, outgoing) = mpsc::channel(OUT_QUEUE);
     out.send(v1::ToOrigin {
         body: Some(to_origin::Body::Hello(v1::Hello {
@@ -321,13 +324,33 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         })),
     })
     .await?;
-    let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
+    let direct = match &address {
+        Address::Duplex(origin) => origin.call(outgoing),
+        Address::Tcp(_) | Address::Unix(_) => Err(outgoing),
+    };
+    let is_direct = direct.is_ok();
+    let channel = match direct {
+        Ok(incoming) => Ok(incoming),
+        Err(outgoing) => Err((
+            node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?,
+            outgoing,
+        )),
+    };
     // The span covers the greeting, not the life of the link.
     let span = info_span!("fabric.link", otel.kind = "client", edge = %setup.edge, %address);
-    span.in_scope(|| node::telemetry::inject(request.metadata_mut()));
     let greet = async {
-        let mut incoming = client.link(request).await?.into_inner();
-        let first = incoming.message().await?.and_then(|m| m.body);
+        let mut incoming: Incoming = match channel {
+            Ok(incoming) => Box::pin(ReceiverStream::new(incoming)),
+            Err((channel, outgoing)) => {
+                let mut client = MediaClient::new(setup.calls.timed(channel))
+                    .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
+                    .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
+                let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
+                node::telemetry::inject(request.metadata_mut());
+                Box::pin(client.link(request).await?.into_inner())
+            }
+        };
+        let first = incoming.try_next().await?.and_then(|m| m.body);
         let Some(to_edge::Body::Welcome(welcome)) = first else {
             return Err(Failure::from("the origin did not greet"));
         };
@@ -339,6 +362,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         origin,
         out,
         incoming,
+        is_direct,
     })
 }
 
@@ -354,6 +378,7 @@ async fn serve(
         origin,
         out,
         mut incoming,
+        is_direct,
     } = connection;
     let (commands, mut inbox) = mpsc::unbounded_channel();
     let id = LinkId(ids.fetch_add(1, Ordering::Relaxed));
@@ -367,6 +392,7 @@ async fn serve(
     let ends = traffic::Ends {
         edge: setup.edge.clone(),
         origin,
+        is_direct,
     };
     let result = tokio::select! {
         result = traffic::write(&mut inbox, &out, &routes, &link, &ends) => result,

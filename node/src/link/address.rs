@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
+use super::direct::Desk;
 use crate::limits;
 
 /// The address of a link. Addresses are ordered and compared by their printed form, which is also
@@ -138,6 +139,10 @@ impl Duplex {
         self.dials.listen()
     }
 
+    pub(super) fn desk(&self) -> &Desk {
+        self.dials.desk()
+    }
+
     /// Opens a further connection.
     ///
     /// # Errors
@@ -164,18 +169,36 @@ trait Accept: Send + Sync {
 
     /// Passes the next connections to a new server.
     fn listen(&self) -> DuplexListener;
+
+    fn desk(&self) -> &Desk;
 }
 
-impl Accept for Mutex<mpsc::Sender<DuplexStream>> {
+struct Server {
+    dials: Mutex<mpsc::Sender<DuplexStream>>,
+    desk: Desk,
+}
+
+impl Accept for Server {
+    fn desk(&self) -> &Desk {
+        &self.desk
+    }
+
     fn accept(&self, io: DuplexStream) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
-        let server = self.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let server = self
+            .dials
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         Box::pin(async move { server.send(io).await.is_ok() })
     }
 
     fn listen(&self) -> DuplexListener {
         let (sender, dials) = mpsc::channel(limits::ACCEPTED_WAITING);
-        *self.lock().unwrap_or_else(PoisonError::into_inner) = sender;
-        DuplexListener { dials }
+        *self.dials.lock().unwrap_or_else(PoisonError::into_inner) = sender;
+        DuplexListener {
+            dials,
+            desk: self.desk.clone(),
+        }
     }
 }
 
@@ -183,17 +206,22 @@ impl Accept for Mutex<mpsc::Sender<DuplexStream>> {
 #[derive(Debug)]
 pub struct DuplexListener {
     pub(super) dials: mpsc::Receiver<DuplexStream>,
+    pub(super) desk: Desk,
 }
 
 /// An in-process link: an address to connect to, and a listener to serve. `name` identifies the
 /// address.
 pub fn duplex(name: impl Into<String>) -> (Address, DuplexListener) {
     let (sender, dials) = mpsc::channel(limits::ACCEPTED_WAITING);
+    let desk = Desk::default();
     (
         Address::Duplex(Duplex {
             name: name.into(),
-            dials: Arc::new(Mutex::new(sender)),
+            dials: Arc::new(Server {
+                dials: Mutex::new(sender),
+                desk: desk.clone(),
+            }),
         }),
-        DuplexListener { dials },
+        DuplexListener { dials, desk },
     )
 }

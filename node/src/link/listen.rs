@@ -120,6 +120,16 @@ impl Listener {
         Self { admission, ..self }
     }
 
+    /// The [direct calls](super::Duplex::call) from now on. Only a listener in this process has any.
+    pub fn direct_calls<Request: Send + 'static, Response: Send + 'static>(
+        &self,
+    ) -> mpsc::UnboundedReceiver<super::Call<Request, Response>> {
+        match &self.socket {
+            Socket::Duplex(listener) => listener.desk.open(),
+            Socket::Tcp(..) | Socket::Unix(..) => mpsc::unbounded_channel().1,
+        }
+    }
+
     /// The TCP address it got.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         match &self.socket {

@@ -42,6 +42,7 @@ impl Origin {
             id,
             config,
             listener,
+            direct_links,
             tls,
             http,
             admin,
@@ -130,14 +131,12 @@ impl Origin {
             recordings: recordings.clone(),
             apps: scripts.clone(),
         });
+        let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
+        reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
         let grpc = node::link::server(&config.link)
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
-            .add_service(service::media::Service::server(
-                id.clone(),
-                hub.clone(),
-                recorder.clone(),
-            ))
+            .add_service(media.server())
             .add_service(recordings.server())
             .add_service(operators.server())
             .add_service(service::peers::Service::server(directory.clone(), limits))

@@ -11,7 +11,11 @@ use fabric::v1::media_server::{Media, MediaServer};
 use fabric::v1::{ToEdge, ToOrigin};
 use fabric::{GRPC_MESSAGE_MAX, LinkError};
 use model::OriginId;
-use tokio_stream::Stream;
+use node::link::Call;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
@@ -31,40 +35,80 @@ pub struct Service {
     recorder: Recorder,
 }
 
+/// The links of edges in this process.
+pub(crate) type DirectLinks = mpsc::UnboundedReceiver<Call<ToOrigin, ToEdge>>;
+
+type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
 impl Service {
-    /// The gRPC service of the origin `id`.
-    pub(crate) fn server(id: OriginId, hub: Arc<Hub>, recorder: Recorder) -> MediaServer<Self> {
-        MediaServer::new(Self { id, hub, recorder })
+    /// The service of the origin `id`.
+    pub(crate) const fn new(id: OriginId, hub: Arc<Hub>, recorder: Recorder) -> Self {
+        Self { id, hub, recorder }
+    }
+
+    pub(crate) fn server(self) -> MediaServer<Self> {
+        MediaServer::new(self)
             .max_decoding_message_size(GRPC_MESSAGE_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
-}
 
-#[tonic::async_trait]
-impl Media for Service {
-    type LinkStream = Pin<Box<dyn Stream<Item = Result<ToEdge, Status>> + Send>>;
+    /// Serves edges in this process. Their links break when the future is dropped.
+    pub(crate) async fn serve_direct(self, mut calls: DirectLinks) {
+        let mut links = JoinSet::new();
+        while let Some(Call {
+            requests,
+            responses,
+        }) = calls.recv().await
+        {
+            while links.try_join_next().is_some() {}
+            let opened = self.open(Box::pin(ReceiverStream::new(requests).map(Ok)), true);
+            let mut outgoing =
+                opened.unwrap_or_else(|status| Box::pin(tokio_stream::once(Err(status))));
+            links.spawn(node::task::boxed(async move {
+                // An edge that leaves also ends its requests, and with them the outgoing stream.
+                while let Ok(room) = responses.reserve().await
+                    && let Some(message) = outgoing.next().await
+                {
+                    room.send(message);
+                }
+            }));
+        }
+    }
 
-    async fn link(
+    /// `is_direct` says that payloads are in the memory of the edge's replays.
+    fn open(
         &self,
-        request: Request<Streaming<ToOrigin>>,
-    ) -> Result<Response<Self::LinkStream>, Status> {
+        incoming: Messages<ToOrigin>,
+        is_direct: bool,
+    ) -> Result<Messages<ToEdge>, Status> {
         let outbox = Arc::new(Outbox::new(self.hub.limits().control_per_link));
         let links = self.hub.links();
         let link = links.add(Arc::clone(&outbox)).map_err(Status::from)?;
         let span = tracing::info_span!(target: node::telemetry::UNTRACED, "link", link = link.0, edge = tracing::field::Empty);
         let shared = (Arc::clone(&self.hub), self.recorder.clone());
-        let session = Session::new(self.id.clone(), shared, link, outbox.clone());
+        let session = Session::new(self.id.clone(), shared, (link, is_direct), outbox.clone());
         // The task ends with the link: dropping the writer ends the outbox.
-        node::task::spawn(
-            read(session, Arc::clone(&outbox), request.into_inner()).instrument(span),
-        );
+        node::task::spawn(read(session, Arc::clone(&outbox), incoming).instrument(span));
         let writer = Writer::new(self.id.clone(), Arc::clone(&self.hub), link, outbox);
-        Ok(Response::new(Box::pin(writer.into_stream())))
+        Ok(Box::pin(writer.into_stream()))
+    }
+}
+
+#[tonic::async_trait]
+impl Media for Service {
+    type LinkStream = Messages<ToEdge>;
+
+    async fn link(
+        &self,
+        request: Request<Streaming<ToOrigin>>,
+    ) -> Result<Response<Self::LinkStream>, Status> {
+        self.open(Box::pin(request.into_inner()), false)
+            .map(Response::new)
     }
 }
 
 /// Reads until either side ends the link, then releases its publications and subscriptions.
-async fn read(mut session: Session, outbox: Arc<Outbox>, mut incoming: Streaming<ToOrigin>) {
+async fn read(mut session: Session, outbox: Arc<Outbox>, mut incoming: Messages<ToOrigin>) {
     let how = tokio::select! {
         biased;
         () = outbox.ended() => outbox.how().unwrap_or(LinkEnd::Closed),
@@ -95,8 +139,8 @@ async fn read(mut session: Session, outbox: Arc<Outbox>, mut incoming: Streaming
     }
 }
 
-async fn read_messages(session: &mut Session, incoming: &mut Streaming<ToOrigin>) -> LinkEnd {
-    let Ok(mut message) = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await else {
+async fn read_messages(session: &mut Session, incoming: &mut Messages<ToOrigin>) -> LinkEnd {
+    let Ok(mut message) = tokio::time::timeout(HELLO_TIMEOUT, incoming.try_next()).await else {
         let text = format!("no Hello within {} s", HELLO_TIMEOUT.as_secs());
         return LinkEnd::Error(LinkError::OutOfOrder(text));
     };
@@ -110,6 +154,6 @@ async fn read_messages(session: &mut Session, incoming: &mut Streaming<ToOrigin>
             Ok(None) => return LinkEnd::Closed,
             Err(status) => return LinkEnd::Broken(status),
         }
-        message = incoming.message().await;
+        message = incoming.try_next().await;
     }
 }

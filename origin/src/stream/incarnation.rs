@@ -47,7 +47,8 @@ pub(super) struct Incarnation {
 
 impl Incarnation {
     pub(super) fn new(claimed: &Claimed, limits: media::Limits) -> Self {
-        let backlog = Backlog::new(limits);
+        let mut backlog = Backlog::new(limits);
+        backlog.share_payloads(claimed.shares_payloads);
         let mut start = Cursor::join();
         // A cursor's position is set by its first read.
         let _ = backlog.read(&mut start);

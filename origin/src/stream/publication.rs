@@ -34,6 +34,8 @@ pub struct Claimed {
     pub began: Epoch,
     /// Span context of the publish.
     pub trace: Option<SpanPlace>,
+    /// Its payloads are in a backlog of this process already.
+    pub shares_payloads: bool,
 }
 
 impl Claimed {

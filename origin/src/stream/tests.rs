@@ -37,6 +37,7 @@ fn claimed(life: EdgeLife, epoch: u64) -> Claimed {
         next: 0,
         began: epoch,
         trace: None,
+        shares_payloads: false,
     }
 }
 

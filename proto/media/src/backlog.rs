@@ -138,6 +138,15 @@ impl Backlog {
         }
     }
 
+    /// Sets whether the next payloads are in the memory of another backlog already, and so are not copied.
+    pub fn share_payloads(&mut self, is_shared: bool) {
+        self.payloads = if is_shared {
+            Payloads::Shared
+        } else {
+            Payloads::own()
+        };
+    }
+
     /// Changes the limits. They are applied with the next frame.
     pub const fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;

@@ -150,6 +150,10 @@ struct State<T: Traces> {
     ended: Option<Position>,
     /// The payload of the newest cut.
     last_cut: Bytes,
+    /// The first frame that the origin did not have when it began to send this publish.
+    behind: Option<Position>,
+    /// Gets what links deliver to this stream. It is locked after this one.
+    follower: Option<Arc<Stream<T>>>,
 }
 
 impl<T: Traces> Stream<T> {
@@ -190,6 +194,8 @@ impl<T: Traces> Stream<T> {
                 completion: None,
                 ended: None,
                 last_cut: Bytes::new(),
+                behind: None,
+                follower: None,
             }),
         }
     }
@@ -281,6 +287,11 @@ impl<T: Traces> Stream<T> {
 
     // ----- from the link that carries the subscription
 
+    /// See [`Backlog::share_payloads`].
+    pub fn share_payloads(&self, is_shared: bool) {
+        self.lock().backlog.share_payloads(is_shared);
+    }
+
     /// Takes the items that arrived, and passes on new ones. Frames that another link has delivered
     /// and frames of stale publishes are dropped. `credit` is released when the last output has taken
     /// the frames.
@@ -299,6 +310,9 @@ impl<T: Traces> Stream<T> {
             let mut frames = taken.iter();
             frames.any(|item| matches!(item, Item::Frame(frame) if frame.at == *at))
         });
+        if let Some(follower) = &state.follower {
+            follower.push(taken.clone(), traced.clone(), ingest_micros, credit, now);
+        }
         let items: Arc<[Item]> = taken.into();
         for (_, output) in &state.outputs {
             let event = Event::Media {
@@ -315,7 +329,11 @@ impl<T: Traces> Stream<T> {
     /// The publisher that holds the epoch `granted` completes its earlier `epoch`, which is therefore
     /// not stale. Call this before [`Self::handle_published`].
     pub fn handle_completion(&self, epoch: Epoch, granted: Epoch) {
-        self.lock().completion = Some((epoch, granted));
+        let mut state = self.lock();
+        state.completion = Some((epoch, granted));
+        if let Some(follower) = &state.follower {
+            follower.handle_completion(epoch, granted);
+        }
     }
 
     /// The origin publishes the stream under `epoch`. Viewers that have waited since the publish
@@ -327,6 +345,9 @@ impl<T: Traces> Stream<T> {
         notice: Option<T::Notice>,
     ) {
         let mut state = self.lock();
+        if let Some(follower) = &state.follower {
+            follower.handle_published(epoch, publish, notice.clone());
+        }
         if state.is_stale(epoch) {
             return;
         }
@@ -349,13 +370,52 @@ impl<T: Traces> Stream<T> {
 
     /// The origin has all frames of the publish before `next`.
     pub fn handle_behind(&self, next: Position) {
-        let state = self.lock();
+        let mut state = self.lock();
         if state.reach == Reach::Past {
+            state.behind = Some(next);
             self.tell(&state, || Event::Behind { next });
         }
     }
 
     // ----- from the placement
+
+    /// From now on passes on what links deliver, so that `follower` needs no subscription of its own. Returns false, and does
+    /// nothing, unless both are live in one publish, the past has arrived, and the follower would miss no frame.
+    pub(crate) fn lead(&self, follower: &Arc<Self>, now: Instant) -> bool {
+        let mut state = self.lock();
+        let (Some(head), Some(behind), Some(last)) =
+            (state.backlog.head(), state.behind, follower.resume())
+        else {
+            return false;
+        };
+        let sources = [state.source, follower.source()];
+        let is_one = sources == [Source::Live(head.epoch); 2]
+            && [behind.epoch, last.epoch] == [head.epoch; 2];
+        if !is_one || head.seq + 1 < behind.seq {
+            return false;
+        }
+        let missing = (last.seq + 1..=head.seq).map(|seq| {
+            state
+                .backlog
+                .get(Position { seq, ..head })
+                .cloned()
+                .map(Item::Frame)
+        });
+        let Some(missing) = missing.collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        follower.share_payloads(true);
+        if !missing.is_empty() {
+            follower.push(missing, Vec::new(), 0, &(Arc::new(()) as _), now);
+        }
+        state.follower = Some(follower.clone());
+        true
+    }
+
+    /// Undoes [`Self::lead`].
+    pub(crate) fn stop_leading(&self) {
+        self.lock().follower = None;
+    }
 
     /// The publisher of `epoch` left. Another may follow, so viewers are not told yet. Returns whether
     /// this is news: an epoch that another has followed is over anyway.

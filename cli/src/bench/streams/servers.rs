@@ -30,6 +30,7 @@ impl Server {
         match self {
             Self::Cluster { .. } => "selvage",
             Self::Floor => "floor",
+            Self::Peer(Kind::Selvage { .. }) => "selvage-1",
             Self::Peer(kind) => kind.name(),
         }
     }

@@ -12,7 +12,7 @@ use model::{EdgeId, EdgeLife, Epoch, OriginId, Position, Sequenced, StreamKey};
 use relay::placement::{self, Action, Command, Placement};
 use relay::publisher::{self, Grant, Publisher, Uplink as _};
 use relay::stream::{Item, Stream};
-use relay::{LinkId, OnLink, Parting, PublicationId, Reason, Vacancy};
+use relay::{LinkId, OnLink, Parting, PublicationId, Reach, Reason, Vacancy};
 
 use super::wire::{Outbox, ToEdge, ToOrigin, Wire, by_id, unpublish};
 
@@ -138,6 +138,12 @@ impl Edge {
 
     // ----- links
 
+    /// How often its links deliver a stream.
+    pub(super) fn subscriptions(&self, key: &StreamKey) -> usize {
+        let all = self.links.values().flat_map(|it| it.subscriptions.values());
+        all.filter(|(stream, _)| stream.key() == key).count()
+    }
+
     pub(super) fn link_up(&mut self, link: LinkId, origin: OriginId, now: Instant) {
         self.links.insert(link, Link::default());
         self.placement.handle_link_up(link, origin, now);
@@ -225,7 +231,11 @@ impl Edge {
                 if source.granted > source.epoch {
                     stream.handle_completion(*epoch, Epoch(source.granted));
                 }
-                return stream.handle_published(*epoch, None, None);
+                stream.handle_published(*epoch, None, None);
+                return stream.handle_behind(Position {
+                    epoch: *epoch,
+                    seq: source.frames,
+                });
             }
             source::State::Waiting => Vacancy::Waiting,
             source::State::Unpublished if source.lost => Vacancy::Lost,
@@ -429,6 +439,11 @@ impl Link {
                         next: last.seq + 1,
                     }),
                     join_ms: join.as_millis() as u32,
+                    past_ms: if stream.reach() == Reach::Past {
+                        relay::limits::PAST_MS
+                    } else {
+                        0
+                    },
                     ..v1::Subscribe::default()
                 };
                 self.subscriptions.insert(id, (stream, Epoch::default()));

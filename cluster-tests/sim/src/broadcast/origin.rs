@@ -233,6 +233,7 @@ impl Link {
             next: resume.next,
             began: Epoch(publish.began),
             trace: None,
+            shares_payloads: false,
         };
         let answer = match hub.publish(self.on(id), key, claimed) {
             Ok((stream, grant)) => {
@@ -287,9 +288,12 @@ impl Link {
                 epoch: Epoch(resume.epoch),
                 seq: resume.next,
             }),
-            join: Cursor::join_within(subscribe.join_ms),
+            join: match subscribe.past_ms {
+                0 => Cursor::join_within(subscribe.join_ms),
+                _ => Cursor::from_tail(),
+            },
             credit: subscribe.credit,
-            past_ms: 0,
+            past_ms: subscribe.past_ms.into(),
         };
         let (key, output) = (key.map_err(|error| error.to_string())?, self.outbox.clone());
         let stream = hub.subscribe(self.on(id).into(), key, &request, output);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use model::{Class, Epoch, Frame, Position, StreamKey};
 use relay::stream::{Event, Item, Output, SubscriptionId};
-use relay::{OutputId, PublicationId};
+use relay::{OutputId, PublicationId, Reach};
 
 use super::{Outcome, World};
 
@@ -96,6 +96,7 @@ impl Output<()> for Inbox {
 pub(super) struct Viewer {
     pub(super) edge: usize,
     pub(super) key: StreamKey,
+    reach: Reach,
     /// Its number while it is there.
     output: Option<OutputId>,
     inbox: Arc<Inbox>,
@@ -108,8 +109,9 @@ pub(super) struct Viewer {
 }
 
 impl Viewer {
-    pub(super) fn new(edge: usize, key: StreamKey) -> Self {
+    pub(super) fn new(edge: usize, key: StreamKey, reach: Reach) -> Self {
         Self {
+            reach,
             edge,
             key,
             output: None,
@@ -180,7 +182,7 @@ impl World {
         viewer.inbox = Arc::default();
         let (edge, key, inbox) = (viewer.edge, viewer.key.clone(), viewer.inbox.clone());
         let placement = &mut self.edges[edge].placement;
-        placement.subscribe(key, output, inbox, None, now);
+        placement.subscribe_with((key, viewer.reach), (output, inbox), None, now);
         self.drain(edge)
     }
 

@@ -111,6 +111,7 @@ impl Origin {
             next: 0,
             began: epoch,
             trace: None,
+            shares_payloads: false,
         };
         let Ok(granted) = self.stream.publish(by, claimed) else {
             return ToEdge::Refused { ingest, epoch };

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fabric::limits::BATCH_TRACES_MAX;
 use fabric::v1::{self, to_edge, to_origin};
+use futures_util::TryStreamExt as _;
 use model::{EdgeId, Epoch, OriginId, Position, RecordMode};
 use node::failure::Failure;
 use node::moderation;
@@ -56,6 +57,8 @@ pub(super) fn lock(routes: &Mutex<Routes>) -> MutexGuard<'_, Routes> {
 pub(super) struct Ends {
     pub(super) edge: EdgeId,
     pub(super) origin: OriginId,
+    /// They are in one process, so payloads arrive in the memory of a backlog.
+    pub(super) is_direct: bool,
 }
 
 /// Frames that leave in one message.
@@ -148,7 +151,7 @@ pub(super) async fn write(
                 | Command::Load(_)) => {
                     // Commands keep their order with frames.
                     batch.send(out, &ends.origin, left + inbox.len()).await?;
-                    let body = Some(control(other, routes, link));
+                    let body = Some(control(other, routes, link, ends));
                     out.send(v1::ToOrigin { body }).await?;
                 }
             }
@@ -158,7 +161,12 @@ pub(super) async fn write(
 }
 
 /// A command in wire form. Registers what its number stands for.
-fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_origin::Body {
+fn control(
+    command: Command,
+    routes: &Mutex<Routes>,
+    link: &LinkHandle,
+    ends: &Ends,
+) -> to_origin::Body {
     match command {
         Command::Publish {
             id,
@@ -210,6 +218,7 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
             phase,
         } => {
             let traceparent = phase.traceparent();
+            stream.share_payloads(ends.is_direct);
             let (resume, last_cut) = (stream.resume(), stream.last_cut());
             let key = Some(stream.key().into());
             let past_ms = match stream.reach() {
@@ -263,14 +272,14 @@ fn control(command: Command, routes: &Mutex<Routes>, link: &LinkHandle) -> to_or
 
 /// Passes on what the origin sends.
 pub(super) async fn read(
-    incoming: &mut tonic::Streaming<v1::ToEdge>,
+    incoming: &mut super::Incoming,
     routes: &Mutex<Routes>,
     link: &LinkHandle,
     ends: &Ends,
     receivers: &Receivers,
     origins: &Origins,
 ) -> Result<(), Failure> {
-    while let Some(message) = incoming.message().await? {
+    while let Some(message) = incoming.try_next().await? {
         let event = match message.body {
             Some(to_edge::Body::Frames(frames)) => {
                 deliver(frames, routes, ends)?;

@@ -35,6 +35,8 @@ pub(super) struct Session {
     hub: Arc<Hub>,
     recorder: Recorder,
     link: LinkId,
+    /// The edge is in this process.
+    is_direct: bool,
     outbox: Arc<Outbox>,
     /// The edge; `None` before its Hello.
     life: Option<EdgeLife>,
@@ -52,7 +54,7 @@ impl Session {
     pub(super) fn new(
         id: OriginId,
         (hub, recorder): (Arc<Hub>, Recorder),
-        link: LinkId,
+        (link, is_direct): (LinkId, bool),
         outbox: Arc<Outbox>,
     ) -> Self {
         Self {
@@ -60,6 +62,7 @@ impl Session {
             hub,
             recorder,
             link,
+            is_direct,
             outbox,
             life: None,
             publications: HashMap::new(),
@@ -203,6 +206,7 @@ impl Session {
             next,
             began: Epoch(publish.began),
             trace: phase.place(),
+            shares_payloads: self.is_direct,
         };
         let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
         // Earlier releases send only `record`.

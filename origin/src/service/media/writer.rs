@@ -32,7 +32,7 @@ pub(super) struct Writer {
     outbox: Arc<Outbox>,
     assembly: Assembly,
     /// For the last traced frames, the hop to this origin and the branch below it. An edge with viewers of both RTMP
-    /// and HLS subscribes twice.
+    /// and HLS subscribes twice for a moment.
     branches: VecDeque<(SpanPlace, SpanPlace)>,
     done: bool,
 }

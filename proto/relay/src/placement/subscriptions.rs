@@ -1,4 +1,8 @@
 //! The streams that outputs of this edge receive: at which origin each is subscribed.
+//!
+//! A stream that is wanted both live and with its past begins as two subscriptions, so that live viewers do not wait for the
+//! past. Once that has arrived, it leads: the live one ends at the origin, and gets the frames of the other. They part again
+//! when the leader moves or ends.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,6 +21,9 @@ const RETRY: Duration = Duration::from_secs(1);
 /// An origin reports that the publisher left, and the log still names it. Whether another takes over is
 /// known a moment later: viewers wait at least this long.
 const HANDOVER: Duration = Duration::from_millis(500);
+
+/// How often two subscriptions to one stream try to become one.
+const MERGE: Duration = Duration::from_secs(1);
 
 /// One subscribed stream.
 #[derive(Debug)]
@@ -39,6 +46,10 @@ pub(super) struct Subscription<T: Traces> {
     is_reported: bool,
     /// An origin refused it. It is repeated then.
     retry_at: Option<Instant>,
+    /// It gets its frames from this subscription, and has its `at`.
+    leader: Option<SubscriptionId>,
+    /// When it next tries to get a leader.
+    merge_at: Option<Instant>,
 }
 
 impl<T: Traces> Placement<T> {
@@ -55,7 +66,7 @@ impl<T: Traces> Placement<T> {
         self.subscribe_with((key, Reach::Live), (id, output), span, now);
     }
 
-    /// As [`Self::subscribe`], with or without the past. The two are subscriptions of their own.
+    /// As [`Self::subscribe`], with or without the past.
     pub fn subscribe_with(
         &mut self,
         wanted: (StreamKey, Reach),
@@ -70,8 +81,59 @@ impl<T: Traces> Placement<T> {
         if let Some(entry) = self.subscriptions.get_mut(&subscription) {
             entry.idle_since = None;
             entry.stream.attach(id, output);
+            let key = entry.stream.key().clone();
             self.follow(subscription, now);
+            self.plan_merge(&key, now);
         }
+    }
+
+    /// The subscriptions to a stream without and with the past, if it has both.
+    fn both(&self, key: &StreamKey) -> Option<(SubscriptionId, SubscriptionId)> {
+        let mut entries = self.entries(key);
+        entries.next().zip(entries.next())
+    }
+
+    fn plan_merge(&mut self, key: &StreamKey, now: Instant) {
+        let live = self
+            .both(key)
+            .and_then(|(live, _)| self.subscriptions.get_mut(&live));
+        if let Some(live) = live.filter(|it| it.leader.is_none()) {
+            let at = *live.merge_at.get_or_insert(now + MERGE);
+            self.wake_by(at);
+        }
+    }
+
+    /// Ends the live subscription to a stream at its origin, if the one with the past can take its place.
+    fn merge(&mut self, key: &StreamKey, now: Instant) -> Option<()> {
+        let (live, past) = self.both(key)?;
+        let leader = self.subscriptions.get(&past)?;
+        let (stream, at) = (leader.stream.clone(), leader.at?);
+        let entry = self.subscriptions.get_mut(&live)?;
+        let own = entry.at.filter(|own| own.link == at.link)?;
+        stream
+            .lead(&entry.stream, now)
+            .then(|| (entry.leader, entry.at) = (Some(past), Some(at)))?;
+        self.send(own.link, Command::Unsubscribe { id: own.id });
+        Some(())
+    }
+
+    fn follower(&self, leader: SubscriptionId) -> Option<SubscriptionId> {
+        let (live, _) = self.both(self.subscriptions.get(&leader)?.stream.key())?;
+        (self.subscriptions.get(&live)?.leader == Some(leader)).then_some(live)
+    }
+
+    /// The follower of a subscription, if it has one, subscribes by itself again.
+    fn part(&mut self, leader: SubscriptionId, now: Instant) -> Option<()> {
+        let live = self.follower(leader)?;
+        self.subscriptions.get(&leader)?.stream.stop_leading();
+        let entry = self.subscriptions.get_mut(&live)?;
+        (entry.leader, entry.at) = (None, None);
+        let (key, wait_ends) = (entry.stream.key().clone(), now + self.settings.interrupted);
+        entry.interrupt(None, wait_ends);
+        self.wake_by(wait_ends);
+        self.follow(live, now);
+        self.plan_merge(&key, now);
+        Some(())
     }
 
     fn begin(&mut self, wanted: (StreamKey, Reach), span: Option<T::Span>) -> SubscriptionId {
@@ -98,6 +160,8 @@ impl<T: Traces> Placement<T> {
                 wait_ends: None,
                 is_reported: false,
                 retry_at: None,
+                leader: None,
+                merge_at: None,
             },
         );
         id
@@ -201,6 +265,30 @@ impl<T: Traces> Placement<T> {
         how: Vacancy,
         now: Instant,
     ) {
+        // A follower learns it from its leader. This one is about the subscription that it has ended.
+        if self
+            .subscriptions
+            .get(&subscription)
+            .is_some_and(|it| it.leader.is_some())
+        {
+            return;
+        }
+        if let Some(follower) = self
+            .follower(subscription)
+            .filter(|_| how != Vacancy::Refused)
+        {
+            self.vacate(link, follower, (epoch, how), now);
+        }
+        self.vacate(link, subscription, (epoch, how), now);
+    }
+
+    fn vacate(
+        &mut self,
+        link: LinkId,
+        subscription: SubscriptionId,
+        (epoch, how): (Epoch, Vacancy),
+        now: Instant,
+    ) {
         let origin = self.links.get(&link).map(|link| &link.origin);
         let Some(entry) = self.subscriptions.get_mut(&subscription) else {
             return;
@@ -229,6 +317,7 @@ impl<T: Traces> Placement<T> {
                 entry.at = None;
                 entry.retry_at = Some(now + RETRY);
                 self.wake_by(now + RETRY);
+                self.part(subscription, now);
                 return;
             }
         }
@@ -256,7 +345,7 @@ impl<T: Traces> Placement<T> {
         let Some(entry) = self.subscriptions.get(&subscription) else {
             return;
         };
-        if entry.retry_at.is_some() {
+        if entry.retry_at.is_some() || entry.leader.is_some() {
             return;
         }
         let current = entry.at.filter(|at| self.links.contains_key(&at.link));
@@ -276,6 +365,7 @@ impl<T: Traces> Placement<T> {
         if current.is_some_and(|at| at.link == link) {
             return;
         }
+        self.part(subscription, now);
         if let Some(OnLink { link, id }) = current {
             self.send(link, Command::Unsubscribe { id });
         }
@@ -321,6 +411,7 @@ impl<T: Traces> Placement<T> {
                 entry.idle_since.map(|since| since + linger),
                 entry.wait_ends,
                 entry.retry_at,
+                entry.merge_at,
             ]
         });
         entries.flatten()
@@ -329,7 +420,7 @@ impl<T: Traces> Placement<T> {
     /// Ends waits and idle subscriptions that are due.
     pub(super) fn expire_subscriptions(&mut self, now: Instant) {
         let linger = self.settings.linger;
-        let mut idle = Vec::new();
+        let (mut idle, mut merging) = (Vec::new(), Vec::new());
         for (id, entry) in &mut self.subscriptions {
             if entry.wait_ends.is_some_and(|at| now >= at) {
                 entry.wait_ends = None;
@@ -341,14 +432,20 @@ impl<T: Traces> Placement<T> {
                 }
             }
             entry.retry_at = entry.retry_at.filter(|at| now < *at);
+            if entry.merge_at.take_if(|at| now >= *at).is_some() {
+                merging.push(entry.stream.key().clone());
+            }
             let is_idle = entry.idle_since.is_some_and(|since| now >= since + linger);
             if is_idle && !entry.stream.has_outputs() {
                 idle.push(*id);
             }
         }
         for id in idle {
+            self.part(id, now);
             if let Some(entry) = self.subscriptions.remove(&id) {
-                if let Some(OnLink { link, id }) = entry.at
+                if let Some(leader) = entry.leader.and_then(|it| self.subscriptions.get(&it)) {
+                    leader.stream.stop_leading();
+                } else if let Some(OnLink { link, id }) = entry.at
                     && self.links.contains_key(&link)
                 {
                     self.send(link, Command::Unsubscribe { id });
@@ -358,6 +455,11 @@ impl<T: Traces> Placement<T> {
                 if self.entries(&key).next().is_none() {
                     self.actions.push_back(Action::ToLog(ToLog::Unfollow(key)));
                 }
+            }
+        }
+        for key in merging {
+            if self.merge(&key, now).is_none() {
+                self.plan_merge(&key, now);
             }
         }
     }
