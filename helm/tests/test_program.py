@@ -221,8 +221,8 @@ def test_probes_status_and_drain_work_in_a_container(role, token, tmp_path):
         assert process.wait(timeout=30) == 0, "a drained process without clients must exit"
 
 
-# Metrics of calls and single streams exist only after the first one; observe::prometheus checks them.
-LATER = ("selvage_grpc_server_seconds", "selvage_grpc_client_seconds", "selvage_stream_")
+# Metrics of calls, single streams and failed jobs exist only after the first one; observe::prometheus checks them.
+LATER = ("selvage_grpc_server_seconds", "selvage_grpc_client_seconds", "selvage_stream_", "selvage_job_failures")
 
 
 def scraped(role, folder):

@@ -66,10 +66,9 @@ const AWAITED_PAUSE_MAX: Duration = Duration::from_secs(4);
 impl Context {
     /// Registers the counter of failed attempts.
     pub(crate) fn failures(metrics: &Metrics) -> Counters {
-        let help = "Failed attempts of pushes, pulls and transcodes, by the name of their rule.";
         metrics.counters(
             "selvage_job_failures_total",
-            help,
+            "Failed attempts of pushes, pulls and transcodes, by the name of their rule.",
             &["kind", "name", "error"],
         )
     }

@@ -75,9 +75,8 @@ impl Running {
 
     /// Registers the metric of their states.
     pub(crate) fn watch(&self, metrics: &Metrics) {
-        let help = "Pushes, pulls and transcodes at this edge. A job is waiting if its last attempt has failed.";
         let (gauges, this) = (
-            metrics.gauges("selvage_jobs", help, &["kind", "state"]),
+            metrics.gauges("selvage_jobs", "Pushes, pulls and transcodes at this edge. A job is waiting if its last attempt has failed.", &["kind", "state"]),
             self.clone(),
         );
         metrics.on_scrape(move || {
