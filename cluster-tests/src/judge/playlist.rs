@@ -251,6 +251,12 @@ impl Media {
         let (mut next, mut map) = (Segment::default(), String::new());
         let mut discontinuity = 0;
         for line in lines {
+            // It is about another variant, and may stand anywhere.
+            if let Some(report) = line.strip_prefix("#EXT-X-RENDITION-REPORT:") {
+                attribute(report, "URI")?;
+                number::<u64>(&attribute(report, "LAST-MSN")?)?;
+                continue;
+            }
             if media.hint.is_some() || media.has_ended {
                 return Err(format!("{line} follows the hint or the end"));
             }

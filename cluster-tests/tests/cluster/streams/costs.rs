@@ -45,8 +45,8 @@ struct Costs {
 /// Bits per second of each stream.
 const BITS: u64 = 1_000_000;
 
-/// Bytes on the heap for a stream with its publisher and one player. Three backlogs of 8 s are 3 MB of it.
-const MEMORY: f64 = 3.4e6;
+/// Bytes on the heap for a stream with its publisher and one player. The backlogs share 8 s of payloads, which are 1 MB of it.
+const MEMORY: f64 = 1.3e6;
 
 const PICTURES_PER_SECOND: f64 = 30.0;
 
@@ -312,8 +312,8 @@ mod timed {
         rooms.check(
             "a stream with one player",
             Costs {
-                allocations: 17.4,
-                allocated: 4.95,
+                allocations: 14.8,
+                allocated: 2.9,
                 reads: 1.2,
                 writes: 2.94,
                 wake_ups: 2.75,
