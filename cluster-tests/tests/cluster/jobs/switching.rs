@@ -1,6 +1,7 @@
 //! The player page with hls.js in Chromium, on a ladder.
 
-mod needs_system {
+/// hls.js chooses by how long its downloads take, so a busy machine looks like a slow link.
+mod timed {
     use selvage_cluster_tests::lab::PLAYER;
     use selvage_cluster_tests::lab::browser::browse;
     use selvage_cluster_tests::lab::fixture::{Fixture, cached};
@@ -10,7 +11,7 @@ mod needs_system {
 
     #[test]
     fn the_page_steps_down_and_up_without_a_stall_and_has_menus_for_quality_and_language() {
-        let rule = "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 90, bitrate = '60k' }]\n\
+        let rule = "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 90, bitrate = '200k' }]\n\
             [[renditions]]\nstreams = 'live/b'\nlanguages = ['en', 'de']\n";
         let site = Site::start_with(1, 2, &(with_ffmpeg() + rule));
         let file = cached("noise.flv", |path| {

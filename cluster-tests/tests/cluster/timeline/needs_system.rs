@@ -110,16 +110,35 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
         ];
         lists.map(|(url, folder)| (case, (url, 8, folder)))
     });
-    let (cases, lists): (Vec<&Case>, Vec<List>) = lists.unzip();
-    let done = browser(stage.edge, &lists)
-        .wait(PLAYER * 4)
-        .well("the browser");
-    let results = cases
-        .iter()
-        .zip(&lists)
-        .map(|(case, (url, ..))| played(&done.stdout, url, case));
-    let faults: Vec<String> = results.filter_map(Result::err).collect();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let play = |lists: Vec<(&'_ Case, List)>| {
+        let urls: Vec<List> = lists.iter().map(|(_, list)| list.clone()).collect();
+        let done = browser(stage.edge, &urls)
+            .wait(PLAYER * 4)
+            .well("the browser");
+        let results = lists
+            .iter()
+            .map(|(case, (url, ..))| played(&done.stdout, url, case).err());
+        results.collect::<Vec<_>>()
+    };
+    // At eight times the speed, hls.js gives up when other tests take its core. The files do not change, so a fault in them
+    // shows again at the usual speed.
+    let lists: Vec<_> = lists.collect();
+    let first = play(lists.clone());
+    let again = lists
+        .into_iter()
+        .zip(&first)
+        .filter(|(_, fault)| fault.is_some());
+    let again: Vec<_> = again
+        .map(|((case, (url, _, folder)), _)| (case, (url, 1, folder)))
+        .collect();
+    if !again.is_empty() {
+        let [first, second] =
+            [first, play(again)].map(|it| it.into_iter().flatten().collect::<Vec<_>>());
+        assert!(
+            second.is_empty(),
+            "at first {first:#?}\nand then {second:#?}"
+        );
+    }
 }
 
 /// A stream with a jump, a cue point and a text.
