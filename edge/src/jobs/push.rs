@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Error, MessageKind, Options, PublishMode, Publisher};
 use flv::Tracks;
+use futures_util::FutureExt as _;
 use jobs::Clock;
 use jobs::endpoint::Endpoint;
 use jobs::limits::{PUSH_LINGER, STALL};
@@ -15,6 +16,7 @@ use tokio::time::{Instant, interval, timeout};
 use super::job::{Attempt, Job};
 use super::remote;
 use crate::access::Grant;
+use crate::egress::reader::Found;
 use crate::egress::{Next, Reader};
 
 /// How often a destination is pinged while there is no media. Servers close silent connections.
@@ -78,45 +80,65 @@ async fn send(
     let (mut ticks, mut is_flowing, mut ends) =
         (interval(PING_EVERY), true, Some(began + PUSH_LINGER));
     loop {
-        tokio::select! {
+        let found = tokio::select! {
             biased;
-            next = reader.next() => match next {
-                Next::Frame { frame, time } => {
-                    (is_flowing, ends) = (true, None);
-                    job.count(frame.payload.len());
-                    let (kind, time, payload) = message(frame, time, &mut clock);
-                    let Ok(sent) = timeout(STALL, to.send(kind, time, payload)).await else {
-                        let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
-                        return Err(Failure::new("stalled", &why));
-                    };
-                    sent.map_err(failure)?;
-                }
-                Next::Skipped => job.count_skip(),
-                Next::Unpublished => ends = Some(Instant::now() + PUSH_LINGER),
-            },
+            found = reader.next_found() => found,
+            // It writes what is queued.
             Err(error) = to.idle() => return Err(failure(error)),
-            now = ticks.tick() => if ends.is_some_and(|ends| now >= ends) {
-                return Ok(());
-            } else if !std::mem::take(&mut is_flowing) {
-                to.connection().ping(clock.now(Kind::Data));
-            },
+            now = ticks.tick() => {
+                if ends.is_some_and(|ends| now >= ends) {
+                    return Ok(());
+                } else if !std::mem::take(&mut is_flowing) {
+                    to.connection().ping(clock.now(Kind::Data));
+                }
+                continue;
+            }
+        };
+        let (frames, time) = match &found {
+            Found::Run(run) => (run.frames(), None),
+            Found::Single(Next::Frame { frame, time }) => {
+                (std::slice::from_ref(frame), Some(*time))
+            }
+            Found::Single(Next::Skipped) => {
+                job.count_skip();
+                continue;
+            }
+            Found::Single(Next::Unpublished) => {
+                ends = Some(Instant::now() + PUSH_LINGER);
+                continue;
+            }
+        };
+        (is_flowing, ends) = (true, None);
+        for frame in frames {
+            job.count(frame.payload.len());
+            let (kind, time, payload) = message(frame, time.unwrap_or(frame.time), &mut clock);
+            let mut sending = std::pin::pin!(to.send(kind, time, payload));
+            // Nearly every frame is queued at once, and needs no timer.
+            let sent = match sending.as_mut().now_or_never() {
+                Some(sent) => sent,
+                None => timeout(STALL, sending).await.map_err(|_| {
+                    let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
+                    Failure::new("stalled", &why)
+                })?,
+            };
+            sent.map_err(failure)?;
         }
     }
 }
 
-fn message(frame: Frame, time: MediaTime, clock: &mut Clock) -> (MessageKind, u32, Bytes) {
+fn message(frame: &Frame, time: MediaTime, clock: &mut Clock) -> (MessageKind, u32, Bytes) {
     let time = match frame.class {
         Class::Key | Class::Delta | Class::Audio => clock.place(frame.kind, time),
         Class::Config | Class::Clear | Class::Data | Class::Cut => clock.now(frame.kind),
     };
     match (frame.kind, frame.class) {
-        (Kind::Audio, _) => (MessageKind::Audio, time, frame.payload),
-        (Kind::Video, _) => (MessageKind::Video, time, frame.payload),
+        (Kind::Audio, _) => (MessageKind::Audio, time, frame.payload.clone()),
+        (Kind::Video, _) => (MessageKind::Video, time, frame.payload.clone()),
         (Kind::Data, Class::Config) => (
             MessageKind::DataAmf0,
             time,
             [SET_DATA_FRAME, &frame.payload].concat().into(),
         ),
-        (Kind::Data, _) => (MessageKind::DataAmf0, time, frame.payload),
+        (Kind::Data, _) => (MessageKind::DataAmf0, time, frame.payload.clone()),
     }
 }

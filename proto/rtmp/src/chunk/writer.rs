@@ -216,7 +216,7 @@ impl Writer {
     fn chunks(&mut self, head: Head, stream: StreamId, payload: &Bytes) {
         let len = image_len(head.time, payload.len(), self.chunk_size);
         self.len += len;
-        if payload.len() < limits::REFERENCE_FROM {
+        if payload.len().min(self.chunk_size as usize) < limits::REFERENCE_FROM {
             self.tail.reserve(len);
         }
         head.put(payload.len(), stream, &mut self.tail);
