@@ -203,7 +203,7 @@ impl Edge {
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };
         if config.http.streams == Some(true) {
-            routes = routes.merge(http::routes(&web, HTTP_STREAMS_MAX));
+            routes = routes.merge(http::routes(&web, HTTP_STREAMS_MAX).router);
         }
         let http = Server::bind(config.listen.http, routes)
             .await
@@ -305,8 +305,9 @@ impl Edge {
             let admin = self
                 .public_admin
                 .map(|it| http::admin_routes(it, &self.web.senders));
-            let routes = http::routes(&self.web, Semaphore::MAX_PERMITS);
-            admin.into_iter().fold(routes, Router::merge)
+            let mut routes = http::routes(&self.web, Semaphore::MAX_PERMITS);
+            routes.router = admin.into_iter().fold(routes.router, Router::merge);
+            routes
         });
         let site = EdgeSite {
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -27,7 +27,7 @@ pub use self::console::Trials;
 pub(crate) use self::player_libraries::PlayerLibraries;
 pub use self::player_libraries::UnreadableLibrary;
 use self::routes::Format;
-pub(crate) use self::routes::routes;
+pub(crate) use self::routes::{Routes, routes};
 pub(crate) use self::sender::Senders;
 pub(crate) use self::visits::Visits;
 use crate::access::Gate;

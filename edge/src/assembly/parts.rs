@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use axum::Router;
 use model::EdgeId;
 use node::config::Secret;
 use node::health::{Condition, Health};
@@ -29,6 +28,7 @@ use crate::cluster::streams::{self, Reachable};
 use crate::config::Config;
 use crate::egress::Recordings;
 use crate::egress::viewers;
+use crate::http::Routes;
 use crate::http::Web;
 use crate::ingest::{self, Ingests};
 use crate::observe::metrics::EdgeMetrics;
@@ -58,7 +58,7 @@ pub(super) struct Setup {
     pub(super) config: Config,
     pub(super) gate: Gate,
     /// Streams over HTTP, if they are served.
-    pub(super) http: Option<Router>,
+    pub(super) http: Option<Routes>,
     pub(super) site: fabric::v1::EdgeSite,
     pub(super) web: Web,
     pub(super) link_tls: Option<Mutual>,
@@ -359,7 +359,7 @@ impl Threads {
 
 fn client_settings(
     config: &Config,
-    (gate, ingest, http, recordings): (Gate, ingest::Setup, Option<Router>, Recordings),
+    (gate, ingest, http, recordings): (Gate, ingest::Setup, Option<Routes>, Recordings),
     (seed, pass, door): (u64, Arc<Secret>, Option<SocketAddr>),
 ) -> context::Settings {
     let mut session = session::ServerSetup::new(seed);

@@ -12,12 +12,13 @@ use model::StreamKey;
 use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
+use segment::Packager;
 use segment::aligner::Selection;
-use segment::{Latency, Packager};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::popular::{Popular, Whole};
+use self::popular::Popular;
+pub(crate) use self::popular::Whole;
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, Subscription};
@@ -49,16 +50,22 @@ pub(crate) struct Live {
 /// Written by the stream, read by requests.
 struct Packed {
     packager: Mutex<Packager>,
-    /// The media playlists that were made since the last event, by [`Latency`]. Locked after the packager.
-    playlists: Mutex<[Option<Bytes>; 2]>,
-    /// Parts that were finished. Changes when a request may find something new.
-    parts: watch::Sender<u64>,
+    /// Parts that were finished, by [`Queue`]. Changes when a request may find something new.
+    parts: [watch::Sender<u64>; 2],
     /// Whether the stream has a publisher, or had one.
     is_known: AtomicBool,
     /// Whether requests must not wait for it any more.
     is_given_up: AtomicBool,
     /// Span context of the publish.
     publish: Mutex<Option<SpanPlace>>,
+}
+
+/// Where a request waits. Requests for a new part are woken first: a player has more time for the playlist, which only
+/// announces the part after it.
+#[derive(Clone, Copy)]
+pub(crate) enum Queue {
+    Media,
+    Playlists,
 }
 
 /// An edge stops receiving a stream after this time without requests. Players send one every few seconds, and may pause.
@@ -102,8 +109,7 @@ impl Lives {
         }
         let packed = Arc::new(Packed {
             packager: Mutex::new(Packager::of(selection)),
-            playlists: Mutex::default(),
-            parts: watch::Sender::default(),
+            parts: Default::default(),
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
@@ -133,7 +139,9 @@ impl Lives {
         {
             by_key.remove(&key);
             oldest.packed.is_given_up.store(true, Ordering::Relaxed);
-            oldest.packed.parts.send_modify(|_| {});
+            for queue in &oldest.packed.parts {
+                queue.send_modify(|_| {});
+            }
         }
     }
 }
@@ -184,18 +192,9 @@ impl Live {
         lock(&self.popular).ask(name, slices)
     }
 
-    /// A media playlist. `make` is called once for all players, and must not depend on anything but the packager. Call this
-    /// while [looking](Self::look) at the packager.
-    pub(crate) fn playlist(
-        &self,
-        latency: Latency,
-        make: impl FnOnce() -> Option<String>,
-    ) -> Option<Bytes> {
-        let made = &mut lock(&self.packed.playlists)[usize::from(latency == Latency::Low)];
-        if made.is_none() {
-            *made = make().map(Bytes::from);
-        }
-        made.clone()
+    /// A segment or a part that many players ask for.
+    pub(crate) fn whole(&self, name: &str) -> Option<Arc<Whole>> {
+        lock(&self.popular).whole(name)
     }
 
     /// Looks at the segments.
@@ -206,13 +205,14 @@ impl Live {
     /// Waits until `look` finds something; `None` if it does not in time.
     pub(crate) async fn wait<R>(
         &self,
+        queue: Queue,
         patience: Duration,
         look: impl Fn(&Packager) -> Option<R>,
     ) -> Option<R> {
         if let Some(found) = self.look(&look) {
             return Some(found);
         }
-        let mut parts = self.packed.parts.subscribe();
+        let mut parts = self.packed.parts[queue as usize].subscribe();
         let found = async {
             loop {
                 parts.mark_unchanged();
@@ -244,7 +244,6 @@ impl Output<Spans> for Packed {
             *lock(&self.publish) = *publish;
         }
         let mut packager = lock(&self.packager);
-        *lock(&self.playlists) = Default::default();
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
             Event::Media { items, .. } => {
@@ -262,11 +261,9 @@ impl Output<Spans> for Packed {
         }
         let parts = packager.parts();
         drop(packager);
-        self.parts.send_if_modified(|before| {
-            let has_new = *before != parts;
-            *before = parts;
-            has_new
-        });
+        for queue in &self.parts {
+            queue.send_if_modified(|before| std::mem::replace(before, parts) != parts);
+        }
     }
 }
 

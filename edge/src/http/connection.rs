@@ -7,13 +7,16 @@ mod bypass;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
+use axum::http::request::Parts;
 use axum::http::{Extensions, Version};
+use axum::response::Response;
 use node::http::{Connection, Hooks};
 use node::metrics::Counter;
 use node::shutdown::Drain;
+use node::task::Boxed;
 
 pub(crate) use self::bypass::{Bypass, Chunks, chunk};
+use super::Routes;
 use crate::transport::HttpParts;
 
 /// Serves requests on a connection until it ends. `sent` counts the bytes that the client takes. `held` is dropped
@@ -21,11 +24,13 @@ use crate::transport::HttpParts;
 pub(crate) async fn serve(
     parts: HttpParts,
     peer: SocketAddr,
-    router: Router,
+    routes: Routes,
     (sent, leaving): (Counter, Drain),
     held: impl Send + Sync + 'static,
 ) {
+    let router = routes.router.clone();
     let hooks = EdgeHooks {
+        routes,
         bypass: parts.tcp.map(|tcp| Bypass::new(tcp, sent.clone())),
         sent,
         leaving,
@@ -41,6 +46,7 @@ pub(crate) async fn serve(
 }
 
 struct EdgeHooks {
+    routes: Routes,
     bypass: Option<Bypass>,
     sent: Counter,
     leaving: Drain,
@@ -48,6 +54,14 @@ struct EdgeHooks {
 }
 
 impl Hooks for EdgeHooks {
+    fn shortcut(&self, request: &mut Parts, peer: SocketAddr) -> Option<Boxed<'static, Response>> {
+        let bypass = self
+            .bypass
+            .as_ref()
+            .filter(|_| request.version == Version::HTTP_11);
+        self.routes.shortcut(request, peer, bypass)
+    }
+
     fn extend(&self, version: Version, extensions: &mut Extensions) {
         // The bypass writes chunks, which only HTTP/1.1 has.
         if let (Some(bypass), Version::HTTP_11) = (&self.bypass, version) {

@@ -4,26 +4,27 @@
 //! edge.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
 use bytes::Bytes;
 use jobs::ladder::Folder;
 use model::{StreamKey, VhostName};
-use segment::{Latency, Packager, Refusal, Request};
+use segment::{Packager, QUERY, Refusal, Request};
 
 use super::connection::Bypass;
 use super::ladder;
-use super::playlist::{self, QUERY};
+use super::playlist;
 use super::refusal::{absent, because, full, refuse};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
-use crate::egress::segments::{Live, Lives};
+use crate::egress::segments::{Live, Lives, Queue, Whole};
 use crate::observe::trace::Fault;
 
 /// How long a request waits for the first segment of a stream, or for a part or segment that is announced: longer than
@@ -136,9 +137,8 @@ struct Asked<'a> {
 
 /// The content of a response.
 enum Found {
-    /// With [`QUERY`] in its URLs.
-    Playlist(Bytes),
-    Media(Vec<Bytes>),
+    Packed(segment::Response),
+    Popular(Arc<Whole>),
 }
 
 async fn find(
@@ -147,27 +147,30 @@ async fn find(
     file: &str,
 ) -> Response {
     let (Asked { lives, live, .. }, query) = (asked, sender.query());
+    let popular = |whole: Arc<Whole>| {
+        if let (Some(bypass), Some(pages), false) = (bypass, &whole.pages, sender.is_head) {
+            bypass.expect(whole.bytes.clone(), pages.clone());
+        }
+        media(Body::from(whole.bytes.clone()), file)
+    };
     match answer(asked, query, file).await {
-        Ok(Found::Playlist(template)) => {
+        Ok(Found::Packed(segment::Response::Playlist(template))) => {
             playlist::respond(template, segment::suffix(query), CHANGES, &sender.headers)
         }
-        Ok(Found::Media(slices)) => {
-            let len = slices.iter().map(Bytes::len).sum();
-            let body = match live.ask(file, &slices) {
-                Some(whole) => {
-                    if let Some((bypass, pages)) =
-                        bypass.filter(|_| !sender.is_head).zip(whole.pages.clone())
-                    {
-                        bypass.expect(whole.bytes.clone(), pages);
-                    }
-                    Body::from(whole.bytes.clone())
-                }
-                None => Body::from_stream(futures_util::stream::iter(
-                    slices.into_iter().map(Ok::<_, Infallible>),
-                )),
-            };
-            media(body, len, content_type(is_transport(file)))
-        }
+        Ok(Found::Packed(segment::Response::Media(slices))) => match live.ask(file, &slices) {
+            Some(whole) => popular(whole),
+            None => {
+                let len: usize = slices.iter().map(Bytes::len).sum();
+                let slices =
+                    futures_util::stream::iter(slices.into_iter().map(Ok::<_, Infallible>));
+                let mut response = media(Body::from_stream(slices), file);
+                response
+                    .headers_mut()
+                    .insert(header::CONTENT_LENGTH, len.into());
+                response
+            }
+        },
+        Ok(Found::Popular(whole)) => popular(whole),
         Err(Refusal::NotPublished) => because(absent(lives.is_cut_off()), live.why_no_media()),
         Err(refusal) => {
             let status = match refusal {
@@ -196,75 +199,70 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<Found, Refu
         folder,
         live,
     } = asked;
-    let request = live.look(|packager| packager.request(file, query))?;
-    let timeout = TIMEOUT.max(Duration::from_millis(live.look(Packager::timeout_ms)));
+    let (request, timeout_ms) = live.look(|it| (it.request(file, query), it.timeout_ms()));
+    let (request, timeout) = (request?, TIMEOUT.max(Duration::from_millis(timeout_ms)));
     let late = || live.look(|packager| packager.refuse_late(request));
-    let mut others = Vec::new();
+    let (is_source, mut source) = (*folder == Folder::default(), None);
     match request {
-        Request::Multivariant if *folder == Folder::default() => {
+        Request::Multivariant if is_source => {
             // A source of which HLS carries nothing may still have renditions.
             let ladder = |source: &Packager| match (source.describe(), source.problem()) {
                 (None, None) => None,
                 (Some(_), _) => Some(ladder::of(lives, grant, source)),
                 (None, Some(_)) => ladder::of(lives, grant, source).map(Some),
             };
-            if let Some(ladder) = live.wait(timeout, ladder).await.ok_or_else(late)? {
+            let ladder = live.wait(Queue::Playlists, timeout, ladder).await;
+            if let Some(ladder) = ladder.ok_or_else(late)? {
                 let playlist = Box::pin(ladder::playlist(lives, grant, &ladder, QUERY)).await;
-                return playlist
-                    .map(|it| Found::Playlist(it.into()))
-                    .ok_or_else(late);
+                let playlist = playlist.ok_or_else(late)?.into();
+                return Ok(Found::Packed(segment::Response::Playlist(playlist)));
             }
         }
         Request::Playlist => {
             if let Some(number) = live.look(Packager::nearly_done) {
                 let is_done = |packager: &Packager| packager.has(number, None).then_some(());
-                live.wait(LAST_PART_TIMEOUT, is_done).await;
+                live.wait(Queue::Playlists, LAST_PART_TIMEOUT, is_done)
+                    .await;
             }
         }
-        Request::LowLatency(_) if *folder != Folder::default() => {
-            if let Some(source) = ladder::open(lives, grant, &Folder::default()) {
-                let ladder =
-                    |source: &Packager| source.newest().map(|_| ladder::of(lives, grant, source));
-                let ladder = source.wait(LAST_PART_TIMEOUT, ladder).await.flatten();
-                others = ladder.map(|it| it.others(folder)).unwrap_or_default();
+        Request::LowLatency(_) if !is_source => {
+            source = ladder::open(lives, grant, &Folder::default());
+            if let Some(source) = &source {
+                source
+                    .wait(Queue::Playlists, LAST_PART_TIMEOUT, Packager::newest)
+                    .await;
             }
         }
-        Request::Multivariant | Request::LowLatency(_) | Request::Media(_) => {}
+        Request::Media(_) => {
+            let found = |packager: &Packager| match live.whole(file) {
+                Some(whole) => Some(Ok(Found::Popular(whole))),
+                None => Some(packager.respond(request, &Vec::new)?.map(Found::Packed)),
+            };
+            let found = live.wait(Queue::Media, timeout, found).await;
+            return found.unwrap_or_else(|| Err(late()));
+        }
+        Request::Multivariant | Request::LowLatency(_) => {}
     }
     let respond = |packager: &Packager| {
-        let latency = match request {
-            Request::Playlist => Latency::Usual,
-            Request::LowLatency(_) if packager.blocks(request) => return None,
-            Request::LowLatency(_) => Latency::Low,
-            Request::Multivariant | Request::Media(_) => {
-                return Some(packager.respond(request, QUERY)?.map(|it| match it {
-                    segment::Response::Playlist(text) => Found::Playlist(text.into()),
-                    segment::Response::Media(slices) => Found::Media(slices),
-                }));
-            }
-        };
-        let mut playlist = live.playlist(latency, || packager.playlist(latency, QUERY))?;
-        if latency == Latency::Low {
-            let own = (*folder == Folder::default()).then(|| ladder::of(lives, grant, packager));
-            let own = own.flatten().map(|it| it.others(folder));
-            let mut reports = String::new();
-            packager.report(&mut reports, own.as_ref().unwrap_or(&others), QUERY);
-            if !reports.is_empty() {
-                playlist = [&playlist, reports.as_bytes()].concat().into();
-            }
-        }
-        Some(Ok(Found::Playlist(playlist)))
+        let others = |source: &Packager| ladder::others(lives, grant, source, folder);
+        // A variant is locked before its source, and never the other way round.
+        packager.respond(request, &|| match &source {
+            Some(source) if !std::ptr::eq(&**source, live) => source.look(others),
+            None if !is_source => Vec::new(),
+            Some(_) | None => others(packager),
+        })
     };
-    live.wait(timeout, respond)
-        .await
-        .unwrap_or_else(|| Err(late()))
+    let found = live.wait(Queue::Playlists, timeout, respond).await;
+    found.unwrap_or_else(|| Err(late())).map(Found::Packed)
 }
 
-fn media(body: Body, len: usize, kind: &'static str) -> Response {
-    let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, STAYS)];
-    let mut response = (headers, body).into_response();
-    response
-        .headers_mut()
-        .insert(header::CONTENT_LENGTH, len.into());
+fn media(body: Body, file: &str) -> Response {
+    let mut response = Response::new(body);
+    let (headers, kind) = (response.headers_mut(), content_type(is_transport(file)));
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(
+        header::CACHE_CONTROL,
+        const { HeaderValue::from_static(STAYS) },
+    );
     response
 }

@@ -9,7 +9,7 @@ use segment::Packager;
 use segment::multivariant::{self, Description, Language};
 
 use crate::access::{Grant, Play};
-use crate::egress::segments::{Live, Lives};
+use crate::egress::segments::{Live, Lives, Queue};
 
 /// How long the multivariant playlist waits for a variant. Players read it once, so it must have all of them.
 const VARIANT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -37,6 +37,18 @@ pub(super) fn of(lives: &Lives, grant: &Grant<Play>, source: &Packager) -> Optio
         catalog.renditions(&path),
         !catalog.unserved.contains(&path),
     )
+}
+
+/// The folders of the variants beside `own`, as seen from it.
+pub(super) fn others(
+    lives: &Lives,
+    grant: &Grant<Play>,
+    source: &Packager,
+    own: &Folder,
+) -> Vec<String> {
+    of(lives, grant, source)
+        .map(|it| it.others(own))
+        .unwrap_or_default()
 }
 
 /// The multivariant playlist, with the variants that have segments or are certain to come. `None` if there is none.
@@ -85,6 +97,6 @@ pub(super) async fn playlist(
 async fn describe(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<Description> {
     let live = open(lives, grant, folder)?;
     let measured = |packager: &Packager| packager.has_playlist().then(|| packager.describe())?;
-    let found = live.wait(VARIANT_TIMEOUT, measured).await;
+    let found = live.wait(Queue::Playlists, VARIANT_TIMEOUT, measured).await;
     found.or_else(|| live.look(Packager::describe))
 }

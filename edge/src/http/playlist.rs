@@ -2,19 +2,18 @@
 //! playlist. It is written, and compressed, as the client reads it.
 
 mod gzip;
+mod repeats;
 
 use std::io;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, header};
-use axum::response::{IntoResponse as _, Response};
-use bytes::{Buf as _, Bytes, BytesMut};
+use axum::response::Response;
+use bytes::{Buf as _, Bytes};
 use futures_util::{StreamExt as _, stream};
+use segment::QUERY;
 
 use self::gzip::Gzip;
-
-/// Stands for the query in a template. No playlist has it otherwise.
-pub(super) const QUERY: &str = "\0";
 
 const MARK: u8 = QUERY.as_bytes()[0];
 
@@ -29,20 +28,47 @@ pub(super) fn respond(
     cached: &'static str,
     request: &HeaderMap,
 ) -> Response {
-    let marks = memchr::memchr_iter(MARK, &template).count();
-    let plain_len = template.len() - marks + marks * suffix.len();
     let accepted = request.get_all(header::ACCEPT_ENCODING).iter();
     let is_gzip = access::coding::accepts_gzip(accepted.filter_map(|line| line.to_str().ok()));
+    let marks = memchr::memchr_iter(MARK, &template).count();
+    let plain_len = template.len() - marks + marks * suffix.len();
+    let spliced = is_gzip.then(|| gzip::spliced(&template, suffix.as_bytes(), plain_len));
+    let (body, len) = match spliced.flatten() {
+        Some(whole) => (Body::from(whole), None),
+        None => chunked(template, suffix, (is_gzip, plain_len)),
+    };
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    let kind = const { HeaderValue::from_static("application/vnd.apple.mpegurl") };
+    headers.insert(header::CONTENT_TYPE, kind);
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cached));
+    headers.insert(
+        header::VARY,
+        const { HeaderValue::from_static("Accept-Encoding") },
+    );
+    if is_gzip {
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+    if let Some(len) = len {
+        headers.insert(header::CONTENT_LENGTH, len.into());
+    }
+    response
+}
+
+/// The body, and its length if that is known and the body does not tell it.
+fn chunked(
+    template: Bytes,
+    suffix: String,
+    (is_gzip, plain_len): (bool, usize),
+) -> (Body, Option<usize>) {
     let mut chunks = Chunks {
         rest: template,
         suffix,
         gzip: is_gzip.then(Gzip::default),
+        room: plain_len.min(CHUNK),
     };
-    let (body, len) = match chunks.next() {
-        Some(Ok(whole)) if chunks.rest.is_empty() => {
-            let len = whole.len();
-            (Body::from(whole), Some(len))
-        }
+    match chunks.next() {
+        Some(Ok(whole)) if chunks.rest.is_empty() => (Body::from(whole), None),
         first => {
             let rest = stream::iter(chunks).then(move |chunk| async move {
                 if is_gzip {
@@ -54,21 +80,22 @@ pub(super) fn respond(
             let body = Body::from_stream(stream::iter(first).chain(rest));
             (body, (!is_gzip).then_some(plain_len))
         }
-    };
-    let headers = [
-        (header::CONTENT_TYPE, "application/vnd.apple.mpegurl"),
-        (header::CACHE_CONTROL, cached),
-        (header::VARY, "Accept-Encoding"),
-    ];
-    let mut response = (headers, body).into_response();
-    let headers = response.headers_mut();
-    if is_gzip {
-        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    if let Some(len) = len {
-        headers.insert(header::CONTENT_LENGTH, len.into());
+}
+
+/// Appends the beginning of `rest` with `suffix` for each mark, until `text` is longer than `len`. Returns how much it took.
+fn fill(text: &mut Vec<u8>, rest: &[u8], suffix: &[u8], len: usize) -> usize {
+    let mut from = 0;
+    for mark in memchr::memchr_iter(MARK, rest) {
+        text.extend_from_slice(&rest[from..mark]);
+        text.extend_from_slice(suffix);
+        from = mark + 1;
+        if text.len() > len {
+            return from;
+        }
     }
-    response
+    text.extend_from_slice(&rest[from..]);
+    rest.len()
 }
 
 /// The body of a response.
@@ -77,6 +104,8 @@ struct Chunks {
     rest: Bytes,
     suffix: String,
     gzip: Option<Gzip>,
+    /// The usual length of a chunk.
+    room: usize,
 }
 
 impl Iterator for Chunks {
@@ -87,18 +116,11 @@ impl Iterator for Chunks {
         if rest.is_empty() {
             return None;
         }
-        let mut chunk = BytesMut::with_capacity(rest.len().min(CHUNK));
-        while !rest.is_empty() && chunk.len() <= CHUNK {
-            let mark = memchr::memchr(MARK, rest);
-            chunk.extend_from_slice(&rest[..mark.unwrap_or(rest.len())]);
-            rest.advance(mark.map_or(rest.len(), |mark| mark + 1));
-            if mark.is_some() {
-                chunk.extend_from_slice(self.suffix.as_bytes());
-            }
-        }
+        let mut chunk = Vec::with_capacity(self.room);
+        rest.advance(fill(&mut chunk, rest, self.suffix.as_bytes(), CHUNK));
         Some(match &mut self.gzip {
             Some(gzip) => gzip.encode(&chunk, rest.is_empty()),
-            None => Ok(chunk.freeze()),
+            None => Ok(chunk.into()),
         })
     }
 }
@@ -110,9 +132,19 @@ mod tests {
     use super::*;
 
     /// Templates, and the suffix of each.
-    fn cases() -> [(String, String); 5] {
+    fn cases() -> Vec<(String, String)> {
         let long = format!("?token={}", "t".repeat(4000));
         let line = |number| format!("#EXTINF:2.0,\n{number}.m4s\0\n");
+        let token = |len: usize, seed| {
+            (0..len)
+                .map(|at| char::from(b'!' + u8::try_from(at * at * seed % 89).unwrap()))
+                .collect()
+        };
+        // Every code of a length, and distances from the shortest to the longest.
+        let tokens = (1..530).chain([4000]).flat_map(|len| {
+            let odd = format!("\0\0a\0{}\0", "#".repeat(len * len % 9000));
+            [7, 11].map(|seed| (odd.clone() + &line(len), token(len, seed)))
+        });
         [
             (3, ""),
             (3, "?key=k"),
@@ -121,13 +153,20 @@ mod tests {
             (500, &long),
         ]
         .map(|(lines, suffix)| ((0..lines).map(line).collect(), suffix.to_owned()))
+        .into_iter()
+        .chain(tokens)
+        .collect()
     }
 
     async fn get(template: &str, suffix: &str, accepted: &'static str) -> (HeaderMap, Vec<u8>) {
         let accepted = HeaderValue::from_static(accepted);
         let request = HeaderMap::from_iter([(header::ACCEPT_ENCODING, accepted)]);
         let template = Bytes::from(template.to_owned());
-        let (head, body) = respond(template, suffix.into(), "max-age=1", &request).into_parts();
+        let (mut head, body) = respond(template, suffix.into(), "max-age=1", &request).into_parts();
+        // Hyper does this.
+        if let Some(len) = axum::body::HttpBody::size_hint(&body).exact() {
+            head.headers.insert(header::CONTENT_LENGTH, len.into());
+        }
         let chunks: Vec<Bytes> = body.into_data_stream().map(Result::unwrap).collect().await;
         assert!(chunks.iter().all(|chunk| chunk.len() < 2 * CHUNK));
         assert_eq!(head.headers[header::VARY], "Accept-Encoding");

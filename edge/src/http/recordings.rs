@@ -26,7 +26,7 @@ use tracing::info;
 
 use self::download::Downloads;
 use self::responses::{missing, nothing, respond};
-use super::playlist::{self, QUERY};
+use super::playlist;
 use super::refusal::refuse;
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
@@ -37,6 +37,7 @@ use crate::cluster::library::{Found, Missing};
 use crate::egress;
 use crate::limits::PLAYLISTS_BYTES;
 use crate::observe::trace::{Failed, Fault, Source};
+use segment::QUERY;
 
 /// Serves recordings.
 struct Recordings {

@@ -1,6 +1,7 @@
 //! Live streams at the HTTP port: `GET /live/a.flv` responds with the stream `live/a` in the format `flv`.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use axum::body::Body;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::extract::{Extension, Path};
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
@@ -18,6 +20,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, abortable};
 use futures_util::{Stream, StreamExt as _};
 use model::{StreamKey, VhostName};
+use node::task::Boxed;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -46,31 +49,80 @@ pub(super) struct Format {
 /// How long a client waits for the first frame of a stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The first segments of paths that other routes than those of live streams may match.
+const RESERVED: [&str; 6] = ["selvage", "recordings", "open", "send", "idle", "close"];
+
+/// What a port for clients answers. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Routes {
+    pub(crate) router: Router,
+    streams: Arc<Streams>,
+}
+
+impl std::fmt::Debug for Routes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.router.fmt(f)
+    }
+}
+
+impl Routes {
+    /// Answers a request for a file of HLS as the router would, if its path needs no decoding.
+    pub(super) fn shortcut(
+        &self,
+        request: &mut Parts,
+        peer: SocketAddr,
+        bypass: Option<&Bypass>,
+    ) -> Option<Boxed<'static, Response>> {
+        let path = request.uri.path().strip_prefix('/')?;
+        if path.contains('%') || RESERVED.contains(&path.split_once('/')?.0) {
+            return None;
+        }
+        let (key, folder, file) = hls::parse(path, self.streams.web.segments.jobs())?;
+        let file_at = request.uri.path().len() - file.len();
+        let (uri, headers) = (
+            std::mem::take(&mut request.uri),
+            std::mem::take(&mut request.headers),
+        );
+        let (streams, bypass) = (self.streams.clone(), bypass.cloned());
+        Some(Box::pin(async move {
+            let web = &streams.web;
+            let sender = match web.senders.identify(peer, (uri, headers), false) {
+                Ok(sender) => sender,
+                Err(refusal) => return *refusal,
+            };
+            let (parts, file) = ((&web.visits, &web.segments), &sender.path()[file_at..]);
+            hls::serve(parts, (&sender, bypass.as_ref()), key, (&folder, file)).await
+        }))
+    }
+}
+
 /// The pages, and the paths of all live streams that the access rules allow to play. At most `responses_max` clients
 /// receive streams over HTTP-FLV at a time.
-pub(crate) fn routes(web: &Web, responses_max: usize) -> Router {
+pub(crate) fn routes(web: &Web, responses_max: usize) -> Routes {
     routes_of(FORMATS, web, responses_max)
 }
 
-fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Router {
+fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Routes {
     let streams = Arc::new(Streams {
         web: web.clone(),
         formats,
         responses: Arc::new(Semaphore::new(responses_max)),
     });
+    let routed = streams.clone();
     let serve =
         async move |sender: Sender,
                     Path(path): Path<String>,
                     bypass: Option<Extension<Bypass>>,
                     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>| {
             let bypass = bypass.map(|Extension(bypass)| bypass);
-            streams.serve(sender, &path, bypass, upgrade.ok()).await
+            routed.serve(sender, &path, bypass, upgrade.ok()).await
         };
-    page::routes(web.console.as_ref(), &web.player_libraries)
+    let router = page::routes(web.console.as_ref(), &web.player_libraries)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
         .route("/{*path}", get(serve).options(preflight))
-        .with_state(web.senders.clone())
+        .with_state(web.senders.clone());
+    Routes { router, streams }
 }
 
 /// Answers the paths that name a live stream or an application.
@@ -291,7 +343,7 @@ mod tests {
     async fn a_stream_is_served_in_the_format_that_the_path_names() {
         let (streams, mut requests) = streams::channel();
         let web = Web::with_rules(&streams, "[[allow]]\nmay = ['play']\nkey = 'k'");
-        let routes = routes_of(&[PAYLOAD], &web, 8);
+        let routes = routes_of(&[PAYLOAD], &web, 8).router;
         let server = Server::bind(([127, 0, 0, 1], 0).into(), routes)
             .await
             .unwrap();

@@ -88,6 +88,55 @@ impl Senders {
         }))
     }
 
+    /// The sender of a request that came through this socket.
+    ///
+    /// # Errors
+    /// The response for a request that is invalid, or beyond the limits.
+    pub(super) fn identify(
+        &self,
+        socket: SocketAddr,
+        (uri, headers): (Uri, HeaderMap),
+        is_head: bool,
+    ) -> Result<Sender, Box<Response>> {
+        if uri
+            .query()
+            .is_some_and(|query| query.len() > HTTP_QUERY_MAX)
+        {
+            let why = format!(
+                "the query is longer than {HTTP_QUERY_MAX} bytes: send long tokens in Authorization"
+            );
+            let located = self.locate(socket, &uri, &headers);
+            let peer = located.map_or(Peer::direct(socket), |(peer, _)| peer);
+            return Err(Box::new(turn_away(
+                peer,
+                StatusCode::URI_TOO_LONG,
+                Fault::new("bad_request", why),
+            )));
+        }
+        let (peer, is_forwarded) = self.locate(socket, &uri, &headers).map_err(|why| {
+            if self.0.logged.take(socket.ip(), Instant::now()) {
+                info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
+            }
+            let fault = Fault::new("bad_request", why);
+            turn_away(Peer::direct(socket), StatusCode::BAD_REQUEST, fault)
+        })?;
+        let request = self
+            .0
+            .requests
+            .take(peer.ip())
+            .map_err(|_| too_many(peer))?;
+        Ok(Sender {
+            is_cross_origin: self.is_cross_origin(peer, &uri, &headers),
+            peer,
+            headers,
+            is_head,
+            uri,
+            is_forwarded,
+            senders: self.clone(),
+            request: Arc::new(request),
+        })
+    }
+
     /// The client at the other end of a socket, and whether a trusted proxy has named it.
     fn locate(
         &self,
@@ -152,44 +201,9 @@ impl FromRequestParts<Senders> for Sender {
                 "the client's address is unknown",
             ));
         };
-        let (uri, headers) = (parts.uri.clone(), parts.headers.clone());
-        if uri
-            .query()
-            .is_some_and(|query| query.len() > HTTP_QUERY_MAX)
-        {
-            let why = format!(
-                "the query is longer than {HTTP_QUERY_MAX} bytes: send long tokens in Authorization"
-            );
-            let located = senders.locate(socket, &uri, &headers);
-            let peer = located.map_or(Peer::direct(socket), |(peer, _)| peer);
-            return Err(turn_away(
-                peer,
-                StatusCode::URI_TOO_LONG,
-                Fault::new("bad_request", why),
-            ));
-        }
-        let (peer, is_forwarded) = senders.locate(socket, &uri, &headers).map_err(|why| {
-            if senders.0.logged.take(socket.ip(), Instant::now()) {
-                info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
-            }
-            let fault = Fault::new("bad_request", why);
-            turn_away(Peer::direct(socket), StatusCode::BAD_REQUEST, fault)
-        })?;
-        let request = senders
-            .0
-            .requests
-            .take(peer.ip())
-            .map_err(|_| too_many(peer))?;
-        Ok(Self {
-            is_cross_origin: senders.is_cross_origin(peer, &uri, &headers),
-            peer,
-            headers,
-            is_head: parts.method == axum::http::Method::HEAD,
-            uri,
-            is_forwarded,
-            senders: senders.clone(),
-            request: Arc::new(request),
-        })
+        let head = (parts.uri.clone(), parts.headers.clone());
+        let sender = senders.identify(socket, head, parts.method == axum::http::Method::HEAD);
+        sender.map_err(|refusal| *refusal)
     }
 }
 

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use bytes::BytesMut;
 use model::SessionId;
 use relay::PublicationId;
@@ -19,6 +18,7 @@ use crate::cluster::replica;
 use crate::config;
 use crate::egress::Recordings;
 use crate::egress::viewers::Viewers;
+use crate::http::Routes;
 use crate::ingest;
 use crate::observe::metrics::{EdgeMetrics, ShardMetrics};
 use crate::runtime::ids::Numbers;
@@ -43,7 +43,7 @@ pub(crate) struct Settings {
     /// Recordings.
     pub(crate) recordings: Recordings,
     /// What browsers find at the ports for RTMP, if anything.
-    pub(crate) http: Option<Router>,
+    pub(crate) http: Option<Routes>,
     /// Whether clients may use RTMPE.
     pub(crate) rtmpe: bool,
     /// The key that RTMFP clients must present, if any.

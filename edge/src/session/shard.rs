@@ -304,7 +304,7 @@ impl Shard {
 
     /// Answers a browser until it leaves, or the edge closes its clients.
     async fn serve_http(&self, visitor: Visitor) {
-        let Some(router) = self.context.settings.http.clone() else {
+        let Some(routes) = self.context.settings.http.clone() else {
             return;
         };
         let Visitor {
@@ -321,7 +321,7 @@ impl Shard {
         }
         let hooks = (metrics.sent_by(protocol), self.http_leaving.clone());
         tokio::select! {
-            () = connection::serve(socket.into_parts(), peer, router, hooks, held) => {}
+            () = connection::serve(socket.into_parts(), peer, routes, hooks, held) => {}
             () = closed => {}
         }
     }

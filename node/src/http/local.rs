@@ -19,7 +19,9 @@ const FORWARDING: [&str; 8] = [
 
 /// Whether a proxy has passed the request on. Its client is then never local, whatever the peer's address.
 pub fn is_forwarded(headers: &HeaderMap) -> bool {
-    FORWARDING.iter().any(|name| headers.contains_key(*name))
+    headers
+        .keys()
+        .any(|name| FORWARDING.contains(&name.as_str()))
 }
 
 /// Whether the authority and each `Host` header are absent, `localhost`, a name below `localhost`, or a loopback or

@@ -77,7 +77,7 @@ pub(super) async fn run(
     let (peer, hooks, requests) = (connection.peer, connection.hooks.clone(), activity.clone());
     let go_away = Arc::new(Notify::new());
     let leave = go_away.clone();
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let service = service_fn(move |request: Request<Incoming>| {
         let version = request.version();
         let protocol = match version == Version::HTTP_2 {
             true => Protocol::Http2,
@@ -85,18 +85,26 @@ pub(super) async fn run(
         };
         requests.state().protocol = Some(protocol);
         let work = Arc::new(requests.begin());
-        let extensions = request.extensions_mut();
-        extensions.insert(ConnectInfo(ClientAddr(peer)));
-        hooks.extend(version, extensions);
+        let (mut head, body) = request.into_parts();
+        let is_get = head.method == Method::GET;
         // The client learns it with a response. Closing an idle connection would race with its next request.
-        let is_last = request.method() == Method::GET && hooks.is_leaving();
+        let is_last = is_get && hooks.is_leaving();
         if is_last && protocol == Protocol::Http2 {
             leave.notify_one();
         }
-        let request = request.map(|body| RequestBody::wrap(body, &work));
-        let response = router.clone().oneshot(request);
+        let shortcut = is_get.then(|| hooks.shortcut(&mut head, peer));
+        let response = shortcut.flatten().unwrap_or_else(|| {
+            head.extensions.insert(ConnectInfo(ClientAddr(peer)));
+            hooks.extend(version, &mut head.extensions);
+            let request = Request::from_parts(head, RequestBody::wrap(body, &work));
+            let response = router.clone().oneshot(request);
+            Box::pin(async move {
+                let Ok(response) = response.await;
+                response
+            })
+        });
         async move {
-            let Ok(mut response) = response.await;
+            let mut response = response.await;
             let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
             if is_last && protocol == Protocol::Http1 && !is_upgrade {
                 let close = HeaderValue::from_static("close");

@@ -6,12 +6,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use axum::response::Response;
+use http::request::Parts;
 use http::{Extensions, Version};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::activity::Activity;
 use crate::limits::HTTP_STALL;
+use crate::task::Boxed;
 
 /// A byte stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -21,6 +24,16 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// Lets the owner of a connection observe it. The hooks are dropped with the socket, which may outlive HTTP as a
 /// WebSocket, so they can hold a permit.
 pub trait Hooks: Send + Sync {
+    /// Answers a `GET` instead of the router, whose layers cost as much as a small response. Without an answer, the
+    /// request must stay as it is.
+    fn shortcut(
+        &self,
+        _request: &mut Parts,
+        _peer: SocketAddr,
+    ) -> Option<Boxed<'static, Response>> {
+        None
+    }
+
     /// Adds to a request what its handler needs to know about the connection.
     fn extend(&self, _version: Version, _extensions: &mut Extensions) {}
 

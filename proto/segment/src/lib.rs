@@ -51,5 +51,5 @@ pub use packager::{File, Packager, Problem};
 pub use picture::{picture, picture_size};
 pub use playlist::{Latency, suffix};
 pub use recorded::Whole;
-pub use request::{Refusal, Request, Response};
+pub use request::{QUERY, Refusal, Request, Response};
 pub use track::{Presentation, id as track_id, is_carried};

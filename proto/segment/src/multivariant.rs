@@ -122,7 +122,7 @@ impl Packager {
 
     /// Appends a report about each other variant to a low-latency playlist. Variants have the same segments, so the
     /// reports name this one's last part: they are the same at every edge, and a request for a part that is late waits.
-    pub fn report(&self, playlist: &mut String, folders: &[String], suffix: &str) {
+    pub(crate) fn report(&self, playlist: &mut String, folders: &[String], suffix: &str) {
         if folders.is_empty() {
             return;
         }

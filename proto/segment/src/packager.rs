@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
@@ -43,6 +43,8 @@ pub struct Packager {
     /// `None` if the selection is the source.
     aligner: Option<Box<Aligner>>,
     inventory: Inventory,
+    /// The media playlists that were made since the last change, by [`Latency`](crate::Latency).
+    pub(crate) playlists: [OnceLock<Option<Bytes>>; 2],
 }
 
 /// Why a stream has no segments.
@@ -114,6 +116,7 @@ impl Packager {
 
     /// Takes the next frame. Frames that it has had are ignored.
     pub fn push(&mut self, at: Position, frame: &Frame) {
+        self.playlists = Default::default();
         let primed = self.primed.take().filter(|(primed, _)| *primed == at);
         let primed = primed.map(|(_, configs)| configs);
         match self.next {
@@ -191,13 +194,15 @@ impl Packager {
     /// All frames before `next` come at once. A packager that is new waits for them: its playlists would be older than
     /// those that players have from other edges.
     pub fn wait_for(&mut self, next: Position) {
+        self.playlists = Default::default();
         let is_new = self.segments.is_empty() && self.open.is_none();
         self.behind = Some(next).filter(|next| is_new && next.seq > 0);
     }
 
     /// The origin has lost the publisher, and may not send the frames of [`Self::wait_for`]. The last segment stays
     /// open: the same publish may continue at another origin.
-    pub const fn stop_waiting(&mut self) {
+    pub fn stop_waiting(&mut self) {
+        self.playlists = Default::default();
         if self.behind.take().is_some() {
             self.parts += 1;
         }

@@ -131,14 +131,22 @@ fn parts(text: &mut String, segment: &Segment, suffix: &str) {
 #[must_use]
 pub fn suffix(query: &str) -> String {
     let pairs = model::url::parameters(query).filter(|pair| !pair.starts_with("_HLS_"));
-    let is_safe = |c: &char| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(*c);
-    let pairs: Vec<String> = pairs
-        .map(|pair| pair.chars().filter(is_safe).collect())
-        .collect();
-    match pairs.is_empty() {
-        true => String::new(),
-        false => format!("?{}", pairs.join("&")),
+    let is_safe = |byte: u8| {
+        byte.is_ascii_graphic()
+            && !matches!(
+                byte,
+                b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}'
+            )
+    };
+    let mut suffix = String::new();
+    for pair in pairs {
+        suffix.push(if suffix.is_empty() { '?' } else { '&' });
+        match pair.bytes().all(is_safe) {
+            true => suffix.push_str(pair),
+            false => suffix.extend(pair.bytes().filter(|it| is_safe(*it)).map(char::from)),
+        }
     }
+    suffix
 }
 
 pub(crate) fn seconds(ms: u64) -> String {

@@ -12,6 +12,9 @@ use crate::cut::target;
 use crate::limits::AHEAD_MAX;
 use crate::{File, Latency, Packager, Problem};
 
+/// Stands for the client's query in a playlist that all clients share. No playlist has this character otherwise.
+pub const QUERY: &str = "\0";
+
 /// A request for a file of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
@@ -28,8 +31,8 @@ pub enum Request<'a> {
 /// The content of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// A playlist.
-    Playlist(String),
+    /// A playlist, with [`QUERY`] behind each URL.
+    Playlist(Bytes),
     /// A file that never changes, in slices.
     Media(Vec<Bytes>),
 }
@@ -72,14 +75,25 @@ impl Packager {
         })
     }
 
-    /// The response, or `None` if the request must wait. `suffix` is appended to every URL of a playlist.
+    /// The response, or `None` if the request must wait. A media playlist is made once for all requests until the next frame.
+    /// `others` returns the folders of the other variants, which a low-latency playlist reports about.
     #[must_use]
-    pub fn respond(&self, request: Request<'_>, suffix: &str) -> Option<Result<Response, Refusal>> {
-        let playlist = match request {
-            Request::Multivariant => self.multivariant(suffix),
-            Request::Playlist => self.playlist(Latency::Usual, suffix),
-            Request::LowLatency(_) if self.blocks(request) => None,
-            Request::LowLatency(_) => self.playlist(Latency::Low, suffix),
+    pub fn respond(
+        &self,
+        request: Request<'_>,
+        others: &dyn Fn() -> Vec<String>,
+    ) -> Option<Result<Response, Refusal>> {
+        let latency = match request {
+            Request::Multivariant => {
+                return Some(Ok(Response::Playlist(self.multivariant(QUERY)?.into())));
+            }
+            Request::Playlist => Latency::Usual,
+            Request::LowLatency(Some((number, part)))
+                if !self.has_ended && !self.has(number, part) =>
+            {
+                return None;
+            }
+            Request::LowLatency(_) => Latency::Low,
             Request::Media(name) => {
                 return match self.file(name) {
                     File::Here(data) => Some(Ok(Response::Media(data))),
@@ -89,13 +103,14 @@ impl Packager {
                 };
             }
         };
-        playlist.map(|text| Ok(Response::Playlist(text)))
-    }
-
-    /// Whether a request waits for a later playlist.
-    #[must_use]
-    pub fn blocks(&self, request: Request<'_>) -> bool {
-        matches!(request, Request::LowLatency(Some((number, part))) if !self.has_ended && !self.has(number, part))
+        let playlist = self.playlists[usize::from(latency == Latency::Low)].get_or_init(|| {
+            let mut text = self.playlist(latency, QUERY)?;
+            if latency == Latency::Low {
+                self.report(&mut text, &others(), QUERY);
+            }
+            Some(text.into())
+        });
+        playlist.clone().map(|text| Ok(Response::Playlist(text)))
     }
 
     /// How long a request should wait, at least: three target durations (RFC 8216bis, 6.2.5.2).

@@ -58,7 +58,8 @@ impl World {
             if age >= REPEATED && served.contains(name) {
                 continue;
             }
-            let Some(Ok(Response::Media(data))) = packager.respond(Request::Media(name), "") else {
+            let Some(Ok(Response::Media(data))) = packager.respond(Request::Media(name), &Vec::new)
+            else {
                 return Err(format!("e{edge} lists {name} and does not serve it"));
             };
             self.downloads.add(edge, name, data.concat())?;
@@ -98,8 +99,10 @@ impl World {
 }
 
 fn playlist(packager: &Packager, request: Request<'_>) -> Option<String> {
-    match packager.respond(request, "")? {
-        Ok(Response::Playlist(text)) => Some(text),
+    match packager.respond(request, &Vec::new)? {
+        Ok(Response::Playlist(text)) => {
+            Some(String::from_utf8_lossy(&text).replace(segment::QUERY, ""))
+        }
         Ok(Response::Media(_)) | Err(_) => None,
     }
 }

@@ -26,7 +26,7 @@ fn curl_reads_compressed_playlists_of_streams_and_recordings() {
         "live/a/low",
         "recordings/live/a/index",
     ] {
-        for query in ["", &long] {
+        for query in ["", &long[..8], &long[..300], &long] {
             let path = format!("/{playlist}.m3u8{query}");
             let plain = Request::new("GET", &path).send(edge).unwrap();
             assert_eq!(plain.header("content-encoding"), None, "{playlist}");

@@ -51,6 +51,10 @@ const PAGES_MIN: usize = 32 * 1024;
 static OPEN: Mutex<Option<(Weak<Mutex<PageFile>>, Instant)>> = Mutex::new(None);
 
 impl Popular {
+    pub(super) fn whole(&self, name: &str) -> Option<Arc<Whole>> {
+        self.0.iter().rfind(|it| it.name == name)?.whole.upgrade()
+    }
+
     /// Counts a request for the file with these slices. A name never has another content.
     pub(super) fn ask(&mut self, name: &str, slices: &[Bytes]) -> Option<Arc<Whole>> {
         let index = self
