@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::pages::{Pages, send_head};
+use super::socket::write_now;
 
 /// Clones are the same socket.
 #[derive(Clone)]
@@ -51,7 +52,7 @@ impl Shared {
     fn write(&self, from: &[IoSlice<'_>]) -> io::Result<usize> {
         let (tcp, mut expected) = (self.tcp(), self.expected());
         let Some((bytes, pages)) = &*expected else {
-            return tcp.try_write_vectored(from);
+            return write_now(tcp, from);
         };
         let is_rest = |slice: &IoSlice<'_>| {
             slice.len() <= bytes.len() && slice.as_ptr_range().end == bytes.as_ptr_range().end
@@ -74,7 +75,7 @@ impl Shared {
             }
             _ => {}
         }
-        tcp.try_write_vectored(from)
+        write_now(tcp, from)
     }
 }
 

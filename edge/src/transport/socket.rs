@@ -178,11 +178,14 @@ pub(super) fn read_ready(tcp: &TcpStream, into: &mut impl BufMut) -> Option<io::
     }
 }
 
-/// Writes what the socket takes now. For the system, a single slice is less work than a list with one.
-fn write_now(tcp: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+/// Writes what the socket takes now. For the system, a single slice is less work than a list with one, and
+/// `sendmsg` less than `writev`, which passes through the layer of files.
+pub(super) fn write_now(tcp: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     match slices {
         [only] => tcp.try_write(only),
-        slices => tcp.try_write_vectored(slices),
+        slices => tcp.try_io(Interest::WRITABLE, || {
+            socket2::SockRef::from(tcp).send_vectored(slices)
+        }),
     }
 }
 

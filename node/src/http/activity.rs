@@ -21,6 +21,16 @@ pub(super) struct State {
     pub(super) is_blocked: bool,
     /// The last progress of a request. Pings and incomplete heads do not count.
     pub(super) since: Instant,
+    /// Whether anybody reads `since`.
+    pub(super) is_timed: bool,
+}
+
+impl State {
+    fn progress(&mut self) {
+        if self.is_timed {
+            self.since = Instant::now();
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +47,7 @@ impl Activity {
             waiting: 0,
             is_blocked: false,
             since: Instant::now(),
+            is_timed: true,
         })))
     }
 
@@ -47,7 +58,7 @@ impl Activity {
     pub(super) fn begin(self: &Arc<Self>) -> Work {
         let mut state = self.state();
         state.open += 1;
-        state.since = Instant::now();
+        state.progress();
         Work {
             activity: self.clone(),
             is_waiting: AtomicBool::new(false),
@@ -60,7 +71,7 @@ impl Activity {
         state.is_blocked = !is_accepted;
         // HTTP/2 also writes to answer pings.
         if is_accepted && state.protocol == Some(Protocol::Http1) {
-            state.since = Instant::now();
+            state.progress();
         }
     }
 }
@@ -84,7 +95,7 @@ impl Work {
     }
 
     pub(super) fn progressed(&self) {
-        self.activity.state().since = Instant::now();
+        self.activity.state().progress();
     }
 }
 
@@ -93,6 +104,6 @@ impl Drop for Work {
         let mut state = self.activity.state();
         state.open -= 1;
         state.waiting -= u32::from(*self.is_waiting.get_mut());
-        state.since = Instant::now();
+        state.progress();
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Profile {
     idle: Duration,
     streams: u32,
     title_case: bool,
+    /// Whether a full listener closes the connection that has waited longest.
+    evicts: bool,
 }
 
 /// Ports for viewers and publishers.
@@ -50,6 +52,7 @@ const PUBLIC: Profile = Profile {
     streams: HTTP2_STREAMS_PUBLIC,
     // RTMPT players do not recognize other header names.
     title_case: true,
+    evicts: false,
 };
 
 /// Ports for probes and operators.
@@ -57,6 +60,7 @@ pub(super) const INTERNAL: Profile = Profile {
     idle: HTTP_IDLE_INTERNAL,
     streams: HTTP2_STREAMS_INTERNAL,
     title_case: false,
+    evicts: true,
 };
 
 /// Serves a connection of a public port until it ends, times out, or is upgraded to a WebSocket. The caller limits the
@@ -83,7 +87,13 @@ pub(super) async fn run(
             true => Protocol::Http2,
             false => Protocol::Http1,
         };
-        requests.state().protocol = Some(protocol);
+        let mut state = requests.state();
+        // Hyper has the other timeouts of HTTP/1.
+        (state.protocol, state.is_timed) = (
+            Some(protocol),
+            profile.evicts || protocol == Protocol::Http2,
+        );
+        drop(state);
         let work = Arc::new(requests.begin());
         let (mut head, body) = request.into_parts();
         let is_get = head.method == Method::GET;

@@ -29,8 +29,8 @@ pub const ASSEMBLY_START: usize = 4096;
 pub const COPY_BELOW: usize = 512;
 
 /// From this length on, parts of a body are queued by reference. Below it, a copy is cheaper
-/// than another element of the vectored write.
-pub const REFERENCE_FROM: usize = 8192;
+/// than another element of the vectored write. It is the chunk size of encoders and pushes.
+pub const REFERENCE_FROM: usize = 4096;
 
 /// The chunk size of both directions until the first Set Chunk Size (§5.4.1).
 pub const CHUNK_SIZE_DEFAULT: u32 = 128;

@@ -216,11 +216,15 @@ impl Writer {
     fn chunks(&mut self, head: Head, stream: StreamId, payload: &Bytes) {
         let len = image_len(head.time, payload.len(), self.chunk_size);
         self.len += len;
-        if payload.len().min(self.chunk_size as usize) < limits::REFERENCE_FROM {
-            self.tail.reserve(len);
-        }
-        head.put(payload.len(), stream, &mut self.tail);
         let size = self.chunk_size as usize;
+        let last = payload.len() % size;
+        let referred = [(size, payload.len() - last), (last, last)];
+        let referred = referred
+            .iter()
+            .filter(|(chunk, _)| *chunk >= limits::REFERENCE_FROM);
+        self.tail
+            .reserve(len - referred.map(|(_, bytes)| bytes).sum::<usize>());
+        head.put(payload.len(), stream, &mut self.tail);
         let mut at = 0;
         while at < payload.len() {
             if at > 0 {
