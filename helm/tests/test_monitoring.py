@@ -342,6 +342,11 @@ ALERTS = {
         (9, 12),
         {"edge-1"},
     ),
+    "SelvageJobWithoutWorker": (
+        broken("selvage_jobs_without_worker", ORIGIN, 1, 2, 0),
+        (4, 7),
+        {"demo-selvage-origin-1"},
+    ),
     "SelvageBacklogsShed": (
         broken("selvage_origin_backlogs_shed_total", ORIGIN, 1, 5, 4),
         (-1, 2),

@@ -282,6 +282,23 @@ pub(crate) fn of_apps(metrics: &Metrics, apps: Apps) {
     });
 }
 
+/// Metrics of the scheduler of jobs. Only the leader's decisions count.
+pub(crate) fn of_jobs(
+    metrics: &Metrics,
+    jobs: crate::service::jobs::Service,
+    lead: watch::Receiver<Leadership>,
+) {
+    let unserved = metrics.gauge(
+        "selvage_jobs_without_worker",
+        "Jobs that no worker can run, if this origin leads.",
+    );
+    metrics.on_scrape(move || {
+        let is_leader = lead.borrow().here;
+        unserved.set(level(if is_leader { jobs.without_worker() } else { 0 }));
+        std::future::ready(())
+    });
+}
+
 /// Metrics of the copies of recordings.
 pub(crate) fn of_copies(metrics: &Metrics, repair: crate::recorder::Repair) {
     let missing = metrics.gauge(

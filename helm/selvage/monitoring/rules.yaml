@@ -134,6 +134,14 @@ groups:
     annotations:
       summary: A {{ $labels.kind }} job at {{ $labels.pod }} keeps failing.
       description: The edge goes on retrying. `selvage status` in that pod names the job and its last error.
+  - alert: SelvageJobWithoutWorker
+    expr: |
+      max by (pod) (selvage_jobs_without_worker{namespace="NAMESPACE", service="FULLNAME-origin"}) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: No worker can run {{ $value }} of the jobs.
+      description: A push, a pull or a transcode does not run. `selvage jobs` says what the workers lack.
 - name: selvage-resources
   rules:
   - alert: SelvageBacklogsShed

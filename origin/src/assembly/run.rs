@@ -121,6 +121,7 @@ impl Origin {
         let reports = (witnesses.clone(), metrics.clone());
         let scripts = service::apps::Service::new(apps.clone(), reports, stopped.clone(), limits);
         let jobs = service::jobs::Service::new(raft.clone(), stopped.clone(), limits);
+        metrics::of_jobs(&metrics, jobs.clone(), lead.clone());
         reporting.spawn(node::task::boxed(jobs.clone().run(lead.clone())));
         operators.start(Running {
             jobs: jobs.clone(),

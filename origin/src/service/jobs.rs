@@ -130,6 +130,17 @@ impl Service {
         }
     }
 
+    /// How many jobs no worker can run.
+    pub(crate) fn without_worker(&self) -> usize {
+        let state = self.state();
+        state
+            .scheduler
+            .list()
+            .iter()
+            .filter(|it| it.worker.is_err())
+            .count()
+    }
+
     /// For the admin API.
     pub(crate) async fn list(&self) -> serde_json::Value {
         self.load();

@@ -274,5 +274,10 @@ fn without_ffmpeg_an_edge_says_so_and_everything_else_works() {
     for rule in ["camera", "all"] {
         assert!(site.until_error(rule, "no_worker").ends_with(why));
     }
+    let origin = site.cluster.origins[0].http;
+    assert_eq!(
+        selvage_cluster_tests::lab::http::metric(origin, "selvage_jobs_without_worker"),
+        Some(2)
+    );
     plays_with_audio(&site, "live/a");
 }
