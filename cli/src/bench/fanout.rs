@@ -123,6 +123,7 @@ fn plan(flags: &Flags) -> Result<Vec<Kind>, Failure> {
         match other {
             Other::None => {}
             Other::Nginx => plan.push(Kind::Nginx),
+            Other::Mediamtx => plan.push(Kind::Mediamtx),
             Other::Srs => {
                 for wait_ms in &flags.srs_wait {
                     plan.push(Kind::srs(flags.srs_bin.as_deref(), *wait_ms)?);

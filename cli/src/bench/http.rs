@@ -1,5 +1,6 @@
 //! `selvage bench http`: players of HTTP-FLV and HLS, beside those of RTMP.
 
+mod low_latency;
 mod players;
 
 use std::cell::Cell;
@@ -34,6 +35,9 @@ pub(crate) struct Flags {
     /// Number of streams that they are spread over.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     streams: u32,
+    /// Measure players of low-latency HLS instead, each with a token, over HTTP/1.1 and HTTP/2.
+    #[arg(long, conflicts_with = "streams")]
+    low_latency: bool,
     /// Other servers to measure as well.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "none")]
     against: Vec<Other>,
@@ -56,7 +60,8 @@ pub(crate) struct Flags {
 
 const HELP: &str = "\
 Everything runs on this machine over the loopback, one measurement after the other. Selvage runs the whole path in one
-process: the publishers' edge, an origin, and the edge of the players.";
+process: the publishers' edge, an origin, and the edge of the players. With --low-latency it runs as an edge and an
+origin, the stream has no audio, and the only other server is mediamtx, which must be in PATH.";
 
 /// From the first frames to the first player: HLS has some segments then, and keeps as many as it ever does.
 const SEGMENTS: Duration = Duration::from_secs(14);
@@ -93,6 +98,12 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
+    let is_fit =
+        |other: &Other| *other == Other::None || (*other == Other::Mediamtx) == flags.low_latency;
+    if !flags.against.iter().all(is_fit) {
+        let why = "mediamtx is measured with --low-latency, and nginx and srs without it";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     if flags.against.contains(&Other::Srs) {
         super::peer::srs_program(flags.srs_bin.as_deref())?;
     }
@@ -105,6 +116,9 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         flags.rounds,
         usage::load().as_deref().unwrap_or("unknown"),
     ));
+    if flags.low_latency {
+        return Box::pin(low_latency::run(flags)).await;
+    }
     let mut rows = plan(&flags.against);
     for round in 1..=flags.rounds {
         for row in &mut rows {
@@ -131,7 +145,7 @@ fn plan(against: &[Other]) -> Vec<Row> {
     let mut rows: Vec<Row> = ours.map(|it| row(Server::Selvage, it)).into();
     for other in against {
         match other {
-            Other::None => {}
+            Other::None | Other::Mediamtx => {}
             Other::Nginx => rows.push(row(Server::Nginx, Some(Protocol::Hls))),
             Other::Srs => {
                 let all = [None, Some(Protocol::Flv), Some(Protocol::Hls)];
@@ -281,6 +295,7 @@ fn publish(flags: &Flags, to: SocketAddr) -> Result<Child, Failure> {
         .args(["bench", "publishers", "--addr", &to.to_string()])
         .args(["--streams", &flags.streams.to_string()])
         .args(["--bits", &flags.bitrate.to_string()])
+        .args(flags.low_latency.then_some("--no-audio"))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .kill_on_drop(true)

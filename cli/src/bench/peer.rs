@@ -35,6 +35,8 @@ pub(super) enum Kind {
     Floor { wait: Wait },
     /// nginx with its rtmp module, one worker and the module's defaults.
     Nginx,
+    /// MediaMTX, with RTMP only.
+    Mediamtx,
     /// SRS. Its default is 350 ms; 0 is its mode for low latency.
     Srs { program: PathBuf, wait_ms: u64 },
 }
@@ -44,6 +46,7 @@ pub(super) enum Kind {
 pub(super) enum Other {
     Nginx,
     Srs,
+    Mediamtx,
     None,
 }
 
@@ -68,6 +71,7 @@ impl Kind {
             Self::Selvage { .. } => "selvage",
             Self::Floor { .. } => "floor",
             Self::Nginx => "nginx-rtmp",
+            Self::Mediamtx => "mediamtx",
             Self::Srs { .. } => "srs",
         }
     }
@@ -76,14 +80,14 @@ impl Kind {
         match self {
             Self::Selvage { wait, .. } | Self::Floor { wait } => Some(*wait),
             Self::Srs { wait_ms, .. } => Some(Wait::Ms(*wait_ms)),
-            Self::Nginx => None,
+            Self::Nginx | Self::Mediamtx => None,
         }
     }
 
     /// Whether it relays a published stream; the floor generates its own.
     pub(super) const fn relays(&self) -> bool {
         match self {
-            Self::Selvage { .. } | Self::Nginx | Self::Srs { .. } => true,
+            Self::Selvage { .. } | Self::Nginx | Self::Mediamtx | Self::Srs { .. } => true,
             Self::Floor { .. } => false,
         }
     }
@@ -152,6 +156,10 @@ impl Peer {
                     vec!["-p".into(), folder.into(), "-c".into(), file.into()]
                 })
                 .await
+            }
+            Kind::Mediamtx => {
+                let config = |port, _: &Path| mediamtx_config(port, "hls: no");
+                Self::configured(Path::new("mediamtx"), config, |_, file| vec![file.into()]).await
             }
             Kind::Srs { program, wait_ms } => {
                 let config = |port, folder: &Path| srs_config(port, folder, *wait_ms);
@@ -314,6 +322,13 @@ rtmp {{
     }}
 }}
 "
+    )
+}
+
+/// Its defaults, without the protocols that are not measured.
+pub(super) fn mediamtx_config(rtmp_port: u16, hls: &str) -> String {
+    format!(
+        "logLevel: error\nrtmpAddress: 127.0.0.1:{rtmp_port}\nrtsp: no\nwebrtc: no\nsrt: no\npaths: {{all_others: }}\n{hls}\n"
     )
 }
 

@@ -90,7 +90,9 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         match other {
             Other::None => {}
             Other::Nginx => servers.push(Server::Nginx),
-            Other::Srs => return Err(Failure::Usage("SRS is not measured here".to_owned())),
+            Other::Srs | Other::Mediamtx => {
+                return Err(Failure::Usage("only nginx is measured here".to_owned()));
+            }
         }
     }
     let rows = servers.into_iter().flat_map(|server| {

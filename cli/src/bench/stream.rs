@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use rtmp::MessageKind;
 
 /// Video frames per second, by default.
-const FRAME_RATE: u64 = 30;
+pub(super) const FRAME_RATE: u64 = 30;
 /// Seconds from one key frame to the next.
 const GROUP_SECONDS: u64 = 2;
 /// The size of a key frame relative to other frames.
@@ -162,6 +162,12 @@ pub(super) fn stamp_of(kind: MessageKind, payload: &[u8]) -> Option<u64> {
         AUDIO_HEAD
     };
     let rest = payload.get(head..)?.strip_prefix(MARK)?;
+    Some(u64::from_be_bytes(*rest.first_chunk()?))
+}
+
+/// The publishing time of the last frame in a file.
+pub(super) fn last_stamp(file: &[u8]) -> Option<u64> {
+    let rest = &file[memchr::memmem::rfind(file, MARK)? + MARK.len()..];
     Some(u64::from_be_bytes(*rest.first_chunk()?))
 }
 

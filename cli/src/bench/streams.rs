@@ -58,6 +58,9 @@ pub(crate) struct Flags {
     bitrate: u64,
     #[command(flatten)]
     tracks: Tracks,
+    /// Let one edge take in the publishers and serve the players.
+    #[arg(long)]
+    one_edge: bool,
     /// Do not measure the floor, a bare relay in one thread.
     #[arg(long)]
     without_floor: bool,
@@ -128,6 +131,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
 
 fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
     let mut servers = vec![Server::Cluster {
+        has_one_edge: flags.one_edge,
         coalesce: flags.coalesce.clone(),
         publish_coalesce: flags.publish_coalesce.clone(),
     }];
@@ -143,6 +147,7 @@ fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
         match other {
             Other::None => {}
             Other::Nginx => servers.push(Server::Peer(Kind::Nginx)),
+            Other::Mediamtx => servers.push(Server::Peer(Kind::Mediamtx)),
             Other::Srs => {
                 let srs = Kind::srs(flags.srs_bin.as_deref(), flags.srs_wait)?;
                 servers.push(Server::Peer(srs));
@@ -313,6 +318,7 @@ mod tests {
             samples: cpu.map(sample).into(),
         };
         let ours = Server::Cluster {
+            has_one_edge: false,
             coalesce: None,
             publish_coalesce: None,
         };

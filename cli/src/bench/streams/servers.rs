@@ -14,8 +14,9 @@ use crate::exit::Failure;
 /// A server to measure.
 #[derive(Clone, Debug)]
 pub(super) enum Server {
-    /// An origin and two edges, with this `play.coalesce` and `publish.coalesce`, or the defaults.
+    /// An origin and one or two edges, with this `play.coalesce` and `publish.coalesce`, or the defaults.
     Cluster {
+        has_one_edge: bool,
         coalesce: Option<String>,
         publish_coalesce: Option<String>,
     },
@@ -76,9 +77,17 @@ impl Servers {
     pub(super) async fn start(server: &Server, bits: u64) -> Result<Self, Failure> {
         let peer = match server {
             Server::Cluster {
+                has_one_edge,
                 coalesce,
                 publish_coalesce,
-            } => return Self::cluster(coalesce.as_deref(), publish_coalesce.as_deref()).await,
+            } => {
+                return Self::cluster(
+                    *has_one_edge,
+                    coalesce.as_deref(),
+                    publish_coalesce.as_deref(),
+                )
+                .await;
+            }
             Server::Floor => {
                 let mut command = Command::new(this_program()?);
                 command.args(["bench", "streams-floor"]);
@@ -99,6 +108,7 @@ impl Servers {
     }
 
     async fn cluster(
+        has_one_edge: bool,
         coalesce: Option<&str>,
         publish_coalesce: Option<&str>,
     ) -> Result<Self, Failure> {
@@ -126,11 +136,16 @@ impl Servers {
             Ok::<_, Failure>((addr, Part::ours(name, edge)))
         };
         let (publish, input) = edge("edge-in").await?;
-        let (play, output) = edge("edge-out").await?;
+        let (mut play, mut parts) = (publish, vec![input, Part::ours("origin", origin)]);
+        if !has_one_edge {
+            let (addr, output) = edge("edge-out").await?;
+            play = addr;
+            parts.push(output);
+        }
         Ok(Self {
             publish,
             play,
-            parts: vec![input, Part::ours("origin", origin), output],
+            parts,
             _folder: Some(folder),
         })
     }
