@@ -284,6 +284,15 @@ impl Process {
         self.memory("VmRSS:")
     }
 
+    /// Its resident memory without the pages of files, such as its code, in bytes.
+    ///
+    /// # Panics
+    /// The process has ended.
+    #[track_caller]
+    pub fn anonymous(&self) -> u64 {
+        self.memory("RssAnon:")
+    }
+
     /// The most resident memory that it has had, in bytes.
     ///
     /// # Panics
