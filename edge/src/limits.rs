@@ -30,7 +30,7 @@ pub const CLIENT_QUESTIONS_MAX: usize = 16;
 // A publisher's largest message must fit into one frame of the fabric.
 const _: () = assert!(rtmp::limits::MESSAGE_MAX <= fabric::limits::FRAME_PAYLOAD_MAX);
 
-/// Slices per `writev`. Linux accepts 1,024; more than some dozens gain nothing.
+/// Slices per vectored write. Linux accepts 1,024; more than some dozens gain nothing.
 pub const WRITE_SLICES: usize = 64;
 
 /// Size of the read buffer that the clients of a shard share, and so of one read.
