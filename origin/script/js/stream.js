@@ -6,6 +6,9 @@
     const streams = new Map();
     const connections = new Map();
     const outgoing = new Map();
+    /** Streams that nobody uses, the oldest first. They stay known for a while, since a status may still come. */
+    const unused = new Map();
+    const UNUSED_MAX = 256;
     let last = 0;
 
     const of = (object) => hidden.get(object);
@@ -22,10 +25,29 @@
         return found ? [found[1].toLowerCase(), name.slice(found[0].length)] : ["flv", name];
     }
 
+    /** Notes how a stream is used. Clients choose the names of their streams, so unused ones must not pile up. */
+    function use(stream, change) {
+        const own = Object.assign(of(stream), change);
+        unused.delete(own.number);
+        outgoing.set(own.number, stream);
+        if (!(own.isHeld || own.plays || own.records || own.publishedAt > 0)) {
+            unused.set(own.number, stream);
+        }
+        if (unused.size > UNUSED_MAX) {
+            const [[number, oldest]] = unused;
+            unused.delete(number);
+            outgoing.delete(number);
+            if (streams.get(of(oldest).key) === oldest) {
+                streams.delete(of(oldest).key);
+            }
+        }
+        return stream;
+    }
+
     class Stream {
         static get(name) {
             const text = String(name);
-            return text === "" ? null : api.stream(text);
+            return text === "" ? null : use(api.stream(text), { isHeld: true });
         }
         static destroy(stream) {
             if (!(stream instanceof Stream)) {
@@ -35,6 +57,7 @@
             stream.record(false);
             receive(stream, { audio: true, video: true });
             streams.delete(of(stream).key);
+            use(stream, { isHeld: false, publishedAt: 0 });
             return true;
         }
         static length(name) {
@@ -48,6 +71,7 @@
             if (name === false || name === null) {
                 leaveGroup(own);
                 host("streamStop", own.number);
+                use(this, { plays: false });
                 return true;
             }
             const through = connection ? api.connection(connection) : 0;
@@ -62,6 +86,7 @@
                 leaveGroup(own);
             }
             host("streamPlay", own.number, own.name, source, number(start, -2), number(length, -1), isFirst, through);
+            use(this, { plays: true });
             return true;
         }
         playFromGroup(ingest) {
@@ -74,6 +99,7 @@
             const [group, name] = api.ingest(ingest, this);
             own.ingest = ingest;
             host("streamPlay", own.number, own.name, name, -1, -1, true, group);
+            use(this, { plays: true });
             return true;
         }
         record(how, seconds, kilobytes) {
@@ -84,6 +110,7 @@
             }
             api.clearTimeout(own.recordingEnd);
             host("streamRecord", own.number, own.name, mode);
+            use(this, { records: mode !== "" });
             if (mode !== "" && seconds > 0) {
                 own.recordingEnd = api.setTimeout(() => this.record(false), seconds * 1000);
             }
@@ -133,7 +160,7 @@
 
     /** A client begins or ends to publish a stream. */
     api.notePublished = function (stream, isPublished) {
-        of(stream).publishedAt = isPublished ? Date.now() : 0;
+        use(stream, { publishedAt: isPublished ? Date.now() : 0 });
     };
 
     function receive(stream, change) {

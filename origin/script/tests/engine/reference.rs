@@ -147,6 +147,45 @@ fn closing_a_connection_ends_only_its_publishes() {
 }
 
 #[test]
+fn streams_of_past_publishes_are_forgotten_unless_the_script_holds_them() {
+    let source = "Stream.get('held');
+        application.onPublish = function (client, stream) {
+            if (stream.wasSeen) trace(stream.name);
+            stream.wasSeen = true;
+            stream.record();
+        };
+        application.onUnpublish = function (client, stream) { stream.record(false); };";
+    let setup = crate::setup("a/b", Scripts::single(source));
+    let mut isolate = Isolate::start(setup, Box::new(Open)).unwrap_or_else(|why| panic!("{why}"));
+    isolate.handle(Event::connect(1, []), 0);
+    let names = (0..300).map(|it| it.to_string());
+    let mut seen = Vec::new();
+    for name in ["held".to_owned()]
+        .into_iter()
+        .chain(names)
+        .chain(["held", "0", "299"].map(String::from))
+    {
+        let (client, query, mode) = (1, String::new(), "live");
+        isolate.handle(
+            Event::Publish {
+                client,
+                name: name.clone(),
+                query,
+                mode,
+            },
+            0,
+        );
+        isolate.handle(Event::Unpublish { client, name }, 0);
+        while let Some(action) = isolate.poll_action() {
+            if let Action::Trace(name) = action {
+                seen.push(name);
+            }
+        }
+    }
+    assert_eq!(seen, ["held", "299"]);
+}
+
+#[test]
 fn a_stream_is_unpublished_when_its_last_publisher_leaves() {
     let source = "application.onUnpublish = function (client) { trace(client.id); };";
     let setup = crate::setup("a/b", Scripts::single(source));
