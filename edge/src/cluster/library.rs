@@ -4,6 +4,7 @@
 //! kept in memory for others. All of that happens in a thread of its own: live streams do not wait for recordings.
 
 mod files;
+mod kept;
 mod listing;
 mod operators;
 
@@ -19,8 +20,6 @@ use model::{Epoch, StreamKey};
 use node::link::Address;
 use node::metrics::Timed;
 use node::resolve::Addresses;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use recording::limits::FILE_BYTES_MAX;
 use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
@@ -33,9 +32,10 @@ use tracing::{debug, warn};
 
 pub(crate) use self::files::Exported;
 use self::files::Files;
+use self::kept::Pieces;
 use self::listing::Listing;
 use super::channels::{Channels, Dialling};
-use crate::limits::{PIECES_BYTES, RECORDINGS_KNOWN};
+use crate::limits::RECORDINGS_KNOWN;
 use crate::observe::trace::Fault;
 
 /// How long an origin may take to answer.
@@ -146,7 +146,7 @@ struct Shelves {
     /// Started with the first question.
     thread: OnceLock<Thread>,
     known: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Option<Known>>>>>,
-    pieces: Cache<(StreamKey, Piece), Arc<Content>, Bytes>,
+    pieces: Arc<Pieces>,
     files: Files,
 }
 
@@ -173,12 +173,6 @@ impl Drop for Thread {
 #[derive(Clone)]
 pub(crate) struct Bytes;
 
-impl Weighter<(StreamKey, Piece), Arc<Content>> for Bytes {
-    fn weight(&self, _: &(StreamKey, Piece), content: &Arc<Content>) -> u64 {
-        content.bytes.max(1)
-    }
-}
-
 impl Library {
     /// Recordings of the origins at these addresses.
     pub(crate) fn new(dialling: Dialling, addresses: watch::Receiver<Addresses>) -> Self {
@@ -186,7 +180,7 @@ impl Library {
             channels: Channels::new(dialling, addresses),
             thread: OnceLock::new(),
             known: Mutex::default(),
-            pieces: Cache::with_weighter(1_000, PIECES_BYTES, Bytes),
+            pieces: Arc::new(Pieces::new()),
             files: Files::new(),
         }))
     }
@@ -269,9 +263,7 @@ impl Library {
             });
             loaded.await.unwrap_or(Err(Missing::Origin)).map(Arc::new)
         };
-        let pieces = &self.0.pieces;
-        let place = (key.clone(), *piece);
-        pieces.get_or_insert_async(&place, load).await
+        self.0.pieces.get_or_load((key.clone(), *piece), load).await
     }
 
     /// The content of a piece that was the newest one for a while: a longer one may have taken its place.
@@ -310,6 +302,9 @@ impl Library {
                 .build();
             if let Err(error) = &runtime {
                 warn!(%error, "cannot play recordings");
+            }
+            if let Ok(runtime) = &runtime {
+                runtime.spawn(node::task::boxed(self.0.pieces.clone().expire()));
             }
             Thread(runtime.ok())
         });

@@ -113,12 +113,13 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
             samples.iter().map(|it| it[index] as f64 / 1e6).sum::<f64>() / samples.len() as f64
         });
         eprintln!("{}, mean MB of each quarter: {means:.1?}", node.id);
-        (means[3] > means[2] * 1.03).then_some(&node.id)
+        // An edge keeps the counts of up to 20,000 instances, in a table that grows in steps.
+        (means[3] > means[2] * 1.03 + 1.0).then_some(&node.id)
     });
     assert_eq!(
         grown.collect::<Vec<_>>(),
         [""; 0],
-        "these have grown by over 3 %"
+        "these have grown by over 3 % and 1 MB"
     );
 }
 
@@ -222,10 +223,8 @@ impl Stage {
 
 /// Sends the messages at once, and then repeats their frames in real time.
 async fn publish(to: &mut Publisher, messages: &[Message]) -> Result<(), client::Error> {
-    let (began, length) = (
-        tokio::time::Instant::now(),
-        messages.last().unwrap().time + 100,
-    );
+    let (began, length) = (Instant::now(), messages.last().unwrap().time + 100);
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
     for round in 0.. {
         for message in messages.iter().filter(|it| round == 0 || it.body[1] == 1) {
             let kind = match message.kind {
@@ -234,9 +233,9 @@ async fn publish(to: &mut Publisher, messages: &[Message]) -> Result<(), client:
                 _ => MessageKind::DataAmf0,
             };
             let time = round * length + message.time;
-            if let Some(due) = time.checked_sub(length) {
+            while Duration::from_millis(time.saturating_sub(length).into()) > began.elapsed() {
                 tokio::select! {
-                    () = tokio::time::sleep_until(began + Duration::from_millis(due.into())) => {}
+                    _ = ticks.tick() => {}
                     Err(error) = to.idle() => return Err(error),
                 }
             }

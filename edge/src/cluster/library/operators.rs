@@ -242,7 +242,7 @@ impl Library {
         };
         super::lock(&self.0.known).remove(key);
         // Whoever knows the address of a segment must not get it from here any more.
-        self.0.pieces.retain(|(of, _), _| of != key);
+        self.0.pieces.forget(key);
         match removed.iter().sum::<u64>() {
             0 => Err(nothing()),
             pieces => Ok(format!("{}\n", json!({ "pieces": pieces }))),
