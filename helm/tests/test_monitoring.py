@@ -263,6 +263,7 @@ def well():
             f'selvage_raft_term{{{ORIGIN}{pod}"}}': steady(7),
             f'selvage_raft_follower_lag_entries{{{ORIGIN}{pod}"}}': steady(3 if pod == 0 else 0),
             f'selvage_origin_backlogs_shed_total{{{ORIGIN}{pod}"}}': steady(4),
+            f'selvage_jobs_without_worker{{{ORIGIN}{pod}"}}': steady(0),
             f'process_resident_memory_bytes{{{ORIGIN}{pod}"}}': steady(2 * GI),
             f'process_open_fds{{{ORIGIN}{pod}"}}': steady(50),
             f'process_max_fds{{{ORIGIN}{pod}"}}': steady(1000),
