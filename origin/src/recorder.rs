@@ -118,6 +118,8 @@ struct Shared {
     notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
+    /// How many complete pieces of a stream are being written, and cannot be listed yet. Locked last.
+    unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     ready: Mutex<Ready>,
     last: AtomicU32,
     is_over: AtomicBool,
@@ -132,8 +134,6 @@ struct Entry {
     /// When an edge asked last for what there is of the newest piece, and that, a few times.
     followed_at: Option<Instant>,
     newest: VecDeque<Finished>,
-    /// Complete pieces that are being written, and cannot be listed yet.
-    unwritten: usize,
     /// How each publish continues the recording.
     modes: BTreeMap<Epoch, RecordMode>,
     /// The publication that is told about it, and what it was told.
@@ -199,6 +199,7 @@ impl Recorder {
             orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
             notes: notes.downgrade(),
             registry: Mutex::default(),
+            unwritten: Mutex::default(),
             ready: Mutex::default(),
             last: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
@@ -350,7 +351,6 @@ impl Recorder {
             is_stopped: false,
             followed_at: None,
             newest: VecDeque::new(),
-            unwritten: 0,
             modes: BTreeMap::from([(epoch, mode)]),
             by,
             told: state,
@@ -411,6 +411,14 @@ impl Recorder {
     pub(crate) fn records(&self, key: &StreamKey) -> bool {
         let registry = lock(&self.shared.registry);
         registry.get(key).is_some_and(|entry| !entry.is_stopped)
+    }
+
+    /// Whether a recording has ended, and its last pieces cannot be listed yet.
+    pub(crate) fn is_finishing(&self, key: &StreamKey) -> bool {
+        match lock(&self.shared.registry).get(key) {
+            Some(entry) => entry.is_stopped,
+            None => lock(&self.shared.unwritten).contains_key(key),
+        }
     }
 
     /// Writes what there is, and ends.
@@ -504,8 +512,15 @@ impl Shared {
 
     /// A complete piece is about to be written.
     fn note_complete(&self, key: &StreamKey) {
-        if let Some(entry) = lock(&self.registry).get_mut(key) {
-            entry.unwritten += 1;
+        *lock(&self.unwritten).entry(key.clone()).or_default() += 1;
+    }
+
+    /// Such a piece is written, or cannot be.
+    fn note_handled(&self, key: &StreamKey) {
+        let mut unwritten = lock(&self.unwritten);
+        match unwritten.get_mut(key) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => drop(unwritten.remove(key)),
         }
     }
 
@@ -514,7 +529,7 @@ impl Shared {
     fn show(&self, key: &StreamKey, newest: Finished) {
         let mut registry = lock(&self.registry);
         if let Some(entry) = registry.get_mut(key)
-            && entry.unwritten == 0
+            && !lock(&self.unwritten).contains_key(key)
         {
             if entry.newest.len() >= NEWEST_KEPT {
                 entry.newest.pop_front();

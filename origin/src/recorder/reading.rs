@@ -166,11 +166,17 @@ impl Reader {
             self.shared.show(key, newest);
         }
         is_over |= self.shared.is_stopped(recorded.stream.key(), id);
-        let is_over = is_over && self.shared.leave(&self.hub, &recorded.stream, by);
-        if is_over {
+        if !is_over {
+            return false;
+        }
+        // The open piece counts as unwritten from before the recording is gone.
+        self.shared.note_complete(recorded.stream.key());
+        let has_left = self.shared.leave(&self.hub, &recorded.stream, by);
+        if has_left {
             self.finish(recorded, true);
         }
-        is_over
+        self.shared.note_handled(recorded.stream.key());
+        has_left
     }
 
     fn handle(&self, item: Item, recorded: &mut Recorded) {

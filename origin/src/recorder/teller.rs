@@ -13,7 +13,7 @@ use super::files::{Files, News};
 use super::notices::Event;
 use super::storing::{Ending, Told};
 use super::traces::SegmentTrace;
-use super::{Remote, Repair, Shared, lock};
+use super::{Remote, Repair, Shared};
 use crate::hub::Hub;
 
 /// See the [module](self).
@@ -29,10 +29,7 @@ pub(super) struct Teller {
 
 impl Told for Teller {
     fn handled(&self, key: &StreamKey) {
-        if let Some(entry) = lock(&self.shared.registry).get_mut(key) {
-            // It may be recorded anew since.
-            entry.unwritten = entry.unwritten.saturating_sub(1);
-        }
+        self.shared.note_handled(key);
     }
 
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace) {

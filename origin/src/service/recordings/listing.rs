@@ -31,6 +31,9 @@ const SCAN_AGAIN: Duration = Duration::from_millis(50);
 const NEWEST_ATTEMPTS: usize = 10;
 const NEWEST_AGAIN: Duration = Duration::from_millis(10);
 
+/// How long an answer waits for the last pieces of a recording that has ended.
+const FINISH_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// Packed names in one message: about 250 kB, and 1.5 MB at most.
 const PACKED_MAX: usize = 16_384;
 
@@ -48,6 +51,7 @@ impl Service {
             keeps_all: self.recorder.keeps_all(key),
             ..RecordingList::default()
         };
+        head.recording = head.recording || !self.until_finished(key).await;
         // Before the others: what is complete meanwhile is among them.
         if query.follows
             && let Some(newest) = self.newest(key).await
@@ -122,6 +126,19 @@ impl Service {
             },
         );
         Ok(lists)
+    }
+
+    /// Waits until the last pieces of a recording are written; false if they are not in time. Edges would take a list without
+    /// them for the whole recording.
+    async fn until_finished(&self, key: &StreamKey) -> bool {
+        let until = Instant::now() + FINISH_TIMEOUT;
+        while self.recorder.is_finishing(key) {
+            if Instant::now() >= until {
+                return false;
+            }
+            tokio::time::sleep(NEWEST_AGAIN).await;
+        }
+        true
     }
 
     /// What there is of the piece that is being made. The recorder prepares it for whoever asks first.
