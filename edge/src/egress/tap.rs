@@ -44,6 +44,8 @@ struct State {
     /// The past has arrived up to the frame before this one.
     behind: Option<Position>,
     is_concluded: bool,
+    /// Viewers were told the end. The frames stay until others come, because FFmpeg may be behind.
+    is_over: bool,
 }
 
 impl Tap {
@@ -79,18 +81,7 @@ impl Tap {
 
     /// The frame at a position, which then moves to the next one.
     pub(crate) fn read(&self, at: &mut Position) -> Tapped {
-        let state = self.shared.state();
-        match (state.backlog.get(*at), state.backlog.head()) {
-            (Some(item), _) => {
-                at.seq += 1;
-                Tapped::Frame(item.frame.clone())
-            }
-            (None, None) => Tapped::Over,
-            (None, Some(head)) if head.epoch != at.epoch => Tapped::Replaced,
-            (None, Some(head)) if head > *at => Tapped::Dropped,
-            (None, Some(_)) if state.is_concluded => Tapped::Concluded,
-            (None, Some(_)) => Tapped::Pending,
-        }
+        self.shared.state().read(at)
     }
 
     /// Resolves when [`Self::read`] may find something new. Cancel safe.
@@ -107,24 +98,94 @@ impl Shared {
 
 impl Output<Spans> for Shared {
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
-        let mut state = self.state();
+        self.state().handle(event);
+        self.changed.notify_one();
+    }
+}
+
+impl State {
+    fn read(&self, at: &mut Position) -> Tapped {
+        match (self.backlog.get(*at), self.backlog.head()) {
+            (Some(item), _) => {
+                at.seq += 1;
+                Tapped::Frame(item.frame.clone())
+            }
+            (None, None) => Tapped::Over,
+            (None, Some(_)) if self.is_over => Tapped::Over,
+            (None, Some(head)) if head.epoch != at.epoch => Tapped::Replaced,
+            (None, Some(head)) if head > *at => Tapped::Dropped,
+            (None, Some(_)) if self.is_concluded => Tapped::Concluded,
+            (None, Some(_)) => Tapped::Pending,
+        }
+    }
+
+    fn handle(&mut self, event: Event<Spans>) {
         match event {
             Event::Attached { backlog, .. } => {
-                state.is_concluded = !backlog.is_joinable();
-                state.backlog = *backlog;
+                (self.is_concluded, self.is_over) = (!backlog.is_joinable(), false);
+                self.backlog = *backlog;
             }
             Event::Media { items, .. } => {
-                take(&mut state.backlog, &items);
-                state.is_concluded &= !state.backlog.is_joinable();
+                if std::mem::take(&mut self.is_over) {
+                    self.backlog.end();
+                }
+                take(&mut self.backlog, &items);
+                self.is_concluded &= !self.backlog.is_joinable();
             }
-            Event::Behind { next } => state.behind = Some(next),
-            Event::Concluded => {
-                state.backlog.conclude();
-                state.is_concluded = true;
+            Event::Behind { next } => self.behind = Some(next),
+            Event::Concluded | Event::Unpublished => {
+                self.backlog.conclude();
+                self.is_concluded = true;
+                self.is_over |= matches!(event, Event::Unpublished);
             }
-            Event::Unpublished => state.backlog.end(),
             Event::Published | Event::Traced { .. } => {}
         }
-        self.changed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use model::{Epoch, Kind, MediaTime, Sequenced};
+    use relay::stream::Item;
+
+    use super::*;
+
+    const fn at(epoch: u64, seq: u64) -> Position {
+        Position {
+            epoch: Epoch(epoch),
+            seq,
+        }
+    }
+
+    fn key_frame(at: Position) -> Event<Spans> {
+        let payload = Bytes::from_static(&[0x12, 0, 0]);
+        let frame = flv::frame(Kind::Video, MediaTime(at.seq * 40), payload);
+        let frame = frame.unwrap().unwrap();
+        Event::Media {
+            items: [Item::Frame(Sequenced { at, frame })].into(),
+            traced: Vec::new(),
+            ingest_micros: 0,
+            arrived: std::time::Instant::now(),
+            credit: Arc::new(()),
+        }
+    }
+
+    #[test]
+    fn a_reader_that_is_behind_gets_the_last_frames_of_a_stream_that_is_over() {
+        let (mut state, mut next) = (State::default(), at(1, 0));
+        (0..3).for_each(|seq| state.handle(key_frame(at(1, seq))));
+        state.handle(Event::Concluded);
+        state.handle(Event::Unpublished);
+        for _ in 0..3 {
+            assert!(matches!(state.read(&mut next), Tapped::Frame(_)));
+        }
+        assert!(matches!(state.read(&mut next), Tapped::Over));
+        assert!(state.is_concluded, "no new reader begins");
+
+        state.handle(key_frame(at(2, 0)));
+        assert_eq!(state.backlog.tail(), Some(at(2, 0)));
+        assert!(matches!(state.read(&mut next), Tapped::Replaced));
+        assert!(!state.is_concluded);
     }
 }
