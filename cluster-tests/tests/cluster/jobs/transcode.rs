@@ -25,86 +25,6 @@ fn only_child(site: &Site, other_than: i32) -> i32 {
 }
 
 #[test]
-fn a_ladder_goes_on_with_its_numbers_after_ffmpeg_its_edge_and_an_origin_are_killed() {
-    let mut site = Site::start_with(3, 3, &(with_ffmpeg() + RULE));
-    let edge = site.public(2);
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(2, "live", "a"));
-    let (playlist, folders) = variants(edge, "live/a", 3);
-    assert_eq!(folders, ["/live/a/", "/live/a/@120p/", "/live/a/@tiny/"]);
-    assert_eq!(
-        playlist.matches(",mp4a.40.2\",RESOLUTION=").count(),
-        3,
-        "{playlist}"
-    );
-    let mut number = until_aligned(&[site.public(1), edge], &folders, 0);
-    let mut source = encoder(
-        Ffmpeg::Legacy,
-        &format!(
-            "-i http://{edge}/live/a/live.m3u8 -map 0:v -c copy -flush_packets 1 -f framecrc -"
-        ),
-    );
-
-    // All segments that a player of each variant has seen.
-    let mut seen = [(); 3].map(|()| BTreeMap::<u64, Segment>::new());
-    let mut goes_on = |number: &mut u64| {
-        let newest = *segments(edge, &folders[0]).keys().last().unwrap();
-        until("all variants have later segments", PLAYER, || {
-            seen.iter_mut()
-                .zip(&folders)
-                .for_each(|(seen, folder)| seen.extend(segments(edge, folder)));
-            seen.iter().all(|it| it.contains_key(&(newest + 2)))
-        });
-        *number = until_aligned(&[edge], &folders, newest + 1);
-        seen.clone()
-    };
-    let child = only_child(&site, 0);
-    kill_process(Pid::from_raw(child).unwrap(), Signal::KILL).unwrap();
-    let child = only_child(&site, child);
-    assert!(site.until_error("all", "ffmpeg").contains("SIGKILL"));
-    let [whole, rendition, _] = goes_on(&mut number);
-    for (number, segment) in rendition.iter().filter(|(it, _)| whole.contains_key(it)) {
-        assert_eq!(
-            segment.duration_ms, whole[number].duration_ms,
-            "no frame is missing"
-        );
-    }
-
-    let lost = site.until_running("all");
-    site.cluster.edges[lost].process.kill();
-    site.until_job("all", |it| it["state"] == "running" && worker(it) != lost);
-    let child = only_child(&site, child);
-    goes_on(&mut number);
-
-    let leader = site.leader();
-    site.cluster.origins[leader].process.kill();
-    for seen in goes_on(&mut number) {
-        let (first, last) = (seen.keys().next().unwrap(), seen.keys().last().unwrap());
-        assert_eq!(
-            seen.len() as u64,
-            last - first + 1,
-            "a number is missing: {seen:?}"
-        );
-    }
-    only_child(&site, -child);
-
-    assert!(source.ended().is_none(), "{}", source.tail());
-    let times = source.stdout();
-    let times = times
-        .lines()
-        .filter(|it| !it.starts_with('#'))
-        .filter_map(|it| it.split(',').nth(1)?.trim().parse::<i64>().ok());
-    let steps: Vec<_> = times
-        .collect::<Vec<_>>()
-        .windows(2)
-        .map(|it| it[1] - it[0])
-        .collect();
-    assert!(
-        steps.len() > 250 && steps.iter().all(|it| (1..=3 * steps[0]).contains(it)),
-        "{steps:?}"
-    );
-}
-
-#[test]
 fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
     let access = "[[access.allow]]\nmay = ['play']\non = 'live/rec'\nkey = 'k'\n";
     let site = Site::start_with(
@@ -251,4 +171,89 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
     }
     assert_eq!(variants(site.public(0), "live/aac", 1).1, ["/live/aac/"]);
     assert_eq!(site.children().len(), 3);
+}
+
+/// A rendition makes up only for what the source still has, so these need FFmpeg at full speed.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_ladder_goes_on_with_its_numbers_after_ffmpeg_its_edge_and_an_origin_are_killed() {
+        let mut site = Site::start_with(3, 3, &(with_ffmpeg() + RULE));
+        let edge = site.public(2);
+        let _publisher = peer::publish(Fixture::H264, &site.cluster.url(2, "live", "a"));
+        let (playlist, folders) = variants(edge, "live/a", 3);
+        assert_eq!(folders, ["/live/a/", "/live/a/@120p/", "/live/a/@tiny/"]);
+        assert_eq!(
+            playlist.matches(",mp4a.40.2\",RESOLUTION=").count(),
+            3,
+            "{playlist}"
+        );
+        let mut number = until_aligned(&[site.public(1), edge], &folders, 0);
+        let mut source = encoder(
+            Ffmpeg::Legacy,
+            &format!(
+                "-i http://{edge}/live/a/live.m3u8 -map 0:v -c copy -flush_packets 1 -f framecrc -"
+            ),
+        );
+
+        // All segments that a player of each variant has seen.
+        let mut seen = [(); 3].map(|()| BTreeMap::<u64, Segment>::new());
+        let mut goes_on = |number: &mut u64| {
+            let newest = *segments(edge, &folders[0]).keys().last().unwrap();
+            until("all variants have later segments", PLAYER, || {
+                seen.iter_mut()
+                    .zip(&folders)
+                    .for_each(|(seen, folder)| seen.extend(segments(edge, folder)));
+                seen.iter().all(|it| it.contains_key(&(newest + 2)))
+            });
+            *number = until_aligned(&[edge], &folders, newest + 1);
+            seen.clone()
+        };
+        let child = only_child(&site, 0);
+        kill_process(Pid::from_raw(child).unwrap(), Signal::KILL).unwrap();
+        let child = only_child(&site, child);
+        assert!(site.until_error("all", "ffmpeg").contains("SIGKILL"));
+        let [whole, rendition, _] = goes_on(&mut number);
+        for (number, segment) in rendition.iter().filter(|(it, _)| whole.contains_key(it)) {
+            assert_eq!(
+                segment.duration_ms, whole[number].duration_ms,
+                "no frame is missing"
+            );
+        }
+
+        let lost = site.until_running("all");
+        site.cluster.edges[lost].process.kill();
+        site.until_job("all", |it| it["state"] == "running" && worker(it) != lost);
+        let child = only_child(&site, child);
+        goes_on(&mut number);
+
+        let leader = site.leader();
+        site.cluster.origins[leader].process.kill();
+        for seen in goes_on(&mut number) {
+            let (first, last) = (seen.keys().next().unwrap(), seen.keys().last().unwrap());
+            assert_eq!(
+                seen.len() as u64,
+                last - first + 1,
+                "a number is missing: {seen:?}"
+            );
+        }
+        only_child(&site, -child);
+
+        assert!(source.ended().is_none(), "{}", source.tail());
+        let times = source.stdout();
+        let times = times
+            .lines()
+            .filter(|it| !it.starts_with('#'))
+            .filter_map(|it| it.split(',').nth(1)?.trim().parse::<i64>().ok());
+        let steps: Vec<_> = times
+            .collect::<Vec<_>>()
+            .windows(2)
+            .map(|it| it[1] - it[0])
+            .collect();
+        assert!(
+            steps.len() > 250 && steps.iter().all(|it| (1..=3 * steps[0]).contains(it)),
+            "{steps:?}"
+        );
+    }
 }
