@@ -1,6 +1,6 @@
 //! Streams that are packed into segments: each once, for all players.
 
-mod popular;
+mod whole;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,13 +12,12 @@ use model::StreamKey;
 use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
-use segment::Packager;
 use segment::aligner::Selection;
+use segment::{Packager, Popular};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::popular::Popular;
-pub(crate) use self::popular::Whole;
+pub(crate) use self::whole::Whole;
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, Subscription};
@@ -43,7 +42,7 @@ type Named = (Key, Weak<Live>);
 pub(crate) struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
-    popular: Mutex<Popular>,
+    popular: Mutex<Popular<Whole>>,
     subscription: Subscription,
 }
 
@@ -189,12 +188,12 @@ impl Live {
 
     /// Counts a request for a segment or a part. Returns it in one piece if many players ask for it.
     pub(crate) fn ask(&self, name: &str, slices: &[Bytes]) -> Option<Arc<Whole>> {
-        lock(&self.popular).ask(name, slices)
+        lock(&self.popular).ask(name, || Whole::keep(slices))
     }
 
     /// A segment or a part that many players ask for.
     pub(crate) fn whole(&self, name: &str) -> Option<Arc<Whole>> {
-        lock(&self.popular).whole(name)
+        lock(&self.popular).get(name)
     }
 
     /// Looks at the segments.
