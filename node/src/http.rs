@@ -13,6 +13,7 @@
 mod activity;
 mod body;
 mod client;
+mod direct;
 mod listener;
 mod local;
 mod server;

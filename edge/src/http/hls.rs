@@ -111,10 +111,9 @@ pub(super) async fn serve(
         folder,
         live: &live,
     };
-    match guest
-        .unless_ended(find(asked, (sender, bypass), file))
-        .await
-    {
+    // By reference, or each waiting request would have room for two of these futures.
+    let found = std::pin::pin!(find(asked, (sender, bypass), file));
+    match guest.unless_ended(found).await {
         Ok(response) => {
             if response.status() == StatusCode::OK {
                 guest.keep_live();

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::activity::{Activity, Work};
 use super::server::{INTERNAL, run};
-use super::socket::{Connection, Hooks};
+use super::socket::{Connection, Hooks, Socket};
 use crate::limits::{ACCEPT_PAUSE, HTTP_CONNECTIONS, HTTP_EVICT_IDLE, HTTP_EVICT_STALLED};
 use crate::task::Boxed;
 
@@ -88,7 +88,13 @@ impl Slot {
         let stop = Box::pin(async move {
             let _ = stopping.changed().await;
         });
-        Box::pin(run(connection, router, INTERNAL, self.activity, stop))
+        Box::pin(run(
+            Socket::new(connection),
+            router,
+            INTERNAL,
+            self.activity,
+            stop,
+        ))
     }
 
     /// Marks the connection as in use by another protocol than HTTP.

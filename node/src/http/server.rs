@@ -24,6 +24,7 @@ use tracing::debug;
 
 use super::activity::{Activity, Protocol};
 use super::body::{RequestBody, ResponseBody, StreamExecutor};
+use super::direct;
 use super::socket::{Connection, Socket};
 use crate::limits::{
     HTTP_HEAD, HTTP_IDLE_INTERNAL, HTTP_IDLE_PUBLIC, HTTP_STALL, HTTP2_PING_INTERVAL,
@@ -47,7 +48,7 @@ pub(super) struct Profile {
 }
 
 /// Ports for viewers and publishers.
-const PUBLIC: Profile = Profile {
+pub(super) const PUBLIC: Profile = Profile {
     idle: HTTP_IDLE_PUBLIC,
     streams: HTTP2_STREAMS_PUBLIC,
     // RTMPT players do not recognize other header names.
@@ -66,19 +67,24 @@ pub(super) const INTERNAL: Profile = Profile {
 /// Serves a connection of a public port until it ends, times out, or is upgraded to a WebSocket. The caller limits the
 /// number of connections.
 pub fn serve(connection: Connection, router: Router) -> Boxed<'static, ()> {
-    let stop = Box::pin(pending());
-    Box::pin(run(connection, router, PUBLIC, Activity::new(), stop))
+    Box::pin(async move {
+        let mut socket = Socket::new(connection);
+        if direct::serve(&mut socket).await.is_ok() {
+            let stop = Box::pin(pending());
+            Box::pin(run(socket, router, PUBLIC, Activity::new(), stop)).await;
+        }
+    })
 }
 
 /// After `stop`, completes the running requests and accepts no others.
 pub(super) async fn run(
-    connection: Connection,
+    socket: Socket,
     router: Router,
     profile: Profile,
     activity: Arc<Activity>,
     stop: Boxed<'static, ()>,
 ) {
-    let (peer, hooks, requests) = (connection.peer, connection.hooks.clone(), activity.clone());
+    let (peer, hooks, requests) = (socket.peer(), socket.hooks().clone(), activity.clone());
     let go_away = Arc::new(Notify::new());
     let leave = go_away.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -124,7 +130,7 @@ pub(super) async fn run(
         }
     });
     let builder = builder(profile);
-    let io = TokioIo::new(Socket::new(connection, activity.clone()));
+    let io = TokioIo::new(socket.with_activity(activity.clone()));
     let mut serving = pin!(builder.serve_connection_with_upgrades(io, service));
     let mut ended = tokio::select! {
         biased;

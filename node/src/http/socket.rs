@@ -1,11 +1,13 @@
 //! The byte stream under an HTTP connection.
 
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use axum::body::Bytes;
 use axum::response::Response;
 use http::request::Parts;
 use http::{Extensions, Version};
@@ -25,7 +27,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// WebSocket, so they can hold a permit.
 pub trait Hooks: Send + Sync {
     /// Answers a `GET` instead of the router, whose layers cost as much as a small response. Without an answer, the
-    /// request must stay as it is.
+    /// request must stay as it is. The response has a body, which is not sent before it is complete or long.
     fn shortcut(
         &self,
         _request: &mut Parts,
@@ -77,23 +79,66 @@ impl Stall {
     }
 }
 
+/// Bytes of one read into [`Socket::unread`].
+const READ_AHEAD: usize = 4096;
+
 /// Fails if the client accepts no byte for [`HTTP_STALL`].
 pub(super) struct Socket {
     connection: Connection,
-    activity: Arc<Activity>,
+    /// Read from the connection, and not yet from this socket.
+    unread: Bytes,
+    activity: Option<Arc<Activity>>,
     writing: Stall,
     /// TLS accepts writes into its buffer, and then waits in a flush.
     flushing: Stall,
 }
 
 impl Socket {
-    pub(super) fn new(connection: Connection, activity: Arc<Activity>) -> Self {
+    pub(super) fn new(connection: Connection) -> Self {
         Self {
+            unread: connection.first.into_iter().collect(),
             connection,
-            activity,
+            activity: None,
             writing: Stall::default(),
             flushing: Stall::default(),
         }
+    }
+
+    /// Records its writes in `activity` from now on.
+    pub(super) fn with_activity(self, activity: Arc<Activity>) -> Self {
+        let activity = Some(activity);
+        Self { activity, ..self }
+    }
+
+    pub(super) const fn peer(&self) -> SocketAddr {
+        self.connection.peer
+    }
+
+    pub(super) const fn hooks(&self) -> &Arc<dyn Hooks> {
+        &self.connection.hooks
+    }
+
+    /// What the next read begins with.
+    pub(super) const fn unread(&self) -> &Bytes {
+        &self.unread
+    }
+
+    /// Skips bytes of [`Self::unread`].
+    pub(super) fn consume(&mut self, len: usize) {
+        // An empty slice does not keep the memory.
+        self.unread = self.unread.slice(len..);
+    }
+
+    /// Appends to [`Self::unread`]. The end of the connection is an error.
+    pub(super) fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut room = [MaybeUninit::uninit(); READ_AHEAD];
+        let mut room = ReadBuf::uninit(&mut room);
+        ready!(Pin::new(&mut self.connection.io).poll_read(cx, &mut room))?;
+        if room.filled().is_empty() {
+            return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+        }
+        self.unread = [&self.unread, room.filled()].concat().into();
+        Poll::Ready(Ok(()))
     }
 
     fn check_write(
@@ -101,7 +146,9 @@ impl Socket {
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        self.activity.wrote(written.is_ready());
+        if let Some(activity) = &self.activity {
+            activity.wrote(written.is_ready());
+        }
         let Poll::Ready(bytes) = written? else {
             return self.writing.poll(cx).map(Err);
         };
@@ -130,8 +177,9 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(first) = self.connection.first.take_if(|_| into.remaining() > 0) {
-            into.put_slice(&[first]);
+        if let len @ 1.. = self.unread.len().min(into.remaining()) {
+            into.put_slice(&self.unread[..len]);
+            self.consume(len);
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.connection.io).poll_read(cx, into)
