@@ -46,13 +46,14 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
             .contains("nothing for 10 s")
     );
     only_child(&site, child);
-    let number = until_aligned(&[edge], &folders, number + 4);
+    until_aligned(&[edge], &folders, number + 4);
 
+    // The aligned segment may be the source's oldest, which leaves its playlist at any moment.
+    let (_, newest) = segments(edge, &folders[0]).pop_last().unwrap();
     publisher.kill();
     let small = "-re -f lavfi -i testsrc=s=96x96:r=25 -f lavfi -i sine -c:v libx264 -preset ultrafast -g 25 -pix_fmt yuv420p -c:a aac";
     let publisher = encoder(Ffmpeg::Legacy, &format!("{small} -f flv {url}"));
-    let before = segments(edge, &folders[0])[&number].discontinuity;
-    let is_new = |(_, it): &(u64, Segment)| it.discontinuity > before;
+    let is_new = |(_, it): &(u64, Segment)| it.discontinuity > newest.discontinuity;
     let (number, _) = until_some("the next publish has a segment", PLAYER, || {
         segments(edge, &folders[0]).into_iter().find(is_new)
     });
