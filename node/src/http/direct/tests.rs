@@ -85,7 +85,7 @@ fn connect() -> (DuplexStream, JoinHandle<()>) {
     )
 }
 
-/// All that a client gets who sends this in pieces, without the dates, and how many requests were routed.
+/// Sends the bytes in pieces. Returns the responses without their dates, and the number of routed requests.
 fn exchange(sent: &[u8], piece: usize, is_direct: bool) -> (String, usize) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime
