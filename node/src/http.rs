@@ -14,6 +14,9 @@ mod activity;
 mod body;
 mod client;
 mod direct;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
 mod listener;
 mod local;
 mod server;
