@@ -52,6 +52,8 @@ pub(crate) enum Command {
     #[command(hide = true)]
     StreamsFloor,
     #[command(hide = true)]
+    HlsFloor(http::low_latency::floor::Flags),
+    #[command(hide = true)]
     RtmfpFloor(rtmfp::floor::Flags),
     #[command(hide = true)]
     RtmfpClients(rtmfp::clients::Flags),
@@ -72,6 +74,7 @@ pub(crate) fn main(command: &Command) -> ExitCode {
         Command::Players(flags) => players::main(flags),
         Command::Floor(flags) => floor::main(flags),
         Command::StreamsFloor => floor::relay::main(),
+        Command::HlsFloor(flags) => http::low_latency::floor::main(flags),
         Command::RtmfpFloor(flags) => rtmfp::floor::main(flags),
         Command::RtmfpClients(flags) => rtmfp::clients::main(flags),
     }

@@ -1,6 +1,6 @@
 //! `selvage bench http`: players of HTTP-FLV and HLS, beside those of RTMP.
 
-mod low_latency;
+pub(super) mod low_latency;
 mod players;
 
 use std::cell::Cell;
@@ -61,7 +61,8 @@ pub(crate) struct Flags {
 const HELP: &str = "\
 Everything runs on this machine over the loopback, one measurement after the other. Selvage runs the whole path in one
 process: the publishers' edge, an origin, and the edge of the players. With --low-latency it runs as an edge and an
-origin, the stream has no audio, and the only other server is mediamtx, which must be in PATH.";
+origin, the stream has no audio, and the only other server is mediamtx, which must be in PATH. The floor only writes
+prepared responses to the same players.";
 
 /// From the first frames to the first player: HLS has some segments then, and keeps as many as it ever does.
 const SEGMENTS: Duration = Duration::from_secs(14);

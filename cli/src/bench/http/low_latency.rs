@@ -1,5 +1,7 @@
 //! `selvage bench http --low-latency`: players that wait for each part of one stream.
 
+pub(in crate::bench) mod floor;
+mod frames;
 mod http1;
 mod http2;
 mod player;
@@ -36,8 +38,15 @@ const SECRET: &str = "the secret of this measurement";
 const PATIENCE: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Server {
+    Selvage,
+    Floor,
+    Mediamtx,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Case {
-    is_ours: bool,
+    server: Server,
     /// With TLS, as browsers have it. HTTP/1.1 is without.
     is_http2: bool,
 }
@@ -47,12 +56,12 @@ type Sample = [f64; 6];
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let has_other = flags.against.contains(&Other::Mediamtx);
-    let cases =
-        [false, true].map(|is_http2| [true, false].map(|is_ours| Case { is_ours, is_http2 }));
+    let servers = [Server::Selvage, Server::Floor, Server::Mediamtx];
+    let cases = [false, true].map(|is_http2| servers.map(|server| Case { server, is_http2 }));
     let cases = cases
         .into_iter()
         .flatten()
-        .filter(|it| it.is_ours || has_other);
+        .filter(|it| it.server != Server::Mediamtx || has_other);
     let mut rows: Vec<(Case, Vec<Sample>)> = cases.map(|case| (case, Vec::new())).collect();
     for round in 1..=flags.rounds {
         for (case, samples) in &mut rows {
@@ -74,7 +83,11 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 
 impl Case {
     fn name(self) -> String {
-        let server = if self.is_ours { "selvage" } else { "mediamtx" };
+        let server = match self.server {
+            Server::Selvage => "selvage",
+            Server::Floor => "floor",
+            Server::Mediamtx => "mediamtx",
+        };
         let protocol = if self.is_http2 { "HTTP/2" } else { "HTTP/1.1" };
         format!("{server} {protocol}")
     }
@@ -82,9 +95,14 @@ impl Case {
 
 async fn measure(flags: &Flags, case: Case) -> io::Result<Sample> {
     let folder = TempDir::new()?;
-    let (servers, rtmp, http) = start(case, folder.path()).await?;
-    let _publisher = publish(flags, rtmp).map_err(|why| io::Error::other(why.to_string()))?;
-    sleep(SEGMENTS).await;
+    let (servers, rtmp, http) = start(case, flags.bitrate, folder.path()).await?;
+    let publisher = (case.server != Server::Floor).then(|| publish(flags, rtmp));
+    let publisher = publisher
+        .transpose()
+        .map_err(|why| io::Error::other(why.to_string()))?;
+    if publisher.is_some() {
+        sleep(SEGMENTS).await;
+    }
     let tls = Trust::from_file(&folder.path().join("cert.pem"))
         .and_then(|it| client_config(&it, None, &[b"h2"]));
     let tls = TlsConnector::from(tls.map_err(io::Error::other)?);
@@ -138,7 +156,11 @@ async fn measure(flags: &Flags, case: Case) -> io::Result<Sample> {
 }
 
 /// Starts the processes of a server. Returns them, and its addresses for RTMP and for the players.
-async fn start(case: Case, folder: &Path) -> io::Result<(Vec<Child>, SocketAddr, SocketAddr)> {
+async fn start(
+    case: Case,
+    bits: u64,
+    folder: &Path,
+) -> io::Result<(Vec<Child>, SocketAddr, SocketAddr)> {
     let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let (rtmp, other, link) = {
         let held = (bind()?, bind()?, bind()?);
@@ -165,33 +187,41 @@ async fn start(case: Case, folder: &Path) -> io::Result<(Vec<Child>, SocketAddr,
             .stderr(Stdio::null())
             .spawn()
     };
-    let (servers, http) = if case.is_ours {
-        write("tokens.key", SECRET)?;
-        write(
-            "edge.toml",
-            "tls = { cert = 'cert.pem', key = 'key.pem' }\naccess.tokens = { about = ['play'], key_file = 'tokens.key' }\n\
+    let program = this_program().map_err(|why| io::Error::other(why.to_string()))?;
+    let (servers, http) = match case.server {
+        Server::Selvage => {
+            write("tokens.key", SECRET)?;
+            write(
+                "edge.toml",
+                "tls = { cert = 'cert.pem', key = 'key.pem' }\naccess.tokens = { about = ['play'], key_file = 'tokens.key' }\n\
              limits = { connections = 19000, connections_per_address = 19000 }",
-        )?;
-        let program = this_program().map_err(|why| io::Error::other(why.to_string()))?;
-        let origin = spawn(
-            &program,
-            &format!("origin --listen {link} --http 127.0.0.1:0 --data data"),
-        )?;
-        let edge = format!(
-            "edge --config edge.toml --origins {link} --rtmp {rtmp} --rtmps {other} --http 127.0.0.1:0"
-        );
-        (
-            vec![origin, spawn(&program, &edge)?],
-            if case.is_http2 { other } else { rtmp },
-        )
-    } else {
-        let hls = format!(
-            "hlsAddress: {other}\nhlsAlwaysRemux: yes\nhlsSegmentDuration: 2s\nhlsPartDuration: 500ms\n\
+            )?;
+            let origin = spawn(
+                &program,
+                &format!("origin --listen {link} --http 127.0.0.1:0 --data data"),
+            )?;
+            let edge = format!(
+                "edge --config edge.toml --origins {link} --rtmp {rtmp} --rtmps {other} --http 127.0.0.1:0"
+            );
+            (
+                vec![origin, spawn(&program, &edge)?],
+                if case.is_http2 { other } else { rtmp },
+            )
+        }
+        Server::Floor => {
+            let http2 = if case.is_http2 { " --http2" } else { "" };
+            let floor = format!("bench hls-floor --listen {rtmp} --bits {bits}{http2}");
+            (vec![spawn(&program, &floor)?], rtmp)
+        }
+        Server::Mediamtx => {
+            let hls = format!(
+                "hlsAddress: {other}\nhlsAlwaysRemux: yes\nhlsSegmentDuration: 2s\nhlsPartDuration: 500ms\n\
              hlsEncryption: {}\nhlsServerCert: cert.pem\nhlsServerKey: key.pem",
-            case.is_http2
-        );
-        write("mediamtx.yml", &mediamtx_config(rtmp.port(), &hls))?;
-        (vec![spawn(Path::new("mediamtx"), "mediamtx.yml")?], other)
+                case.is_http2
+            );
+            write("mediamtx.yml", &mediamtx_config(rtmp.port(), &hls))?;
+            (vec![spawn(Path::new("mediamtx"), "mediamtx.yml")?], other)
+        }
     };
     let listens = async {
         while TcpStream::connect(rtmp).await.is_err() {
@@ -224,7 +254,7 @@ fn table(rows: &[(Case, Vec<Sample>)]) -> String {
         let [cpu, parts, p50, p99, memory, lost] = medians(samples);
         let theirs = rows
             .iter()
-            .find(|(it, _)| !it.is_ours && it.is_http2 == case.is_http2);
+            .find(|(it, _)| it.server == Server::Mediamtx && it.is_http2 == case.is_http2);
         let ratio = theirs.map_or_else(
             || "-".to_owned(),
             |(_, it)| format!("{:.2}", cpu / medians(it)[0]),
