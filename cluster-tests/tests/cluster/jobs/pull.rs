@@ -186,13 +186,14 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     let rules = pull("a", "live/a", &main.cluster.url(0, "live", "a"), "")
         + &pull("waits", "live/b", &listener, "");
     let mut site = Site::start_with(1, 3, &(with(Ffmpeg::Modern) + &rules));
-    let mut viewer = play(&site, 2, "a");
-    until_video(&mut viewer);
     let lost = [
         site.until_running("a"),
         worker(&site.until_job("waits", |it| it["edge"].is_string())),
     ];
-    assert!(!lost.contains(&2));
+    // Which edge gets a job depends on the order in which they have started.
+    let spared = (0..3).find(|it| !lost.contains(it)).unwrap();
+    let mut viewer = play(&site, spared, "a");
+    until_video(&mut viewer);
     until("FFmpeg listens", SOON, || {
         site.children()
             .values()

@@ -259,10 +259,9 @@ fn a_second_edge_of_a_name_waits_and_a_restarted_one_does_not() {
             .readiness()
             .is_err_and(|said| said.contains("another running edge has its name"))
     });
-    assert!(
-        second.process.stderr().contains("--id"),
-        "it says what to do"
-    );
+    until("it says what to do", SOON, || {
+        second.process.stderr().contains("--id")
+    });
     // The running edge is not affected.
     live.go_on(50);
     assert!(first.is_ready());
