@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | any other | `portable` | use the programs in `target/peers` |
 //! | `needs_system` | `system` | also use root and system packages |
-//! | `timed` | `timed` | also bound wall time; such tests run one at a time |
+//! | `timed` | `timed` | also bound wall time; such tests do not run beside those of other tiers |
 //!
 //! The checks here fail a test that is in the wrong tier, also on a machine where it would pass.
 

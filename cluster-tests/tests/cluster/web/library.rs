@@ -90,7 +90,7 @@ const PROJECT: &str =
     r#"{ "private": true, "type": "module", "allowScripts": { "@selvage/client": true } }"#;
 
 const TYPES: &str = r#"{
-    "compilerOptions": { "strict": true, "module": "nodenext", "target": "es2022", "lib": ["es2022", "dom"], "types": [] },
+    "compilerOptions": { "strict": true, "skipDefaultLibCheck": true, "module": "nodenext", "target": "es2022", "lib": ["es2022", "dom"], "types": [] },
     "files": ["program.ts"]
 }"#;
 
