@@ -178,7 +178,10 @@ impl Newest {
         } else if find(request, b"index.m3u8").is_some() {
             return File::of(INDEX);
         } else {
-            return self.playlist.borrow().clone();
+            // A player may come before the first playlist.
+            let mut playlists = self.playlist.subscribe();
+            let first = playlists.wait_for(|it| !it.body.is_empty()).await;
+            return first.map(|it| it.clone()).unwrap_or_default();
         };
         // It cannot fail: `self` is a sender.
         let _ = queue.subscribe().changed().await;
@@ -208,6 +211,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_request_before_the_first_playlist_waits_for_it() {
+        let newest = Newest::default();
+        node::task::spawn(newest.clone().produce(50_000));
+        assert!(newest.find(b"low.m3u8").await.body.starts_with(b"#EXT"));
+    }
+
+    #[tokio::test]
     async fn players_get_one_part_after_the_other_over_both_protocols() {
         let identity = Identity::for_development().unwrap();
         let cert = tempfile::NamedTempFile::new().unwrap();
@@ -227,7 +237,7 @@ mod tests {
                 // A part of this bit rate needs several frames of HTTP/2.
                 ended = serve(listener, server, 1_000_000) => panic!("{ended:?}"),
                 () = audience.clone().watch(String::new()) => panic!("{:?}", audience.lost),
-                () = has_parts => {}
+                got = tokio::time::timeout(Duration::from_secs(60), has_parts) => got.unwrap(),
             }
             // A part without a time would have been published in 1970.
             assert!(audience.delays.take().iter().all(|it| *it < 3_600_000_000));
