@@ -351,7 +351,8 @@ mod needs_system {
         let nginx = Nginx::start(
             "application live { live on; wait_key on; wait_video on; } application shut { live on; deny publish all; }",
         );
-        let [url, shut] = ["live", "shut"].map(|app| format!("rtmp://{}/{app}/b", nginx.addr));
+        // The log names no application with a publish, and nginx may log a refused one late.
+        let [url, shut] = ["live/b", "shut/d"].map(|path| format!("rtmp://{}/{path}", nginx.addr));
         let site = Site::start_with(
             3,
             2,
@@ -364,11 +365,10 @@ mod needs_system {
         );
         drop(refused);
         site.until_no_job("shut");
-        let before = nginx.count("publish: name='b'");
         survives_an_origin_and_the_encoder(site, &["nginx"], &[url]);
         until("nginx has logged the publish", PLAYER, || {
-            nginx.count("publish: name='b'") > before
+            nginx.count("publish: name='b'") > 0
         });
-        assert_eq!(nginx.count("publish: name='b'"), before + 1);
+        assert_eq!(nginx.count("publish: name='b'"), 1);
     }
 }
