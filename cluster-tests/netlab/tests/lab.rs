@@ -330,7 +330,8 @@ mod needs_system {
             added.unwrap().success()
         });
         let next = Netlab::new(11).unwrap();
-        assert!(!left.exists());
+        // If another lab is removing it, this one does not wait.
+        until("the leftover is removed", || !left.exists());
         assert!(host.namespace().as_ref().exists());
         let same = next.host("living").unwrap();
         assert_ne!(same.addr(), host.addr());

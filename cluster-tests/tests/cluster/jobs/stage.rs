@@ -1,7 +1,7 @@
 //! A cluster with rules for jobs, and what tests ask about its jobs and playlists.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
 use selvage_cluster_tests::lab::peer::Ffmpeg;
@@ -9,6 +9,7 @@ use selvage_cluster_tests::lab::process::{Finished, PLANTED};
 use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, until_ok};
 use serde_json::Value;
 
+use crate::product::site::Api;
 pub(super) use crate::product::site::Site;
 
 /// The table `jobs` with FFmpeg 5.1.
@@ -34,9 +35,16 @@ pub(super) fn encoder(ffmpeg: Ffmpeg, arguments: &str) -> Process {
 }
 
 impl Site {
-    /// The jobs of a rule, as the last edge sees them.
+    /// The API of the last edge that runs. The cluster chooses workers, so a test may have killed any.
+    fn observer(&self) -> &Api {
+        let mut edges = self.edges.iter().rev();
+        let running = edges.find(|it| TcpStream::connect(it.addr).is_ok());
+        running.expect("an edge runs")
+    }
+
+    /// The jobs of a rule.
     pub(super) fn jobs(&self, rule: &str) -> Result<Vec<Value>, String> {
-        let (_, all) = self.edges.last().unwrap().ask("GET /jobs");
+        let (_, all) = self.observer().ask("GET /jobs");
         assert!(!all.to_string().contains(PLANTED), "{all}");
         let rules = all["rules"].as_array().into_iter().flatten();
         let found = rules.into_iter().find(|it| it["name"] == rule);
@@ -92,9 +100,7 @@ impl Site {
     /// The index of the origin that leads.
     pub(super) fn leader(&self) -> usize {
         let overview = self
-            .edges
-            .last()
-            .unwrap()
+            .observer()
             .until("/overview", |it| it["leader"].is_string());
         index(&overview["leader"])
     }
