@@ -171,9 +171,10 @@ impl Newest {
     }
 
     async fn find(&self, request: &[u8]) -> File {
+        // A token may contain `.m4s`, but no `?`.
         let queue = if is_blocking(request) {
             &self.playlist
-        } else if find(request, b".m4s").is_some() {
+        } else if find(request, b".m4s?").is_some() {
             &self.part
         } else if find(request, b"index.m3u8").is_some() {
             return File::of(INDEX);
@@ -214,7 +215,13 @@ mod tests {
     async fn a_request_before_the_first_playlist_waits_for_it() {
         let newest = Newest::default();
         node::task::spawn(newest.clone().produce(50_000));
-        assert!(newest.find(b"low.m3u8").await.body.starts_with(b"#EXT"));
+        assert!(
+            newest
+                .find(b"low.m3u8?token=a.b.m4s")
+                .await
+                .body
+                .starts_with(b"#EXT")
+        );
     }
 
     #[tokio::test]
