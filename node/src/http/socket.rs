@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::body::Bytes;
 use axum::response::Response;
@@ -74,6 +74,10 @@ impl Stall {
         Poll::Ready(io::ErrorKind::TimedOut.into())
     }
 
+    const fn is_running(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub(super) fn reset(&mut self) {
         self.0 = None;
     }
@@ -91,6 +95,10 @@ pub(super) struct Socket {
     writing: Stall,
     /// TLS accepts writes into its buffer, and then waits in a flush.
     flushing: Stall,
+    /// Whether the server may have more to write: it has written since it last read the client's end of the connection.
+    is_responding: bool,
+    /// Waits in [`Self::poll_end`] for a blocked write.
+    reader: Option<Waker>,
 }
 
 impl Socket {
@@ -101,6 +109,8 @@ impl Socket {
             activity: None,
             writing: Stall::default(),
             flushing: Stall::default(),
+            is_responding: true,
+            reader: None,
         }
     }
 
@@ -141,6 +151,27 @@ impl Socket {
         Poll::Ready(Ok(()))
     }
 
+    /// The client has closed its side, and may still read. Hyper drops its response when it learns that, so it learns it only
+    /// once it has nothing to write. A client that has gone makes the writes fail.
+    fn poll_end(&mut self, cx: &Context<'_>) -> Poll<io::Result<()>> {
+        if self.writing.is_running() || self.flushing.is_running() {
+            self.reader = Some(cx.waker().clone());
+        } else if std::mem::take(&mut self.is_responding) {
+            cx.waker().wake_by_ref();
+        } else {
+            return Poll::Ready(Ok(()));
+        }
+        Poll::Pending
+    }
+
+    fn progressed(&mut self) {
+        self.flushing.reset();
+        if let Some(reader) = self.reader.take() {
+            self.is_responding = true;
+            reader.wake();
+        }
+    }
+
     fn check_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -153,7 +184,8 @@ impl Socket {
             return self.writing.poll(cx).map(Err);
         };
         self.writing.reset();
-        self.flushing.reset();
+        self.is_responding = true;
+        self.progressed();
         self.connection.hooks.sent(bytes);
         Poll::Ready(Ok(bytes))
     }
@@ -166,7 +198,9 @@ impl Socket {
         if flushed.is_pending() {
             return self.flushing.poll(cx).map(Err);
         }
-        self.flushing.reset();
+        if self.flushing.is_running() {
+            self.progressed();
+        }
         flushed
     }
 }
@@ -182,7 +216,12 @@ impl AsyncRead for Socket {
             self.consume(len);
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.connection.io).poll_read(cx, into)
+        let room = into.remaining();
+        ready!(Pin::new(&mut self.connection.io).poll_read(cx, into))?;
+        match into.remaining() == room && room > 0 {
+            true => self.poll_end(cx),
+            false => Poll::Ready(Ok(())),
+        }
     }
 }
 

@@ -138,3 +138,23 @@ async fn a_response_that_is_not_read_ends_its_connection() {
         assert_eq!(began.elapsed(), HTTP_STALL, "{buffer}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_closes_its_side_gets_the_responses_that_are_ready() {
+    // After `HEAD`, hyper has the connection.
+    for first in ["GET", "HEAD"] {
+        for (last, responses) in [("/large", 2), ("/a", 2), ("/late", 1)] {
+            let ((mut client, serving), began) = (connect(), Instant::now());
+            let sent = format!("{first} /a HTTP/1.1\r\n\r\nGET {last} HTTP/1.1\r\n\r\n");
+            client.write_all(sent.as_bytes()).await.unwrap();
+            client.shutdown().await.unwrap();
+            sleep(HTTP_STALL / 2).await;
+            let mut got = String::new();
+            client.read_to_string(&mut got).await.unwrap();
+            serving.await.unwrap();
+            assert_eq!(got.matches(" 200 OK").count(), responses, "{sent}");
+            assert_eq!(got.len() > 100_000, last == "/large", "{sent}");
+            assert_eq!(began.elapsed(), HTTP_STALL / 2, "{sent}");
+        }
+    }
+}
