@@ -49,8 +49,8 @@ pub(crate) struct Live {
 /// Written by the stream, read by requests.
 struct Packed {
     packager: Mutex<Packager>,
-    /// Parts that were finished, by [`Queue`]. Changes when a request may find something new.
-    parts: [watch::Sender<u64>; 2],
+    /// By [`Queue`].
+    queues: [Waiting; 2],
     /// Whether the stream has a publisher, or had one.
     is_known: AtomicBool,
     /// Whether requests must not wait for it any more.
@@ -65,6 +65,30 @@ struct Packed {
 pub(crate) enum Queue {
     Media,
     Playlists,
+}
+
+/// Changes when a request may find something new. Only [`Queue::Media`] has a turn.
+type Waiting = watch::Sender<Option<Arc<Turn>>>;
+
+/// Held by the requests of [`Queue::Media`] until they have been woken and run. The last one wakes [`Queue::Playlists`]. So a thread
+/// that has sent its parts leaves its core to those that have not.
+struct Turn {
+    /// [`Packager::parts`] when it began.
+    parts: u64,
+    playlists: Waiting,
+}
+
+impl Turn {
+    fn before(playlists: &Waiting, parts: u64) -> Option<Arc<Self>> {
+        let playlists = playlists.clone();
+        Some(Arc::new(Self { parts, playlists }))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.playlists.send_modify(|_| {});
+    }
 }
 
 /// An edge stops receiving a stream after this time without requests. Players send one every few seconds, and may pause.
@@ -106,13 +130,7 @@ impl Lives {
         if by_key.len() >= STREAMS_MAX {
             return None;
         }
-        let packed = Arc::new(Packed {
-            packager: Mutex::new(Packager::of(selection)),
-            parts: Default::default(),
-            is_known: AtomicBool::new(false),
-            is_given_up: AtomicBool::new(false),
-            publish: Mutex::default(),
-        });
+        let packed = Arc::new(Packed::new(selection));
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
@@ -138,7 +156,7 @@ impl Lives {
         {
             by_key.remove(&key);
             oldest.packed.is_given_up.store(true, Ordering::Relaxed);
-            for queue in &oldest.packed.parts {
+            for queue in &oldest.packed.queues {
                 queue.send_modify(|_| {});
             }
         }
@@ -208,23 +226,54 @@ impl Live {
         patience: Duration,
         look: impl Fn(&Packager) -> Option<R>,
     ) -> Option<R> {
-        if let Some(found) = self.look(&look) {
+        self.packed.wait(queue, patience, look).await
+    }
+}
+
+impl Packed {
+    fn new(selection: Selection) -> Self {
+        let playlists = Waiting::default();
+        Self {
+            packager: Mutex::new(Packager::of(selection)),
+            queues: [Waiting::new(Turn::before(&playlists, 0)), playlists],
+            is_known: AtomicBool::new(false),
+            is_given_up: AtomicBool::new(false),
+            publish: Mutex::default(),
+        }
+    }
+
+    async fn wait<R>(
+        &self,
+        queue: Queue,
+        patience: Duration,
+        look: impl Fn(&Packager) -> Option<R>,
+    ) -> Option<R> {
+        let look = || look(&lock(&self.packager));
+        if let Some(found) = look() {
             return Some(found);
         }
-        let mut parts = self.packed.parts[queue as usize].subscribe();
+        let mut queue = self.queues[queue as usize].subscribe();
         let found = async {
             loop {
-                parts.mark_unchanged();
-                if let Some(found) = self.look(&look) {
+                let _turn = queue.borrow_and_update().clone();
+                if let Some(found) = look() {
                     return Some(found);
                 }
-                if self.packed.is_given_up.load(Ordering::Relaxed) {
+                if self.is_given_up.load(Ordering::Relaxed) {
                     return None;
                 }
-                parts.changed().await.ok()?;
+                queue.changed().await.ok()?;
             }
         };
         tokio::time::timeout(patience, found).await.ok().flatten()
+    }
+
+    /// Wakes the requests that wait, if the packager has more `parts` than before.
+    fn announce(&self, parts: u64) {
+        let [media, playlists] = &self.queues;
+        if media.borrow().as_ref().is_none_or(|it| it.parts != parts) {
+            media.send_replace(Turn::before(playlists, parts));
+        }
     }
 }
 
@@ -260,12 +309,40 @@ impl Output<Spans> for Packed {
         }
         let parts = packager.parts();
         drop(packager);
-        for queue in &self.parts {
-            queue.send_if_modified(|before| std::mem::replace(before, parts) != parts);
-        }
+        self.announce(parts);
     }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn playlists_are_woken_when_each_request_for_a_part_has_run_or_left() {
+        let (packed, is_there) = (Packed::new(Selection::default()), AtomicBool::new(false));
+        let wait = |queue| {
+            let look = |_: &Packager| is_there.load(Ordering::Relaxed).then_some(());
+            let mut request = Box::pin(packed.wait(queue, IDLE, look));
+            assert_eq!(request.as_mut().now_or_never(), None);
+            request
+        };
+        let [mut playlist, part, leaving] =
+            [Queue::Playlists, Queue::Media, Queue::Media].map(wait);
+        let mut later = Box::pin(packed.wait(Queue::Media, IDLE, |_| None::<()>));
+        assert_eq!(later.as_mut().now_or_never(), None);
+
+        is_there.store(true, Ordering::Relaxed);
+        packed.announce(1);
+        assert_eq!(part.now_or_never(), Some(Some(())));
+        assert_eq!(later.as_mut().now_or_never(), None);
+        assert_eq!(playlist.as_mut().now_or_never(), None);
+        drop(leaving);
+        assert_eq!(playlist.now_or_never(), Some(Some(())));
+    }
 }
