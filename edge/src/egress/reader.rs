@@ -436,7 +436,7 @@ impl Output<Spans> for Shared {
             }
             Event::Media { items, arrived, .. } => {
                 if let Some(backlog) = &mut state.backlog {
-                    take(backlog, &items);
+                    items.iter().for_each(|it| it.add_to(backlog));
                 }
                 if !items.iter().any(Item::is_video) {
                     let is_first = state.sound_since.is_none();
@@ -470,18 +470,6 @@ impl Output<Spans> for Shared {
         }
         drop(state);
         self.changed.send_replace(());
-    }
-}
-
-pub(super) fn take(backlog: &mut Backlog, items: &[Item]) {
-    for item in items {
-        match item {
-            Item::InForce(at, frame) => backlog.prime_at(*at, frame.clone()),
-            Item::Frame(frame) => {
-                // The stream has dropped duplicates.
-                let _ = backlog.push(frame.at, frame.frame.clone());
-            }
-        }
     }
 }
 

@@ -5,12 +5,13 @@ use jobs::ladder::name_of_suffix;
 use jobs::transcoder::Start;
 use jobs::wire::{Failure, State};
 use model::{Frame, Kind, StreamKey};
+use relay::tap::Tapped;
 use segment::aligner::{Aligner, Selection, Take};
 
 use super::job::{Attempt, Job};
 use super::transcode::publish;
 use crate::access::Grant;
-use crate::egress::tap::{Tap, Tapped};
+use crate::egress::tap::Tap;
 use crate::ingest::Source;
 
 /// Segment boundaries in a row without a matching key frame, after which the job fails.

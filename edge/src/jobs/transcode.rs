@@ -9,6 +9,7 @@ use jobs::limits::STALL;
 use jobs::transcoder::{Outputs, Start, Transcoder, inventory};
 use jobs::wire::{Failure, State};
 use model::{Position, StreamKey};
+use relay::tap::Tapped;
 use segment::inventory::Inventory;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, interval};
@@ -16,7 +17,7 @@ use tokio::time::{Instant, interval};
 use super::ffmpeg::{Ffmpeg, Tags};
 use super::job::{Attempt, Job};
 use crate::access::Grant;
-use crate::egress::tap::{Tap, Tapped};
+use crate::egress::tap::Tap;
 use crate::ingest::{Options, Source};
 
 /// An FFmpeg that fails after it has worked for this long is replaced at once. Otherwise the job backs off.

@@ -13,6 +13,7 @@
 //!   origin can continue the publish.
 //! * [`Stream`], one per subscribed stream, keeps a backlog and passes on what arrives to its
 //!   [`Output`]s. A shard with RTMP viewers is one output, an HTTP response another.
+//! * [`tap`] keeps a stream for a job.
 //! * [`route`] computes which origin owns a stream.
 //! * [`members`] decides which addresses the edge links to.
 //!
@@ -74,6 +75,7 @@ pub mod publication;
 pub mod publisher;
 pub mod route;
 pub mod stream;
+pub mod tap;
 pub mod telemetry;
 
 pub use link::{LinkId, OnLink, Parting, Reason, Vacancy};

@@ -103,6 +103,15 @@ pub enum Item {
 }
 
 impl Item {
+    /// Adds it to the backlog of an [`Output`].
+    pub fn add_to(&self, backlog: &mut Backlog) {
+        match self {
+            Self::InForce(at, frame) => backlog.prime_at(*at, frame.clone()),
+            // The stream has dropped duplicates.
+            Self::Frame(frame) => drop(backlog.push(frame.at, frame.frame.clone())),
+        }
+    }
+
     /// Whether it is a picture, or a configuration for pictures.
     #[must_use]
     pub const fn is_video(&self) -> bool {
