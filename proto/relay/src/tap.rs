@@ -102,6 +102,7 @@ mod tests {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a tap does not read the time")]
     fn key_frame(at: Position) -> Event<()> {
         let frame = Frame {
             kind: Kind::Video,
