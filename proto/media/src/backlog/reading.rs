@@ -119,7 +119,8 @@ impl Backlog {
         let (Some(tail), Some(head)) = (self.tail(), self.head()) else {
             return Found::Nothing;
         };
-        if self.concluded && next.is_none() {
+        // One that waited for this run gets it, even if it reads only after its end.
+        if self.concluded && next.is_none() && !present {
             return Found::Nothing;
         }
         // The least number it may get, and whether the backlog has exactly that.

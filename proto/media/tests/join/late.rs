@@ -169,3 +169,18 @@ fn a_backlog_keeps_eight_seconds_and_what_its_payloads_were_read_into_is_free() 
     let payload = |backlog: &Backlog| backlog.newest().unwrap().frame.payload.as_ptr();
     assert_eq!(payload(&shared), payload(&backlog));
 }
+
+#[test]
+fn a_publish_that_ends_between_two_reads_is_for_those_who_waited() {
+    let mut backlog = Backlog::default();
+    let (mut early, mut late) = (View::join(), View::join());
+    assert_eq!(got(&mut early, &backlog), []);
+    let published = [(Class::Key, 0), (Class::Delta, 100), (Class::Key, 200)];
+    for (class, time) in published {
+        push(&mut backlog, class, time);
+    }
+    backlog.conclude();
+    assert_eq!(got(&mut early, &backlog), published);
+    assert_eq!(got(&mut late, &backlog), []);
+    assert_eq!(got(&mut late, &backlog), [], "it waits for the next one");
+}
