@@ -142,7 +142,7 @@ const CACHED: (HeaderName, &str) = (header::CACHE_CONTROL, "max-age=60");
 pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     let accepted = headers.get(header::ACCEPT);
     let accepted = accepted.and_then(|value| value.to_str().ok());
-    accepted.is_some_and(|accepted| accepted.contains("text/html"))
+    accepted.is_some_and(|accepted| accepted.to_ascii_lowercase().contains("text/html"))
 }
 
 /// The page for a stream.

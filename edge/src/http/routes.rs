@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::connection::{Bypass, Chunks};
-use super::refusal::{absent, full};
+use super::refusal::{absent, full, refuse};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
@@ -51,6 +51,9 @@ const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first segments of paths that other routes than those of live streams may match.
 const RESERVED: [&str; 6] = ["selvage", "recordings", "open", "send", "idle", "close"];
+
+const NO_SUCH_PATH: &str = "no such path; a stream is at /APP/NAME/index.m3u8 and /APP/NAME.flv, \
+    and its page at /APP/NAME for requests with Accept: text/html";
 
 /// What a port for clients answers. Clones are the same.
 #[derive(Clone)]
@@ -181,7 +184,7 @@ impl Streams {
                     None => page::html(text, sender.path()),
                 }
             }
-            (None, None) => StatusCode::NOT_FOUND.into_response(),
+            (None, None) => refuse(StatusCode::NOT_FOUND, NO_SUCH_PATH),
         }
     }
 

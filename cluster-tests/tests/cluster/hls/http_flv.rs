@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::browser::Browser;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::peer::{program, publish, publish_fast};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish, publish_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until};
 
 /// An edge that serves streams over HTTP, beside those of the cluster.
@@ -82,6 +82,8 @@ fn a_stream_that_nobody_publishes_is_not_found_and_health_ports_have_no_streams_
     let (code, text) = http::get(edge.http, "/live/nobody.flv").unwrap();
     assert_eq!(code, 404, "{text}");
     assert!(text.contains("not published"), "{text}");
+    let (code, text) = http::get(edge.addr, "/live/a").unwrap();
+    assert!(code == 404 && text.contains("/index.m3u8"), "{text}");
     let _publisher = publish(
         Fixture::H264,
         &format!("rtmp://{}/live/a", cluster.edges[0].addr),
@@ -92,6 +94,35 @@ fn a_stream_that_nobody_publishes_is_not_found_and_health_ports_have_no_streams_
     let (code, _) = http::get(cluster.edges[0].http, "/live/a.flv").unwrap();
     assert_eq!(code, 404);
     assert_eq!(status(cluster.edges[0].addr, "/live/a.flv"), "HTTP/1.1 200");
+}
+
+#[test]
+fn a_viewer_who_waits_gets_all_of_a_publish_that_is_sent_at_once() {
+    let cluster = Cluster::start(3, 2);
+    let folder = tempfile::tempdir().unwrap();
+    let copy = |from: &str, options: &[&str], to: &str| {
+        let mut command = Ffmpeg::Legacy.command();
+        command.args(["-v", "error", "-nostdin", "-i", from]);
+        command.args(options).args(["-c", "copy", "-f", "flv", to]);
+        Process::spawn("ffmpeg", &command).wait(PLAYER).well(to);
+    };
+    let clip = folder.path().join("clip.flv");
+    let (whole, file) = (Fixture::H264.path(), clip.to_str().unwrap());
+    copy(whole.to_str().unwrap(), &["-frames:v", "5"], file);
+    let published = peer::decode_file(Ffmpeg::Legacy, &clip);
+    let edge = &cluster.edges[1];
+    // The frames and the end arrive together only in some rounds.
+    std::thread::scope(|scope| {
+        for round in 0..10 {
+            let (url, published) = (format!("http://{}/live/{round}.flv", edge.addr), &published);
+            scope.spawn(move || assert_eq!(&peer::decode(Ffmpeg::Legacy, &url, 60), published));
+            until("the viewer waits", SOON, || {
+                let log = edge.process.stderr();
+                log.matches("stream is not published").count() > round
+            });
+            copy(file, &[], &cluster.url(0, "live", &round.to_string()));
+        }
+    });
 }
 
 mod needs_system {
