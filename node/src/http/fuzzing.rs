@@ -26,7 +26,9 @@ pub fn requests(input: &[u8]) {
     if let [piece, sent @ ..] = input
         && !sent.is_empty()
     {
-        compare(sent, usize::from(*piece) + 1);
+        // Whether hyper refuses an invalid head before its end depends on how many bytes its first read has.
+        let ended = [sent, b"\r\n\r\n"].concat();
+        compare(&ended, usize::from(*piece) + 1);
     }
 }
 
