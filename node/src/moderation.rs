@@ -14,7 +14,11 @@
 //! ```
 
 use std::cell::Cell;
+use std::io;
+use std::num::NonZero;
 use std::time::{Duration, Instant};
+
+use tokio::runtime::{Builder, Runtime};
 
 /// The least time from one wake-up to the next, while many frames pass. Each hop of a frame is delayed
 /// by half of it on average.
@@ -67,6 +71,21 @@ pub fn rest() {
     if !pause.is_zero() {
         std::thread::sleep(pause);
     }
+}
+
+/// A runtime whose workers [`rest`]: so many, or one for each core.
+pub(crate) fn runtime(workers: Option<usize>) -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    if let Some(workers) = workers {
+        builder.worker_threads(workers);
+    }
+    let cores = || std::thread::available_parallelism().map_or(1, NonZero::get);
+    if workers.unwrap_or_else(cores) == 1 {
+        // A worker that gets a task from another thread during its rest does not poll sockets and timers after it.
+        // Without a second worker, they would wait for the default interval of 61 tasks: dozens of rests.
+        builder.event_interval(1);
+    }
+    builder.on_thread_park(rest).enable_all().build()
 }
 
 struct Load {
@@ -135,7 +154,55 @@ fn interval(frames: f64, datagrams: f64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+    use std::io::Write as _;
+    use std::os::unix::net::UnixStream;
+    use std::task::Poll;
+
+    use tokio::io::AsyncReadExt as _;
+
     use super::*;
+
+    #[test]
+    fn a_worker_that_is_woken_during_each_rest_still_reads_its_sockets() {
+        let (mut writer, reader) = UnixStream::pair().unwrap();
+        reader.set_nonblocking(true).unwrap();
+        let (wakers, to_wake) = std::sync::mpsc::channel::<std::task::Waker>();
+        std::thread::spawn(move || {
+            for waker in to_wake {
+                std::thread::sleep(REST / 2);
+                waker.wake();
+            }
+        });
+        let take_frames = move |cx: &std::task::Context<'_>| {
+            count(1000);
+            wakers.send(cx.waker().clone()).unwrap();
+        };
+        let work = async move {
+            let mut reader = tokio::net::UnixStream::from_std(reader).unwrap();
+            let mut waits = Vec::new();
+            while waits.len() < 20 {
+                let (mut reading, mut polls) = (std::pin::pin!(reader.read_u8()), 0);
+                let read = poll_fn(|cx| {
+                    if reading.as_mut().poll(cx).is_ready() {
+                        return Poll::Ready(());
+                    }
+                    if polls == 0 {
+                        writer.write_all(&[0]).unwrap();
+                    }
+                    polls += 1;
+                    take_frames(cx);
+                    Poll::Pending
+                });
+                read.await;
+                waits.extend(is_busy().then_some(polls));
+            }
+            waits
+        };
+        let runtime = runtime(Some(1)).unwrap();
+        let waits = runtime.block_on(runtime.spawn(work)).unwrap();
+        assert_eq!(waits, [1; 20]);
+    }
 
     /// Plays a second of frames, one for each wake-up. Returns the wake-ups.
     fn wake_ups(load: &Load, begin: Instant, frames: u32) -> u32 {

@@ -109,12 +109,7 @@ pub fn usage(error: &clap::Error) -> ExitCode {
 pub fn run(setup: &Setup, role: impl Future<Output = Result<(), Failure>>) -> ExitCode {
     crate::tls::install_provider();
     crate::descriptors::raise();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.on_thread_park(crate::moderation::rest);
-    if let Some(threads) = setup.threads {
-        builder.worker_threads(threads);
-    }
-    let runtime = match builder.enable_all().build() {
+    let runtime = match crate::moderation::runtime(setup.threads) {
         Ok(runtime) => runtime,
         Err(error) => {
             complain("cannot start the runtime", &error);
