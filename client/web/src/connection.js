@@ -197,6 +197,11 @@ export class NetConnection extends Emitter {
     this._send(message);
   }
 
+  /** Whether the server is known to continue the numbers of requests. */
+  get _isNumbered() {
+    return false;
+  }
+
   /** A request was answered. @param {import("./chunks.js").Message} _message */
   _answered(_message) {}
 

@@ -53,6 +53,7 @@ export class MultiConnection extends Emitter {
   /** The same, as soon as it has the session. @type {NetConnection | null} */
   #primary = null;
   #session = "";
+  #isNumbered = false;
   #requests = new Requests();
   /** @type {Calls | null} */
   #calls = null;
@@ -173,6 +174,10 @@ export class MultiConnection extends Emitter {
     }
   }
 
+  get _isNumbered() {
+    return this.#isNumbered;
+  }
+
   /** @param {Message} message */
   _answered(message) {
     this.#requests.answered(message);
@@ -267,6 +272,7 @@ export class MultiConnection extends Emitter {
   /** Gives the work to another edge. @param {NetConnection} connection */
   async #take(connection) {
     const mute = setTimeout(() => connection.close(), EDGE_WAIT);
+    let isNumbered = true;
     try {
       // An edge that is left behind still answers requests meanwhile.
       for (let first = 0; first !== this.#requests.first; ) {
@@ -275,12 +281,13 @@ export class MultiConnection extends Emitter {
       }
     } catch {
       // Lost meanwhile, or a server of others, which does not know sessions.
+      isNumbered = false;
     }
     clearTimeout(mute);
     if (this.#next !== connection) {
       return;
     }
-    this.#primary = connection;
+    [this.#primary, this.#isNumbered] = [connection, isNumbered];
     this.#calls?.setPrimary(connection);
     this.#objects.forEach((receive, name) => connection._follow(name, receive));
     // Objects and streams begin anew, and then come the requests.

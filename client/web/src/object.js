@@ -104,6 +104,8 @@ export class SharedObject extends Emitter {
   #unheard = [];
   /** What was sent and is pending. @type {import("./chunks.js").Message | null} */
   #batch = null;
+  /** Whether {@link #batch} ends with the {@link MARK}, and that has not come back. */
+  #awaitsMark = false;
   /** Updates that are not sent. @type {Update[]} */
   #updates = [];
   /** The update that {@link #batch} carries, and its new value. @type {{update: Update, value: unknown} | null} */
@@ -264,7 +266,9 @@ export class SharedObject extends Emitter {
         this.#sendUpdate(update);
       } else if (this.#written.size > 0) {
         [this.#pending, this.#written, this.#wasUpdate] = [this.#written, new Map(), false];
-        this.#batch = this.#request([...this.#pending].map(([name, value]) => writeOf(name, value)));
+        const writes = [...this.#pending].map(([name, value]) => writeOf(name, value));
+        this.#awaitsMark = this.#connection?._isNumbered ?? false;
+        this.#batch = this.#request(this.#awaitsMark ? [...writes, writeOf(MARK, REMOVED)] : writes);
       } else {
         return;
       }
@@ -362,6 +366,11 @@ export class SharedObject extends Emitter {
     /** @type {Change[]} */
     let changes = [];
     this.#settleUpdate(events, status, changes);
+    // An edge that has not sent the slots yet refuses with the status alone.
+    const isAnswer = events.some((event) => removes(event, MARK)) || (status !== "" && !wasReady);
+    if (isAnswer && !this.#connection?._isHeld(this.#batch)) {
+      this.#awaitsMark = false;
+    }
     events.forEach(({ type, data }) => this.#event(type, new Reader(data), changes, wasReady, status !== ""));
     if (status) {
       changes.filter(({ code }) => code === "reject").forEach((change) => (change.status = status));
@@ -397,9 +406,13 @@ export class SharedObject extends Emitter {
     }
   }
 
-  /** Whether a slot has a write of ours whose answer follows a repetition. @param {string} name */
+  /** Whether a slot has a write of ours whose answer is in a later message. @param {string} name */
   #awaitsOutcome(name) {
-    return this.#pending.has(name) && (this.#connection?._isHeld(this.#batch) ?? false);
+    const connection = this.#connection;
+    if (!connection || !this.#pending.has(name)) {
+      return false;
+    }
+    return connection._isHeld(this.#batch) || (this.#awaitsMark && connection._isNumbered);
   }
 
   /** @param {number} type @param {Reader} reader @param {Change[]} changes @param {boolean} wasReady @param {boolean} isRefusal */
@@ -413,7 +426,7 @@ export class SharedObject extends Emitter {
       const name = reader.text();
       const oldValue = this.data[name];
       if ((!wasReady && this.#pending.has(name)) || this.#awaitsOutcome(name)) {
-        // Perhaps our own change. The answer to it follows.
+        // Another client's change, or our own. The answer follows.
         this.#slots.set(name, reader.value());
         return;
       }

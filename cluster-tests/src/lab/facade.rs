@@ -123,9 +123,9 @@ impl Facade {
             let value = format!("f{client}.{name}.{values}");
             let answer = match dice.below(100) {
                 0..50 => self.set(name, &format!("own{client}"), Some(value)).await,
-                50..80 => {
+                roll @ 50..80 => {
                     let slot = format!("common{}", dice.below(3));
-                    self.set(name, &slot, Some(value)).await
+                    self.set(name, &slot, (roll < 72).then_some(value)).await
                 }
                 80..85 => self.set(name, &format!("own{client}"), None).await,
                 _ => self.send(name, value).await,

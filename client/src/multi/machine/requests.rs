@@ -41,6 +41,8 @@ pub(super) struct Request {
     /// The object's version at the time of the request.
     base: Version,
     ask: Ask,
+    /// It has a change that was computed from the slot's value.
+    has_update: bool,
     state: State,
     tickets: Vec<(Option<SlotName>, Ticket)>,
     first: Instant,
@@ -148,7 +150,7 @@ impl Requests {
             false => Default::default(),
         };
         if !batch.is_empty() {
-            let is_marked = !self.plain && batch.iter().any(|it| it.expected != Expected::Any);
+            let has_update = batch.iter().any(|it| it.expected != Expected::Any);
             let mut ops = Vec::with_capacity(batch.len() + 1);
             let mut tickets = Vec::with_capacity(batch.len());
             for dirty in batch {
@@ -161,9 +163,12 @@ impl Requests {
                     None => SlotOp::Remove { slot: dirty.slot },
                 });
             }
-            let mark = SlotName::new(MARK).ok().filter(|_| is_marked);
+            let mark = SlotName::new(MARK).ok().filter(|_| !self.plain);
             ops.extend(mark.map(|slot| SlotOp::Remove { slot }));
             self.push(object, history, Ask::Write(ops), tickets, now);
+            if let Some(row) = self.rows.back_mut() {
+                row.has_update = has_update;
+            }
         }
         (self.rows.iter().skip(begin).cloned().collect(), stale)
     }
@@ -195,6 +200,7 @@ impl Requests {
             kind: history.kind,
             base: history.version,
             ask,
+            has_update: false,
             state: State::Open,
             tickets,
             first: now,
@@ -331,7 +337,7 @@ impl Request {
         }
     }
 
-    /// Whether it has an update, so that its answer is the message with the [`MARK`].
+    /// Whether its answer is the message with the [`MARK`].
     fn is_marked(&self) -> bool {
         matches!(self.ops().last(), Some(SlotOp::Remove { slot }) if slot.as_str() == MARK)
     }

@@ -102,8 +102,39 @@ fn the_second_writer_is_refused_with_the_value_of_the_first() {
 }
 
 #[test]
-fn a_refusal_merged_with_its_cause_is_recognised_in_time() {
+fn a_write_that_wins_last_is_not_refused_however_long_its_answer_takes() {
     let mut lab = Lab::running(1);
+    lab.ledger.policy_last_wins = true;
+    let ticket = lab.set("a", "ours");
+    lab.other("a", "theirs");
+    lab.catch_up(0);
+    lab.deliver(0);
+    lab.pass(Duration::from_secs(5));
+    lab.settle_all();
+    assert_eq!(lab.settled[&ticket], Settled::Success(Version(3)));
+    lab.judge();
+}
+
+#[test]
+fn a_removal_is_acknowledged_only_by_its_answer() {
+    let mut lab = Lab::running(1);
+    lab.other("a", "x");
+    lab.settle_all();
+    let ticket = lab.set("a", "");
+    lab.other("a", "");
+    lab.catch_up(0);
+    lab.deliver(0);
+    assert_eq!(lab.settled.get(&ticket), None);
+    // The slot is gone, as the program wants it.
+    lab.settle_all();
+    assert_eq!(lab.settled[&ticket], Settled::Success(Version(3)));
+    lab.is(&[(1, "clear"), (2, "change a"), (3, "delete a")]);
+    lab.judge();
+}
+
+#[test]
+fn without_numbered_requests_a_refusal_merged_with_its_cause_is_recognised_in_time() {
+    let mut lab = Lab::unnumbered();
     let ticket = lab.set("a", "ours");
     lab.other("a", "theirs");
     lab.read(0);
@@ -305,16 +336,7 @@ fn a_message_delivered_before_the_subscription_is_reported_with_its_answer() {
 
 #[test]
 fn without_numbered_requests_a_delivered_message_counts_as_answered() {
-    let mut lab = Lab::running(1);
-    lab.answer_resumes = false;
-    lab.lose(0);
-    lab.up(0);
-    lab.machine.resumed(0, Err("it cannot".to_owned()), lab.now);
-    lab.drain();
-    while lab.machine.objects[&object()].behind {
-        lab.read(0);
-        lab.deliver(0);
-    }
+    let mut lab = Lab::unnumbered();
     let ticket = lab.send("tick");
     lab.edges[0].asks.clear();
     let echo = ObjectEvent::Send(Bytes::from_static(b"tick"));

@@ -5,7 +5,7 @@
 //! | at the start | `NetConnection.Setup.Success`, or `NetConnection.Setup.Failed WHY` |
 //! | `call METHOD` | `METHOD = RESULT`, or `METHOD failed CODE` |
 //! | `use OBJECT` | `uses OBJECT` |
-//! | `set OBJECT` | `set: success`, `set: lost`, or `set: CODE` |
+//! | `set OBJECT` or `remove OBJECT`, of the slot `own` | `set: success`, `set: lost`, or `set: CODE` |
 //! | `update OBJECT`, which adds 1 to the slot `n` | `updated N`, or `update: CODE` |
 //! | `close` | |
 //!
@@ -46,12 +46,13 @@ const commands = {
     objects[name].addEventListener("sync", ({ changes }) => {
       for (const { code, name, status } of changes.filter((change) => change.name)) {
         say("sync", name);
-        if (name === "own") say("set:", status ?? (code === "reject" ? "lost" : code));
+        if (name === "own") say("set:", status ?? { reject: "lost", delete: "success" }[code] ?? code);
       }
     });
     objects[name].connect(connection).then(() => say("uses", name));
   },
   set: (name) => objects[name].setProperty("own", 1),
+  remove: (name) => objects[name].setProperty("own", null),
   update: (name) => objects[name].update("n", (n = 0) => n + 1).then((n) => say("updated", n), ({ code }) => say("update:", code)),
   close: () => connection.close(),
 };
@@ -167,11 +168,16 @@ async fn execute(multi: MultiConnection, command: String, lines: Lines) {
             Err(error) => format!("{method} failed {}", error.code().unwrap_or_default()),
         },
         ("use", name) => return multi.shared_object_setup(name, false).await.unwrap(),
-        ("set", name) => {
+        (verb @ ("set" | "remove"), name) => {
             let path = format!("{name}.data.own");
+            let value = if verb == "set" {
+                1.0.into()
+            } else {
+                Value::Null
+            };
             format!(
                 "set: {}",
-                outcome(multi.set_so_value(&path, 1.0.into()).await.unwrap())
+                outcome(multi.set_so_value(&path, value).await.unwrap())
             )
         }
         ("update", name) => {

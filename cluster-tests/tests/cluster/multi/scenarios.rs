@@ -32,13 +32,14 @@ fn in_javascript() {
 
 /// The scenarios mostly wait for the clients' timeouts, so they run at the same time.
 fn run(language: Language) {
-    let scenarios: [(_, fn(&Scene)); 7] = [
+    let scenarios: [(_, fn(&Scene)); 8] = [
         ("one", one_server_is_enough),
         ("all", a_silent_server_fails_a_setup_that_needs_all),
         ("slow", a_slow_server_is_awaited_if_one_is_enough),
         ("none", the_setup_fails_if_no_server_answers),
         ("rejected", the_reason_of_a_rejection_is_reported),
         ("mute", a_server_that_falls_silent_repeats_nothing),
+        ("cross", changes_of_others_are_not_taken_for_the_answer),
         ("count", updates_lose_nothing_and_report_a_refusal),
     ];
     let stage = Stage::start(&scenarios.map(|(instance, _)| instance));
@@ -178,6 +179,26 @@ fn a_server_that_falls_silent_repeats_nothing(scene: &Scene) {
         BTreeSet::from_iter(amy.lines("sync")),
         ["sync n", "sync own"].map(String::from).into()
     );
+}
+
+/// Bob's removal is on its way to Amy when she sends hers, which is refused because he has set the slot again.
+fn changes_of_others_are_not_taken_for_the_answer(scene: &Scene) {
+    let slow = Relay::open(scene.edges[0]);
+    let mut amy = scene.connect("amy", &[slow.addr]);
+    amy.ask("use open/a", "uses");
+    assert_eq!(amy.ask("set open/a", "set"), "set: success");
+    let mut bob = scene.connect("bob", &scene.edges[..1]);
+    bob.ask("use open/a", "uses");
+    slow.hold(true);
+    for command in ["remove open/a", "set open/a"] {
+        assert_eq!(bob.ask(command, "set"), "set: success");
+    }
+    amy.say("remove open/a");
+    amy.say("call add");
+    bob.until(1, "added");
+    slow.hold(false);
+    assert_eq!(amy.until(2, "set")[1], "set: lost");
+    assert_eq!(amy.ask("remove open/a", "set"), "set: success");
 }
 
 fn updates_lose_nothing_and_report_a_refusal(scene: &Scene) {

@@ -16,7 +16,7 @@ use crate::multi::mirror::{Folded, Mirror};
 impl Requests {
     /// Looks for the answer to a request in an update of the primary.
     ///
-    /// The answer to an update has the [`MARK`]. Others are recognised by what the server must do: a confirmation names
+    /// The answer to a numbered write has the [`MARK`]. Others are recognised by what the server must do: a confirmation names
     /// a slot that only we changed; a refusal changes nothing, so the version stays the same;
     /// changes by others have a new version. An update that is neither (a refusal merged with the
     /// change behind it) counts as the answer if no other arrives.
@@ -51,7 +51,7 @@ impl Requests {
                 .iter()
                 .all(|answer| answer.wanted.is_none() && answer.how == How::Gone);
             let is_answer = match row.is_marked() {
-                true => accepted || mark.is_some(),
+                true => accepted || (all && mark.is_some()),
                 false => {
                     accepted
                         || (status.is_some() && any)
@@ -243,8 +243,7 @@ impl<'a> SlotAnswer<'a> {
                             Some(mark) if place < mark && wanted.is_none() && !has_status => {
                                 How::Accepted
                             }
-                            Some(_) => How::Changed,
-                            None => How::Gone,
+                            Some(_) | None => How::Gone,
                         };
                     }
                     answer.now = None;
@@ -282,7 +281,10 @@ fn verdicts(
     for answer in answers {
         let accepted = match answer.how {
             How::Accepted => true,
-            How::Gone => answer.wanted.is_none() && status.is_none(),
+            // Another client has removed it first. That is a conflict only for an update.
+            How::Gone => {
+                answer.wanted.is_none() && status.is_none() && !(row.has_update && row.is_marked())
+            }
             How::Changed | How::Nothing => false,
         };
         verdicts.push(Verdict {

@@ -106,6 +106,18 @@ impl Lab {
         lab
     }
 
+    /// One server, which does not continue the numbers of requests.
+    pub(super) fn unnumbered() -> Self {
+        let mut lab = Self::running(1);
+        lab.answer_resumes = false;
+        lab.lose(0);
+        lab.up(0);
+        lab.machine.resumed(0, Err("it cannot".to_owned()), lab.now);
+        lab.drain();
+        lab.settle_all();
+        lab
+    }
+
     pub(super) fn drain(&mut self) {
         while let Some(output) = self.machine.poll_output() {
             match output {
@@ -192,14 +204,21 @@ impl Lab {
         self.tickets
     }
 
-    /// A write by another client.
+    /// A write by another client. An empty text removes the slot.
     pub(super) fn other(&mut self, name: &str, text: &str) {
         self.ledger.version += 1;
         let version = self.ledger.version;
-        self.ledger.slots.insert(slot(name), (value(text), version));
+        let new = (!text.is_empty()).then(|| value(text));
+        if let Some(new) = new.clone() {
+            self.ledger.removed.remove(&slot(name));
+            self.ledger.slots.insert(slot(name), (new, version));
+        } else {
+            self.ledger.slots.remove(&slot(name));
+            self.ledger.removed.insert(slot(name), version);
+        }
         self.ledger.log.push(Entry::Slots {
             version,
-            slots: vec![(slot(name), Some(value(text)))],
+            slots: vec![(slot(name), new)],
         });
     }
 
@@ -323,6 +342,11 @@ impl Lab {
     }
 
     pub(super) fn answer(&mut self, server: usize, ops: &[SlotOp], refused: &[SlotName]) {
+        // As edges do, it names what was accepted first.
+        let mut ops = ops.to_vec();
+        ops.sort_by_key(|op| {
+            matches!(op, SlotOp::Set { slot, .. } | SlotOp::Remove { slot } if refused.contains(slot))
+        });
         let events = ops
             .iter()
             .filter_map(|op| {
