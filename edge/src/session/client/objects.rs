@@ -404,7 +404,7 @@ impl State {
         while self.transport.queued() < OBJECTS_HIGH_WATER
             && let Some((_, mut behind)) = self.objects.behind.pop_first()
         {
-            if let Some(update) = behind.take() {
+            for update in behind.take() {
                 self.session.handle_object(&update, Instant::now());
                 self.write_messages();
             }

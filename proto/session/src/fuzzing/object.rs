@@ -97,7 +97,7 @@ fn check_update(update: &ObjectUpdate) {
     collapse.push(update.clone());
     collapse.push_answer(update.clone());
     collapse.push(update.clone());
-    let told = collapse.take().map_or(0, |told| told.events.len());
+    let told: usize = collapse.take().iter().map(|told| told.events.len()).sum();
     assert!(told <= 3 * update.events.len(), "more is told than was");
     assert_eq!(collapse.bytes(), 0);
 }

@@ -1,7 +1,7 @@
 //! Conflates the updates of one object for a slow subscriber.
 //!
 //! While a subscriber's socket is blocked, updates are merged here instead of being queued.
-//! When the socket is writable again, one update brings the subscriber to the same state as all
+//! When the socket is writable again, few updates bring the subscriber to the same state as all
 //! of them would have: of several values of a slot only the last is sent, and slots that a
 //! Clear removes are sent without their values.
 //!
@@ -10,7 +10,8 @@
 //!
 //! * `UseSuccess`, `Success`, `Sent` and `Status`;
 //! * everything that is pushed as a response ([`Collapse::push_answer`]). A refusal looks like
-//!   any other Change or Remove, so the caller must distinguish them;
+//!   any other Change or Remove, so the caller must distinguish them. A response stays an update of its
+//!   own, since clients read its status and its mark as those of the whole message;
 //! * one event about each slot that was mentioned since the last response, with a Remove before
 //!   a Change. A player waits for the response to one batch before it sends the next, so it
 //!   gets a response for each of its slots even if the caller uses only [`Collapse::push`].
@@ -46,6 +47,8 @@ pub struct Collapse {
     /// By sequence number.
     events: BTreeMap<u64, Buffered>,
     next: u64,
+    /// Before these sequence numbers an update ends, with this version.
+    ends: Vec<(u64, Version)>,
     /// Events that may still be merged: the newest ones of each slot since the last barrier.
     slots: BTreeMap<SlotName, Places>,
     clear: Option<u64>,
@@ -93,6 +96,7 @@ impl Collapse {
             taken_version: Version(0),
             events: BTreeMap::new(),
             next: 0,
+            ends: Vec::new(),
             slots: BTreeMap::new(),
             clear: None,
             incomplete: false,
@@ -154,6 +158,7 @@ impl Collapse {
 
     /// Adds a response to this subscriber. It is not merged, and no event is moved across it.
     pub fn push_answer(&mut self, update: ObjectUpdate) -> Pressure {
+        self.end_update();
         self.admit(&update);
         self.barrier();
         for event in update.events {
@@ -161,15 +166,15 @@ impl Collapse {
             self.incomplete &= event != ObjectEvent::Clear;
             self.add(event, false);
         }
+        self.end_update();
         self.pressure()
     }
 
-    /// Takes everything as one update, or `None` if there is nothing.
-    pub fn take(&mut self) -> Option<ObjectUpdate> {
-        if self.events.is_empty() {
-            return None;
-        }
-        let head = self.head.clone()?;
+    /// Takes everything.
+    pub fn take(&mut self) -> Vec<ObjectUpdate> {
+        let Some(head) = self.head.clone().filter(|_| !self.events.is_empty()) else {
+            return Vec::new();
+        };
         self.barrier();
         self.bytes = 0;
         // After dropped slots, the subscriber must not assume that it has the newest version.
@@ -179,16 +184,24 @@ impl Collapse {
             head.version
         };
         self.taken_version = version;
-        let events = std::mem::take(&mut self.events);
-        Some(ObjectUpdate {
-            name: head.name,
+        let mut events = std::mem::take(&mut self.events).into_iter().peekable();
+        let ends = self.ends.drain(..).chain([(self.next, version)]);
+        let updates = ends.map(|(end, version)| ObjectUpdate {
+            name: head.name.clone(),
             kind: head.kind,
             version,
-            events: events
-                .into_values()
-                .map(|buffered| buffered.event)
+            events: std::iter::from_fn(|| events.next_if(|(at, _)| *at < end))
+                .map(|(_, buffered)| buffered.event)
                 .collect(),
-        })
+        });
+        updates.filter(|it| !it.events.is_empty()).collect()
+    }
+
+    /// Later events go into another update. Not while slots are missing, since no version is true then.
+    fn end_update(&mut self) {
+        if let Some(head) = self.head.as_ref().filter(|_| !self.incomplete) {
+            self.ends.push((self.next, head.version));
+        }
     }
 
     /// Messages and statuses do not change the object, and some have no version.
@@ -286,6 +299,7 @@ impl Collapse {
     fn pressure(&mut self) -> Pressure {
         if self.bytes > self.capacity {
             self.incomplete = true;
+            self.ends.clear();
             self.barrier();
             self.events.retain(|_, buffered| !buffered.droppable);
             self.bytes = self

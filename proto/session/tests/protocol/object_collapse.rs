@@ -42,13 +42,25 @@ fn update(version: u32, events: Vec<ObjectEvent>) -> ObjectUpdate {
     }
 }
 
+/// Takes the only update.
+#[track_caller]
+fn take_one(collapse: &mut Collapse) -> ObjectUpdate {
+    let [update] = collapse.take().try_into().unwrap();
+    update
+}
+
+fn take_events(collapse: &mut Collapse) -> Vec<ObjectEvent> {
+    let updates = collapse.take().into_iter();
+    updates.flat_map(|update| update.events).collect()
+}
+
 /// Pushes the events one by one, with versions from 1 on, and takes the result.
 fn collapsed(events: Vec<ObjectEvent>) -> Vec<ObjectEvent> {
     let mut collapse = Collapse::default();
     for (version, event) in (1..).zip(events) {
         assert_eq!(collapse.push(update(version, vec![event])), Pressure::Fine);
     }
-    collapse.take().map(|u| u.events).unwrap_or_default()
+    take_one(&mut collapse).events
 }
 
 #[test]
@@ -117,20 +129,16 @@ fn responses_are_neither_merged_nor_reordered() {
     collapse.push_answer(update(3, vec![change("a", 2), removed("b")]));
     collapse.push(update(4, vec![change("a", 4)]));
     collapse.push(update(5, vec![change("a", 5), removed("b")]));
-    let told = collapse.take().unwrap();
-    assert_eq!(told.version, Version(5));
     assert_eq!(
-        told.events,
+        collapse.take(),
         [
-            change("a", 2),
-            change("a", 2),
-            removed("b"),
-            change("a", 5),
-            removed("b"),
+            update(2, vec![change("a", 2)]),
+            update(3, vec![change("a", 2), removed("b")]),
+            update(5, vec![change("a", 5), removed("b")]),
         ]
     );
     assert!(collapse.is_empty() && collapse.bytes() == 0);
-    assert_eq!(collapse.take(), None);
+    assert_eq!(collapse.take(), []);
 }
 
 #[test]
@@ -142,17 +150,17 @@ fn the_version_is_that_of_the_last_change() {
         vec![ObjectEvent::Status(ObjectStatus::Undecided)],
     ));
     collapse.push(update(7, vec![send("x")]));
-    assert_eq!(collapse.take().unwrap().version, Version(7));
+    assert_eq!(take_one(&mut collapse).version, Version(7));
     // A counter that began anew.
     collapse.push(update(1, vec![ObjectEvent::Clear, change("a", 1)]));
-    assert_eq!(collapse.take().unwrap().version, Version(1));
+    assert_eq!(take_one(&mut collapse).version, Version(1));
 }
 
 #[test]
 fn without_room_slots_are_dropped_until_the_whole_object_is_sent() {
     let mut collapse = Collapse::new(1000);
     collapse.push(update(3, vec![change("a", 1)]));
-    assert_eq!(collapse.take().unwrap().version, Version(3));
+    assert_eq!(take_one(&mut collapse).version, Version(3));
 
     collapse.push(update(4, vec![success("mine")]));
     let names: Vec<String> = (0..10).map(|i| format!("s{i}")).collect();
@@ -164,14 +172,14 @@ fn without_room_slots_are_dropped_until_the_whole_object_is_sent() {
         Pressure::Resync
     );
     // It receives the awaited responses, but not the newest version, because slots are missing.
-    let told = collapse.take().unwrap();
+    let told = take_one(&mut collapse);
     assert_eq!(told.events, [success("mine"), send("x")]);
     assert_eq!(told.version, Version(3));
     assert!(collapse.needs_resync());
 
     let whole = vec![ObjectEvent::Clear, change("a", 2), change("s1", 1)];
     assert_eq!(collapse.push(update(6, whole.clone())), Pressure::Fine);
-    let told = collapse.take().unwrap();
+    let told = take_one(&mut collapse);
     assert_eq!((told.version, told.events), (Version(6), whole));
 }
 
@@ -274,7 +282,7 @@ fn slow_and_fast_subscribers_end_with_the_same_slots() {
             let (mut fast, mut slow) = (Subscriber::default(), Subscriber::default());
             let mut version = 0;
             // The slots mentioned since the last take.
-            let mut said = Vec::new();
+            let (mut said, mut answers) = (Vec::new(), Vec::new());
             for step in steps.into_iter().chain([Step::Take]) {
                 version += 1;
                 match step {
@@ -286,11 +294,13 @@ fn slow_and_fast_subscribers_end_with_the_same_slots() {
                     Step::Answer(events) => {
                         fast.hear(&events);
                         said.extend(mentioned(&events));
+                        answers.push(update(version, events.clone()));
                         collapse.push_answer(update(version, events));
                     }
                     Step::Take => {
                         let told = collapse.take();
-                        let events = told.map(|told| told.events).unwrap_or_default();
+                        prop_assert!(answers.drain(..).all(|it| told.contains(&it)));
+                        let events: Vec<_> = told.into_iter().flat_map(|it| it.events).collect();
                         slow.hear(&events);
                         prop_assert_eq!(&slow, &fast);
                         let heard = mentioned(&events);
@@ -318,7 +328,7 @@ fn every_overflow_is_followed_by_the_whole_object() {
                     Pressure::Fine => {}
                     Pressure::Overflow => return Ok(()),
                     Pressure::Resync => {
-                        slow.hear(&collapse.take().map(|t| t.events).unwrap_or_default());
+                        slow.hear(&take_events(&mut collapse));
                         let slots = fast.slots.iter().map(|(slot, value)| ObjectEvent::Change {
                             slot: slot.clone(),
                             value: SlotValue(value.clone().into()),
@@ -330,7 +340,7 @@ fn every_overflow_is_followed_by_the_whole_object() {
                 }
                 prop_assert!(collapse.bytes() <= 1500);
             }
-            slow.hear(&collapse.take().map(|t| t.events).unwrap_or_default());
+            slow.hear(&take_events(&mut collapse));
             prop_assert_eq!(slow, fast);
             Ok(())
         })

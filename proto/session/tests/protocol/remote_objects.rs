@@ -229,8 +229,8 @@ impl World {
     /// Delivers one update, encoded and decoded.
     fn down(&mut self, who: usize) {
         let client = &mut self.clients[who];
-        if let Some(told) = client.slow.take().and_then(|mut slow| slow.take()) {
-            client.down.push_back(told);
+        if let Some(mut slow) = client.slow.take() {
+            client.down.extend(slow.take());
         }
         let Some(update) = client.down.pop_front() else {
             return;
