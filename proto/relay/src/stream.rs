@@ -262,16 +262,20 @@ impl<T: Traces> Stream<T> {
     }
 
     /// Attaches an output, and sends it the backlog. An output that is attached already is sent the
-    /// backlog again.
+    /// backlog again. A new one is told of a live publisher, who may have begun while its viewers waited.
     pub fn attach(&self, id: OutputId, output: Arc<dyn Output<T>>) {
         let mut state = self.lock();
+        let is_new = !state.outputs.iter().any(|(other, _)| *other == id);
+        if is_new && matches!(state.source, Source::Live(_)) {
+            output.handle(self.id, Event::Published);
+        }
         let event = Event::Attached {
             key: self.key.clone(),
             backlog: Box::new(state.backlog.share()),
             publish: state.publish,
         };
         output.handle(self.id, event);
-        if !state.outputs.iter().any(|(other, _)| *other == id) {
+        if is_new {
             state.outputs.push((id, output));
         }
     }

@@ -145,6 +145,16 @@ fn outputs_receive_each_frame_once_and_nothing_stale() {
 }
 
 #[test]
+fn an_output_that_a_publisher_overtakes_is_told_of_it_once() {
+    let stream = stream();
+    let output = Arc::new(Recorder::default());
+    stream.handle_published(Epoch(5), None, None);
+    stream.attach(OutputId(1), output.clone());
+    stream.attach(OutputId(1), output.clone());
+    assert_eq!(output.names(), ["Published", "Attached", "Attached"]);
+}
+
+#[test]
 fn frames_do_not_return_after_the_end() {
     let stream = stream();
     let output = Arc::new(Recorder::default());
