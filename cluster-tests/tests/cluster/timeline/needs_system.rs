@@ -10,15 +10,17 @@ use super::cases::{self, Case, Stage, publish, regular};
 use super::encoder::Sent;
 use super::matrix::{self, folder};
 
-/// `play(url, rate, folder)` plays a playlist with hls.js, and prints how and where that ended, the seconds that were skipped,
-/// and the cues. With a folder, the files are taken from there.
+/// `play(url, rate, folder, turn)` opens a page, waits for its turn, and plays a playlist with hls.js. It prints how and where
+/// that ended, the seconds that were skipped, and the cues. With a folder, the files are taken from there.
 const SCRIPT: &str = r#"
-const play = async (url, rate, folder) => {
+const play = async (url, rate, folder, turn) => {
     const page = await browser.newPage();
     await page.goto(`http://${edge}/selvage/hls.js`);
     await page.addScriptTag({ url: "/selvage/hls.js" });
     if (folder) await page.route("**", (it) => it.fulfill({ path: `${folder}/${it.request().url().split("/").pop()}` }));
-    page.once("request", () => console.log("ready"));
+    console.log("opened for", url);
+    await turn;
+    page.once("request", () => console.log("requested", url));
     console.log(url, await page.evaluate(([url, rate]) => new Promise((resolve) => {
         const [video, hls] = [document.body.appendChild(document.createElement("video")), new Hls({ startPosition: 0 })];
         const cues = new Set();
@@ -47,7 +49,7 @@ const play = async (url, rate, folder) => {
     }), [url, rate]));
     await page.close();
 };
-const queue = [...lists];
+const queue = lists.map((list) => [...list, told()]);
 await Promise.all([1, 2, 3].map(async () => {
     for (let next; (next = queue.shift()); ) await play(...next);
 }));
@@ -56,11 +58,24 @@ await Promise.all([1, 2, 3].map(async () => {
 /// A playlist, the speed at which it is played, and the folder with its files.
 type List = (String, u32, Option<String>);
 
+/// Has pages for three lists at a time. Each line of its input starts the next list, and the end of its input starts all.
+///
+/// Returns when the first pages are open. That can take longer than an edge keeps the playlist of a stream that has ended.
 fn browser(edge: SocketAddr, lists: &[List]) -> Process {
-    let lists = serde_json::to_string(lists).unwrap();
-    browse(&format!(
-        "const [edge, lists] = ['{edge}', {lists}];{SCRIPT}"
-    ))
+    let json = serde_json::to_string(lists).unwrap();
+    let mut browser = browse(&format!(
+        "const [edge, lists] = ['{edge}', {json}];{SCRIPT}"
+    ));
+    for (url, ..) in lists.iter().take(3) {
+        until_said(&mut browser, &format!("opened for {url}"));
+    }
+    browser
+}
+
+/// Starts the next list, and waits for its first request.
+fn start(browser: &mut Process, url: &str) {
+    browser.say("start");
+    until_said(browser, &format!("requested {url}"));
 }
 
 fn stage(cases: &[Case]) -> Stage {
@@ -112,9 +127,9 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
     });
     let play = |lists: Vec<(&'_ Case, List)>| {
         let urls: Vec<List> = lists.iter().map(|(_, list)| list.clone()).collect();
-        let done = browser(stage.edge, &urls)
-            .wait(PLAYER * 4)
-            .well("the browser");
+        let mut browser = browser(stage.edge, &urls);
+        browser.hang_up();
+        let done = browser.wait(PLAYER * 4).well("the browser");
         let results = lists
             .iter()
             .map(|(case, (url, ..))| played(&done.stdout, url, case).err());
@@ -165,24 +180,22 @@ fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times(
     let stage = stage(&[]);
     for case in &cases {
         let live = format!("/live/{}/index.m3u8", case.name);
-        let mut browser_of_live = browser(stage.edge, &[(live.clone(), 1, None)]);
-        until_said(&mut browser_of_live, "ready");
-        publish(stage.edge, case, cases::in_real_time());
         let usual = live.replace("index", "live");
-        let browser_of_segments = browser(stage.edge, &[(usual.clone(), 8, None)]);
-        matrix::until_complete(stage.edge, &format!("live/{}", case.name));
         let recorded = format!("/recordings{live}");
-        let browser_of_recording = browser(stage.edge, &[(recorded.clone(), 8, None)]);
-        for (url, browser) in [
-            (usual, browser_of_segments),
-            (recorded, browser_of_recording),
-        ] {
-            let done = browser.wait(PLAYER).well("the browser");
+        let lists = [(&live, 1), (&usual, 8), (&recorded, 8)];
+        let lists = lists.map(|(url, rate)| (url.clone(), rate, None));
+        let mut browser = browser(stage.edge, &lists);
+        start(&mut browser, &live);
+        publish(stage.edge, case, cases::in_real_time());
+        start(&mut browser, &usual);
+        matrix::until_complete(stage.edge, &format!("live/{}", case.name));
+        start(&mut browser, &recorded);
+        let done = browser.wait(PLAYER).well("the browser");
+        for url in [usual, recorded] {
             let cues = r#"1 onCuePoint {"text":"goal"}|4 onTextData {"text":"Zoë \"says\""}"#;
             assert_eq!(played(&done.stdout, &url, case), Ok(cues), "{url}");
         }
         // It began near the newest part, so it may have missed cues.
-        let done = browser_of_live.wait(PLAYER).well("the browser");
         assert_eq!(played(&done.stdout, &live, case).err(), None);
     }
 }
@@ -199,7 +212,7 @@ mod timed {
         };
         let (stage, live) = (stage(&[]), "/live/still/index.m3u8");
         let mut browser = browser(stage.edge, &[(live.into(), 1, None)]);
-        until_said(&mut browser, "ready");
+        start(&mut browser, live);
         publish(stage.edge, &case, cases::in_real_time());
         let done = browser.wait(PLAYER).well("the browser");
         assert_eq!(played(&done.stdout, live, &case).err(), None);
