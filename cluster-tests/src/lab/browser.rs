@@ -89,6 +89,8 @@ impl Browser {
                 "--disable-background-networking",
                 "--disable-component-update",
                 "--disable-sync",
+                // The hidden pages of the address bar take half of the CPU time of a start.
+                "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
                 // It finds no other hosts.
                 "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
                 "--autoplay-policy=no-user-gesture-required",
@@ -117,12 +119,17 @@ impl Browser {
 /// Runs a script of Playwright, which has a `browser` with a camera, and prints what the test reads. `sees(page, text)`
 /// waits for a text, and `told()` for the next line that the test [says](Process::say). The host `site.test`
 /// is 127.0.0.1.
+///
+/// The browser is Chromium's headless shell, which opens a page in a fifth of the CPU time. A busy machine may still need a
+/// minute for that, so start it before anything that expires.
 #[must_use]
 pub fn browse(script: &str) -> Process {
-    Process::converse("playwright", &playwright(script))
+    let shell = program("chromium-headless-shell", "chromium-headless-shell");
+    let mut node = playwright(script);
+    Process::converse("playwright", node.env("CHROMIUM", shell.get_program()))
 }
 
-/// The command of [`browse`].
+/// The command of [`browse`], with the full browser.
 #[must_use]
 pub fn playwright(script: &str) -> std::process::Command {
     let script = format!(
@@ -134,7 +141,7 @@ pub fn playwright(script: &str) -> std::process::Command {
         const told = async () => (await lines.next()).value;
         (async () => {{
             const browser = await chromium.launch({{ executablePath: process.env.CHROMIUM,
-                args: ["--no-sandbox", "--disable-dev-shm-usage", "--host-resolver-rules=MAP site.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 198.18.*",
+                args: ["--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--host-resolver-rules=MAP site.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 198.18.*",
                     "--autoplay-policy=no-user-gesture-required", "--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream"] }});
             // Playwright waits 30 s by default, which a busy machine can exceed.
             for (const method of ["newContext", "newPage"]) {{
