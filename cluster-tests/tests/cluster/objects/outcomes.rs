@@ -7,7 +7,7 @@ use amf::Value;
 use client::{MultiConnection, MultiEvent, MultiEvents, SoOutcome};
 use selvage_cluster_tests::lab::origins::leader_of;
 use selvage_cluster_tests::lab::peer::program;
-use selvage_cluster_tests::lab::{Cluster, Process, SOON, Settings, until};
+use selvage_cluster_tests::lab::{Cluster, Process, SOON, Settings, stays, until};
 
 const UNDECIDED: &str = "SharedObject.Undecided";
 
@@ -16,7 +16,8 @@ const PAGE: &str = r#"
 const { MultiConnection, SharedObject } = await import(process.argv[1]);
 const connection = new MultiConnection();
 connection.awaitOutcomes = true;
-await connection.connect([process.argv[2]]);
+await connection.connect(process.argv.slice(2));
+console.log(connection.uri);
 const board = SharedObject.getRemote("board");
 await board.connect(connection);
 board.addEventListener("netStatus", ({ info }) => console.log(info.code));
@@ -32,12 +33,13 @@ fn cluster(origins: usize) -> (Cluster, Settings) {
     (Cluster::start_with(origins, 1, &file.args()), file)
 }
 
-fn page(edge: SocketAddr) -> Process {
+fn page(edges: &[SocketAddr]) -> Process {
     let library = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/src/index.js");
     let mut node = program("node", "nodejs");
     node.arg("--experimental-websocket");
     node.args(["--input-type=module", "-e", PAGE, library]);
-    let page = Process::converse("page", node.arg(format!("ws://{edge}/chat")));
+    node.args(edges.iter().map(|edge| format!("ws://{edge}/chat")));
+    let page = Process::converse("page", &node);
     until("the page is ready", SOON, || {
         page.stdout().contains("ready")
     });
@@ -82,7 +84,7 @@ async fn check_outcomes(
     repair: impl Fn(&mut Cluster),
 ) {
     let edge = cluster.edges[0].addr;
-    let mut page = page(edge);
+    let mut page = page(&[edge]);
     let (client, mut events) = join(edge).await;
     fail(&mut cluster);
     page.say("write");
@@ -142,6 +144,31 @@ async fn clients_learn_the_outcome_when_the_only_origin_returns() {
     check_outcomes(cluster, kill, |cluster| cluster.origins[0].start_again()).await;
 }
 
+/// The majority is away for longer than an edge waits to open an object for a new client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_that_loses_its_edge_without_a_majority_goes_on_with_the_majority() {
+    let file = Settings::new("[objects]\nwrite_wait = '300ms'\n");
+    let mut cluster = Cluster::start_with(1, 2, &file.args());
+    let edges = [0, 1].map(|edge| cluster.edges[edge].addr);
+    let mut page = page(&edges);
+    let used = usize::from(page.stdout().contains(&format!("{}/", edges[1])));
+    cluster.origins[0].process.freeze();
+    page.say("write");
+    until("the write is undecided", SOON, || {
+        page.stdout().contains(UNDECIDED)
+    });
+    cluster.edges[used].process.kill();
+    stays("the page waits", Duration::from_secs(12), || {
+        let mut said = page.stdout();
+        said.retain(|it| it != '\n');
+        said.replace(UNDECIDED, "").ends_with("ready")
+    });
+    cluster.origins[0].process.thaw();
+    let is_told = is_applied(&page);
+    let data = join(edges[1 - used]).await.0.so_data("board").await;
+    assert_eq!(is_told, data.unwrap().slots.contains_key("page"));
+}
+
 /// A write that waits for a lock is in the Raft log already, so it is certain to be applied after `Undecided`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undecided_write_is_applied_later_and_clients_that_wait_are_told() {
@@ -162,7 +189,7 @@ async fn an_undecided_write_is_applied_later_and_clients_that_wait_are_told() {
     let locked = async { while lock().await.is_err() {} };
     tokio::time::timeout(SOON, locked).await.unwrap();
 
-    let mut page = page(edge);
+    let mut page = page(&[edge]);
     page.say("write");
     let waiting = [
         "so",

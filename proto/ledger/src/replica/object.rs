@@ -57,7 +57,8 @@ pub(super) struct Use {
     pub(super) subscriber: SubscriberId,
     pub(super) version: Version,
     pub(super) kind: ObjectKind,
-    pub(super) due: Instant,
+    /// When it is refused; `None` if it waits as long as its client does.
+    pub(super) due: Option<Instant>,
     /// Whether the held state, or the one that is about to be opened, includes everything that was
     /// acknowledged before the client subscribed.
     pub(super) fresh: bool,

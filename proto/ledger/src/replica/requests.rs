@@ -37,7 +37,7 @@ impl Replica {
         let who = subscriber.id;
         for ask in asks {
             match ask {
-                ObjectAsk::Use => self.request_use(who, &key, kind, version, access, now),
+                ObjectAsk::Use => self.request_use(subscriber, &key, kind, version, access, now),
                 ObjectAsk::Release => self.request_release(who, &key, now),
                 ObjectAsk::Write(ops) if ops.is_empty() => {}
                 ObjectAsk::Write(ops) => {

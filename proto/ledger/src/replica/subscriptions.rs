@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectStatus};
 use model::{ObjectKey, ObjectKind, Version};
 
-use super::interface::{Access, Recipients, SubscriberId};
+use super::interface::{Access, Recipients, Subscriber, SubscriberId};
 use super::object::{Object, Use};
 use super::timers::Timer;
 use super::{Replica, limits};
@@ -16,13 +16,14 @@ use crate::object;
 impl Replica {
     pub(super) fn request_use(
         &mut self,
-        who: SubscriberId,
+        subscriber: Subscriber,
         key: &ObjectKey,
         kind: ObjectKind,
         version: Version,
         access: Access,
         now: Instant,
     ) {
+        let who = subscriber.id;
         if !access.read {
             self.refuse_use(who, key, kind, ObjectStatus::NoReadAccess);
             return;
@@ -62,7 +63,9 @@ impl Replica {
         }
         self.uses_asked += 1;
         let number = self.uses_asked;
-        let due = now + self.setup.open_wait;
+        // A client that brings the object from another edge would have waited there for a majority, too.
+        let is_continued = subscriber.durable && version > Version(0);
+        let due = (!is_continued).then(|| now + self.setup.open_wait);
         if let Some(object) = self.objects.get_mut(key) {
             object.uses.push_back(Use {
                 number,
@@ -77,7 +80,7 @@ impl Replica {
             self.uses_waiting += 1;
         }
         let timer = Timer::Uses(key.clone().into());
-        if !self.timers.is_set(&timer) {
+        if let Some(due) = due.filter(|_| !self.timers.is_set(&timer)) {
             self.timers.set(timer, due);
         }
         if exists {
@@ -187,15 +190,17 @@ impl Replica {
 
     /// Subscriptions that have waited too long are refused.
     pub(super) fn give_up_uses(&mut self, key: &ObjectKey, now: Instant) {
+        let mut from = 0;
         while let Some(object) = self.objects.get_mut(key)
-            && let Some(waiting) = object.uses.front()
+            && let Some((at, due)) =
+                (from..object.uses.len()).find_map(|at| Some((at, object.uses.get(at)?.due?)))
         {
-            if waiting.due > now {
-                let due = waiting.due;
+            from = at;
+            if due > now {
                 self.timers.set(Timer::Uses(key.clone().into()), due);
                 break;
             }
-            if let Some(waiting) = object.uses.pop_front() {
+            if let Some(waiting) = object.uses.remove(at) {
                 self.uses_waiting -= 1;
                 self.fail_use(&waiting, key, ObjectStatus::CreationFailed);
             }

@@ -280,6 +280,22 @@ fn a_subscription_that_cannot_be_had_in_time_is_refused() {
 }
 
 #[test]
+fn a_subscription_that_continues_another_waits_for_the_majority() {
+    let mut lab = Lab::new(7, 1, 1);
+    let [mut amy, mut bob, carl] = [1, 2, 3].map(|id| Who::new(0, id));
+    (amy.durable, bob.durable) = (true, true);
+    for (who, version) in [(amy, 1), (bob, 0), (carl, 1)] {
+        lab.ask(who, version, vec![ObjectAsk::Use]);
+    }
+    lab.pass(Duration::from_secs(60));
+    let refused: Vec<_> = lab.updates(0).into_iter().map(|(who, _)| who).collect();
+    assert_eq!(refused, [bob.id, carl.id]);
+    lab.attach(0, 0);
+    lab.pass(Duration::from_secs(1));
+    assert_eq!(lab.told(amy), ["v1 use clear"]);
+}
+
+#[test]
 fn another_origin_is_requested_when_this_one_has_no_leader() {
     let (mut lab, _, _) = pair();
     lab.set_leader(0, false);
