@@ -221,6 +221,7 @@ impl State {
         if let Some(session) = connect.session {
             self.objects.session = session;
             self.objects.is_durable = true;
+            self.session.number_object_requests();
         }
     }
 
@@ -316,6 +317,7 @@ impl State {
         }
         self.objects.session = session;
         self.objects.is_durable = true;
+        self.session.number_object_requests();
         let client = self.subscriber(own).id;
         own.context.replica.send(Request::Resume {
             client,

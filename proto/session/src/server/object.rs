@@ -6,7 +6,7 @@ use std::time::Instant;
 use amf::Value;
 use bytes::Bytes;
 use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
-use model::{ObjectName, SlotName, SlotOp, Version};
+use model::{ObjectName, Version};
 use rtmp::{Message, MessageKind, StreamId};
 
 use super::{Phase, ServerSession};
@@ -28,6 +28,7 @@ pub(super) struct Objects {
     encoding: ObjectEncoding,
     read: Prefixes,
     write: Prefixes,
+    is_numbered: bool,
     subscriptions: BTreeMap<ObjectName, Subscription>,
 }
 
@@ -43,6 +44,7 @@ impl Default for Objects {
             encoding: ObjectEncoding::Amf0,
             read: Prefixes::everything(),
             write: Prefixes::everything(),
+            is_numbered: false,
             subscriptions: BTreeMap::new(),
         }
     }
@@ -55,6 +57,11 @@ impl ServerSession {
     pub fn set_object_access(&mut self, read: Vec<String>, write: Vec<String>) {
         self.objects.read = Prefixes::new(read);
         self.objects.write = Prefixes::new(write);
+    }
+
+    /// The client numbers its batches and messages. From now on, each of them becomes exactly one request.
+    pub const fn number_object_requests(&mut self) {
+        self.objects.is_numbered = true;
     }
 
     /// The client's encoding for shared objects, which [`Self::handle_object_body`] needs. It
@@ -122,11 +129,10 @@ impl ServerSession {
         };
         let (kind, version) = (read.kind(), Version(read.version));
         let access = self.objects.access(&name);
-        let Asks {
-            mut asks,
-            unreadable,
-        } = Asks::of(read);
-        if asks.is_empty() && unreadable.is_empty() {
+        let all = Asks::of(read);
+        let unreadable = all.unreadable.first().cloned();
+        let (mut asks, refused) = all.split(self.objects.is_numbered);
+        if asks.is_empty() && refused.is_empty() {
             return Ok(false);
         }
         let asked = asks.len();
@@ -143,10 +149,15 @@ impl ServerSession {
             let encoding = self.objects.encoding;
             self.handle_object_body(body(&refused, encoding), encoding, now);
         }
-        if let Some(slot) = unreadable.first() {
+        if !refused.is_empty() {
+            let what = match unreadable {
+                Some(slot) => format!(
+                    "the value of {slot} is refused: it has more than {OBJECT_VALUE_BYTES_MAX} bytes,"
+                ),
+                None => "a message is refused: it has more than".to_owned(),
+            };
             let why = format!(
-                "the value of {slot} is refused: it has more than {OBJECT_VALUE_BYTES_MAX} bytes, \
-                 {OBJECT_VALUES_MAX} values or {OBJECT_VALUE_DEPTH_MAX} levels, or cannot be read"
+                "{what} {OBJECT_VALUES_MAX} values or {OBJECT_VALUE_DEPTH_MAX} levels, or cannot be read"
             );
             self.explain_object(&name, ObjectStatus::NoWriteAccess, &why);
         }
@@ -166,7 +177,7 @@ impl ServerSession {
             write: false,
             ..access
         };
-        ask(refused_writes(unreadable), denied);
+        ask(refused, denied);
         Ok(true)
     }
 
@@ -283,15 +294,6 @@ impl Objects {
             }
         }
     }
-}
-
-/// A batch that only names the slots of a request that is to be refused.
-fn refused_writes(slots: Vec<SlotName>) -> Vec<ObjectAsk> {
-    if slots.is_empty() {
-        return Vec::new();
-    }
-    let steps = slots.into_iter().map(|slot| SlotOp::Remove { slot });
-    vec![ObjectAsk::Write(steps.collect())]
 }
 
 fn to_error(cause: wire::Error) -> Error {
