@@ -28,7 +28,7 @@ pub(crate) enum Command {
     /// Print the slots of an object, or one of them.
     #[command(after_help = exit::HELP, override_usage = "selvage so get [OPTIONS] URL... NAME [SLOT]")]
     Get(ObjectArgs),
-    /// Write slots of an object in one batch; null removes a slot.
+    /// Write slots of an object; null removes a slot. Each slot has its own result.
     #[command(after_help = exit::HELP, override_usage = "selvage so set [OPTIONS] URL... NAME SLOT=JSON...")]
     Set(WriteArgs),
     /// Call a method of all clients that use an object.
@@ -148,7 +148,6 @@ async fn set(flags: &WriteArgs) -> Result<(), Failure> {
         writes.push((slot.to_owned(), value));
     }
     let mut object = flags.open(&words).await?;
-    // They are queued until the first sync, and are then sent as one batch.
     let mut settled = JoinSet::new();
     for (slot, value) in writes {
         let mc = object.mc.clone();
@@ -161,7 +160,11 @@ async fn set(flags: &WriteArgs) -> Result<(), Failure> {
     while let Some((slot, outcome)) = object.settle(&mut settled).await? {
         match check(&slot, &outcome?) {
             Ok(version) => object.report(&slot, version)?,
-            Err(failure) => failed = Some(failure),
+            Err(failure) => {
+                if let Some(earlier) = failed.replace(failure) {
+                    warn(&earlier.to_string());
+                }
+            }
         }
     }
     object.close().await?;

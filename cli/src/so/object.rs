@@ -21,6 +21,9 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// The status for an object that exists with the other kind (persistent or temporary).
 const OTHER_KIND: &str = "SharedObject.BadPersistence";
 
+/// The status for an object that cannot be opened, or is full.
+const FAILED: &str = "SharedObject.ObjectCreationFailed";
+
 /// A subscribed object.
 pub(super) struct Object {
     pub(super) mc: MultiConnection,
@@ -30,6 +33,8 @@ pub(super) struct Object {
     json: bool,
     /// The first sync event.
     first: Option<MultiEvent>,
+    /// A server has sent the slots, so the failure of another one is not the end.
+    is_open: bool,
     /// The last reason for each lost server, so that repeated attempts print it only once.
     lost: BTreeMap<usize, String>,
 }
@@ -93,7 +98,7 @@ impl Object {
                 return Ok(false);
             }
             if let MultiEvent::Sync { .. } = event {
-                self.first = Some(event);
+                (self.first, self.is_open) = (Some(event), true);
                 return Ok(true);
             }
         }
@@ -115,6 +120,7 @@ impl Object {
             urls,
             json: connect.json,
             first: None,
+            is_open: false,
             lost: BTreeMap::new(),
         };
         loop {
@@ -140,14 +146,14 @@ impl Object {
                 if code == OTHER_KIND {
                     return Ok(event);
                 }
-                let use_failed = [
-                    "SharedObject.NoReadAccess",
-                    "SharedObject.ObjectCreationFailed",
-                ];
-                if use_failed.contains(&code.as_str()) {
+                if code == "SharedObject.NoReadAccess" || code == FAILED && !self.is_open {
                     return Err(Failure::Refused(format!("{}: {code}", self.name)));
                 }
                 warn(&format!("{}: {code}", self.url(*server)));
+            }
+            // The reason of a refusal.
+            MultiEvent::NetStatus { status, .. } if status.code.starts_with("SharedObject.") => {
+                warn(&status.description);
             }
             MultiEvent::OnStatus(_)
             | MultiEvent::Sync { .. }

@@ -5,8 +5,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{ObjectKind, SlotName, SlotValue, Version};
+use session::limits::OBJECT_VALUE_BYTES_MAX;
 
-use super::limits::BATCH_SLOTS_MAX;
+use super::limits::{BATCH_SLOTS_MAX, REQUEST_BYTES_MAX};
 use super::machine::{Step, StepCode, Ticket};
 use super::mirror::{self, Mirror};
 
@@ -42,6 +43,13 @@ pub(super) struct Dirty {
     pub(super) expected: Expected,
     pub(super) ticket: Ticket,
     pub(super) since: Instant,
+}
+
+impl Dirty {
+    /// The size of its name and value.
+    pub(super) fn bytes(&self) -> usize {
+        self.slot.as_str().len() + self.value.as_ref().map_or(0, |value| value.0.len())
+    }
 }
 
 /// The value that a change was computed from.
@@ -237,10 +245,17 @@ impl History {
     /// come second, with the slot's value.
     pub(super) fn take_batch(&mut self) -> (Vec<Dirty>, Vec<(Ticket, Option<SlotValue>)>) {
         let (mut batch, mut stale, mut slots) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut bytes = 0;
         for dirty in std::mem::take(&mut self.dirty) {
             let current = self.reported.get(&dirty.slot);
+            // An edge refuses the whole batch with a value that is too large, so that one goes alone.
+            let size = match dirty.bytes() {
+                size if size > OBJECT_VALUE_BYTES_MAX => REQUEST_BYTES_MAX + 1,
+                size => size,
+            };
             if !self.dirty.is_empty()
                 || batch.len() >= BATCH_SLOTS_MAX
+                || !batch.is_empty() && bytes + size > REQUEST_BYTES_MAX
                 || slots.contains(&dirty.slot)
             {
                 self.dirty.push(dirty);
@@ -248,6 +263,7 @@ impl History {
                 stale.push((dirty.ticket, current.cloned()));
             } else {
                 slots.insert(dirty.slot.clone());
+                bytes += size;
                 batch.push(dirty);
             }
         }

@@ -19,6 +19,13 @@ pub(super) const WAITING_MAX: usize = 1024;
 /// Slots of one batch; the ledger takes 1024.
 pub(super) const BATCH_SLOTS_MAX: usize = 256;
 
+/// Bytes of a message, or of the names and values of one batch. Edges close the connection at 256 KiB, and would get the request
+/// again after that.
+pub(super) const REQUEST_BYTES_MAX: usize = 240 << 10;
+
+const _: () =
+    assert!(REQUEST_BYTES_MAX + 16 * BATCH_SLOTS_MAX < session::limits::OBJECT_ASK_BYTES_MAX);
+
 /// Recent messages of an object that are remembered for each server, to find out after its loss
 /// which ones were reported: enough for a busy room until the loss is noticed ([`SILENCE_MAX`]).
 pub(super) const SENDS_KEPT_MAX: usize = 512;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use model::object::{ObjectEvent, ObjectUpdate};
+use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{SlotName, SlotOp, SlotValue, Version};
 
 use super::limits::{SENDS_KEPT_BYTES, SENDS_KEPT_MAX};
@@ -15,6 +15,8 @@ pub(super) struct Mirror {
     pub(super) version: Version,
     /// The subscription is accepted.
     pub(super) live: bool,
+    /// The server could not open the object.
+    pub(super) has_failed: bool,
     /// The version went back: the object was lost and created again.
     pub(super) reborn: bool,
     /// The latest messages to all subscribers, oldest first.
@@ -100,6 +102,7 @@ impl Mirror {
                     keep(&mut self.sends, payload.clone());
                     folded.sends.push(payload.clone());
                 }
+                ObjectEvent::Status(ObjectStatus::CreationFailed) => self.has_failed = !self.live,
                 ObjectEvent::Sent { .. } | ObjectEvent::Status(_) => {}
             }
         }

@@ -206,7 +206,7 @@ export class NetConnection extends Emitter {
   _answered(_message) {}
 
   /**
-   * The oldest pending request about an object was refused. Returns it if outcomes are awaited.
+   * The oldest pending request about an object was refused. Returns it if requests are numbered.
    * @param {string} _name
    * @param {boolean} _isUndecided
    * @returns {import("./chunks.js").Message | undefined}

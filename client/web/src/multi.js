@@ -185,10 +185,7 @@ export class MultiConnection extends Emitter {
 
   /** @param {string} name @param {boolean} isUndecided */
   _refused(name, isUndecided) {
-    if (!this.awaitOutcomes) {
-      return undefined;
-    }
-    const message = this.#requests.refused(name, isUndecided);
+    const message = this.#requests.refused(name, isUndecided && this.awaitOutcomes);
     this.#repeatLater();
     return message;
   }

@@ -47,6 +47,12 @@ const PERSISTENT = 2;
 /** Messages that have not come back: a server that refuses them sends none. */
 const UNHEARD_MAX = 1024;
 
+/** Edges close the connection after a message with more events, or with more than 256 KiB, or a longer name of a slot. */
+const [EVENTS_MAX, REQUEST_BYTES_MAX, NAME_BYTES_MAX] = [1024, 240 << 10, 1024];
+
+/** Edges refuse a larger value, and with it the whole batch of a client that numbers its requests. */
+const VALUE_BYTES_MAX = 64 << 10;
+
 /** Tells the number of a message that was delivered, in place of a level. */
 const SENT = "SharedObject.Sent";
 
@@ -106,6 +112,8 @@ export class SharedObject extends Emitter {
   #batch = null;
   /** Whether {@link #batch} ends with the {@link MARK}, and that has not come back. */
   #awaitsMark = false;
+  /** The last batch that was sent again. @type {import("./chunks.js").Message | null} */
+  #repeated = null;
   /** Updates that are not sent. @type {Update[]} */
   #updates = [];
   /** The update that {@link #batch} carries, and its new value. @type {{update: Update, value: unknown} | null} */
@@ -121,7 +129,7 @@ export class SharedObject extends Emitter {
   };
   /** Another edge has taken over. It gets the pending request again, and answers it. */
   #again = () => {
-    this.ready = false;
+    [this.ready, this.#repeated] = [false, this.#batch];
     this.#emit([[WIRE.use]]);
   };
 
@@ -215,12 +223,13 @@ export class SharedObject extends Emitter {
   }
 
   /**
-   * Sets a slot. `null` and `undefined` remove it. Everything that is set in one go leaves together.
+   * Sets a slot. `null` and `undefined` remove it. Everything that is set in one go leaves together, as far as a message has room.
    * @param {string} name
    * @param {unknown} [value]
+   * @throws {RangeError} No message has room for the name or the value.
    */
   setProperty(name, value) {
-    new Writer().value(value);
+    writeOf(name, value ?? REMOVED);
     this.#written.set(name, value ?? REMOVED);
     queueMicrotask(() => this.#flush());
   }
@@ -246,11 +255,12 @@ export class SharedObject extends Emitter {
    * Calls a method of {@link client} at all clients that use the object, also here.
    * @param {string} method
    * @param {...unknown} args
+   * @throws {RangeError} No message has room for the arguments.
    */
   send(method, ...args) {
     const writer = new Writer();
     [method, ...args].forEach((value) => writer.value(value));
-    const payload = writer.finish();
+    const payload = checkSize(writer.finish());
     this.#unheard.push({ message: this.#request([[WIRE.send, payload]]), payload });
     if (this.#unheard.length > UNHEARD_MAX) {
       this.#unheard.shift();
@@ -265,14 +275,30 @@ export class SharedObject extends Emitter {
         this.#updates.shift();
         this.#sendUpdate(update);
       } else if (this.#written.size > 0) {
-        [this.#pending, this.#written, this.#wasUpdate] = [this.#written, new Map(), false];
-        const writes = [...this.#pending].map(([name, value]) => writeOf(name, value));
-        this.#awaitsMark = this.#connection?._isNumbered ?? false;
-        this.#batch = this.#request(this.#awaitsMark ? [...writes, writeOf(MARK, REMOVED)] : writes);
+        this.#sendWrites();
       } else {
         return;
       }
     }
+  }
+
+  /** Sends as many writes as a message has room for. */
+  #sendWrites() {
+    [this.#awaitsMark, this.#wasUpdate] = [this.#connection?._isNumbered ?? false, false];
+    const mark = this.#awaitsMark ? [writeOf(MARK, REMOVED)] : [];
+    const writes = [];
+    let bytes = 0;
+    for (const [name, value] of this.#written) {
+      const write = writeOf(name, value);
+      bytes += write[1].length > VALUE_BYTES_MAX ? Infinity : write[1].length;
+      if (writes.length > 0 && (bytes > REQUEST_BYTES_MAX || writes.length + mark.length === EVENTS_MAX)) {
+        break;
+      }
+      writes.push(write);
+      this.#written.delete(name);
+      this.#pending.set(name, value);
+    }
+    this.#batch = this.#request([...writes, ...mark]);
   }
 
   /** The value is read together with the version that the request names. @param {Update} update */
@@ -360,20 +386,23 @@ export class SharedObject extends Emitter {
       // It only refuses a request without effect.
       return;
     }
-    this.#noteRefusal(status, events.length === 1);
+    const refused = this.#noteRefusal(status, events.length === 1);
+    const isHeld = this.#connection?._isHeld(this.#batch);
+    this.#repeated = isHeld ? this.#batch : this.#repeated;
+    // The refusal of a repetition says nothing about the first attempt.
+    const reason = status === NO_WRITE_ACCESS && this.#repeated === this.#batch ? UNDECIDED : status;
     const wasReady = this.ready;
     const known = !wasReady && this.#version > 0 ? new Map(this.#slots) : null;
     /** @type {Change[]} */
     let changes = [];
-    this.#settleUpdate(events, status, changes);
-    // An edge that has not sent the slots yet refuses with the status alone.
-    const isAnswer = events.some((event) => removes(event, MARK)) || (status !== "" && !wasReady);
-    if (isAnswer && !this.#connection?._isHeld(this.#batch)) {
-      this.#awaitsMark = false;
+    this.#settleUpdate(events, reason, changes);
+    this.#awaitsMark &&= isHeld || !events.some((event) => removes(event, MARK));
+    if (refused === this.#batch && events.length === 1 && !isHeld) {
+      this.#refuseBatch(reason, changes);
     }
     events.forEach(({ type, data }) => this.#event(type, new Reader(data), changes, wasReady, status !== ""));
     if (status) {
-      changes.filter(({ code }) => code === "reject").forEach((change) => (change.status = status));
+      changes.filter(({ code }) => code === "reject").forEach((change) => (change.status = reason));
     }
     if (known && this.ready) {
       // For a program that knows the object, the copy of another server is no news.
@@ -384,26 +413,40 @@ export class SharedObject extends Emitter {
       this.#batch = null;
     }
     if (changes.length > 0 || this.ready !== wasReady) {
-      this.#version = version;
+      this.#version = this.ready ? version : this.#version;
       this._emit("sync", { changes });
     }
     this.#flush();
   }
 
   /**
-   * Tells the connection of a refusal.
+   * Tells the connection of a refusal. Returns the request, if only its place in the order identifies it.
    * @param {string} status
-   * @param {boolean} isAlone The refusal of a write has the values of its slots, that of a message has nothing else.
+   * @param {boolean} isAlone The refusal of a message has nothing else. That of a write has the values of its slots, once the
+   *   edge has sent the object.
    */
   #noteRefusal(status, isAlone) {
-    if (status === UNDECIDED || status === UNAVAILABLE) {
+    if (status === UNDECIDED || status === UNAVAILABLE || (status === NO_WRITE_ACCESS && !this.ready)) {
       const message = this.#connection?._refused(this.#name, status === UNDECIDED);
-      if (status === UNAVAILABLE) {
+      if (status !== UNDECIDED) {
         this.#unheard = this.#unheard.filter((ours) => ours.message !== message);
       }
-    } else if (status === NO_WRITE_ACCESS && isAlone) {
+      return message;
+    }
+    if (status === NO_WRITE_ACCESS && isAlone) {
       this.#unheard.splice(0, 1).forEach(({ message }) => this.#connection?._answered(message));
     }
+    return undefined;
+  }
+
+  /** Ends the batch after a refusal that does not name its slots. @param {string} code @param {Change[]} changes */
+  #refuseBatch(code, changes) {
+    this.#updating?.update.reject(new StatusError({ code }));
+    this.#updating = null;
+    for (const [name, value] of this.#pending) {
+      changes.push({ code: "reject", name, oldValue: value === REMOVED ? undefined : value });
+    }
+    this.#pending.clear();
   }
 
   /** Whether a slot has a write of ours whose answer is in a later message. @param {string} name */
@@ -497,10 +540,21 @@ export class SharedObject extends Emitter {
 function writeOf(name, value) {
   const writer = new Writer();
   writer.text(name);
+  if (writer.finish().length - 2 > NAME_BYTES_MAX) {
+    throw new RangeError(`the name of a slot has more than ${NAME_BYTES_MAX} bytes`);
+  }
   if (value !== REMOVED) {
     writer.value(value);
   }
-  return [value === REMOVED ? WIRE.requestRemove : WIRE.requestChange, writer.finish()];
+  return [value === REMOVED ? WIRE.requestRemove : WIRE.requestChange, checkSize(writer.finish())];
+}
+
+/** @param {Uint8Array} data */
+function checkSize(data) {
+  if (data.length > REQUEST_BYTES_MAX) {
+    throw new RangeError(`a write or a message has more than ${REQUEST_BYTES_MAX} bytes`);
+  }
+  return data;
 }
 
 /** @param {WireEvent} event @param {string} name */

@@ -45,7 +45,7 @@ export class Requests {
   /**
    * The edge has refused the oldest pending request about an object. Returns that request.
    * @param {string} name
-   * @param {boolean} isUndecided Whether its outcome is unknown, so that it is held for a repetition.
+   * @param {boolean} isUndecided Whether it is held for a repetition, which tells its outcome.
    */
   refused(name, isUndecided) {
     const request = this.#list.find((one) => one.name === name && !one.isAnswered && !one.isHeld);

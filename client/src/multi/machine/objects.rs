@@ -143,7 +143,23 @@ impl Machine {
                     self.sent(&update.name, *seq);
                 }
             }
+            self.subscribe_again(server, &update.name);
             self.flush(now);
+        }
+    }
+
+    /// The primary has failed to open an object that another server had. The second attempt names the version, so an edge waits
+    /// for the majority of the origins.
+    fn subscribe_again(&mut self, server: usize, object: &ObjectName) {
+        let mirror = self.servers.get(server).and_then(|s| s.mirrors.get(object));
+        let has_failed = mirror.is_some_and(|it| it.has_failed && it.version == Version(0));
+        if has_failed
+            && self
+                .last
+                .get(object)
+                .is_some_and(|it| it.version > Version(0))
+        {
+            self.subscribe(server, object);
         }
     }
 
@@ -181,6 +197,7 @@ impl Machine {
             self.notify_send(object, payload);
         }
         self.follow(object, None, now);
+        self.subscribe_again(server, object);
     }
 
     /// Reports the differences between the primary's copy and what was reported.
@@ -270,13 +287,12 @@ impl Machine {
             if history.behind {
                 continue;
             }
-            let (requests, stale) = self.requests.take(object, history, now);
+            let (requests, settled) = self.requests.take(object, history, now);
             self.output
                 .extend(requests.iter().map(|it| it.output(server)));
-            let stale = stale.into_iter();
-            self.output.extend(
-                stale.map(|(ticket, value)| Output::Settle(ticket, Settled::Reject(value))),
-            );
+            let settled = settled.into_iter();
+            self.output
+                .extend(settled.map(|(ticket, how)| Output::Settle(ticket, how)));
         }
     }
 

@@ -13,7 +13,7 @@ use session::client::object::MARK;
 
 use super::{Output, Settled, Ticket};
 use crate::multi::history::{Expected, History, Verdict};
-use crate::multi::limits::{ANSWER_PATIENCE, WINDOW};
+use crate::multi::limits::{ANSWER_PATIENCE, REQUEST_BYTES_MAX, WINDOW};
 
 /// A slot that programs do not use: removing it changes nothing and uses up a request number.
 const NO_SLOT: &str = "\u{0}selvage.void";
@@ -123,32 +123,44 @@ impl Requests {
         (self.rows.iter().cloned().collect(), delivered)
     }
 
-    /// Takes an object's queued messages and changes. Updates of slots that have changed meanwhile are returned second.
+    /// Takes an object's queued messages and changes. Those that end without a request are returned second.
     pub(super) fn take(
         &mut self,
         object: &ObjectName,
         history: &mut History,
         now: Instant,
-    ) -> (Vec<Request>, Vec<(Ticket, Option<SlotValue>)>) {
+    ) -> (Vec<Request>, Vec<(Ticket, Settled)>) {
         if self.repeat_at.is_some() {
             // They would be pending when the session is resumed.
             return Default::default();
         }
-        let begin = self.rows.len();
+        let (begin, mut settled) = (self.rows.len(), Vec::new());
+        let is_too_large = |bytes: usize| bytes > REQUEST_BYTES_MAX;
+        let refused = Settled::Refused(ObjectStatus::NoWriteAccess);
         let mut room = WINDOW.saturating_sub(self.rows.iter().filter(|r| r.is_open()).count());
         while room > 0
             && let Some(queued) = history.queue.pop_front()
         {
+            if !self.plain && is_too_large(queued.payload.len()) {
+                settled.push((queued.ticket, refused.clone()));
+                continue;
+            }
             room -= 1;
             let ask = Ask::Send(queued.payload);
             self.push(object, history, ask, vec![(None, queued.ticket)], now);
         }
         // One batch at a time, as players do.
         let busy = self.rows.iter().any(|row| row.is_write_of(object));
-        let (batch, stale) = match room > 0 && !busy {
-            true => history.take_batch(),
-            false => Default::default(),
-        };
+        let mut batch = Vec::new();
+        if room > 0 && !busy {
+            let dirty = &mut history.dirty;
+            let large = dirty.extract_if(.., |it| !self.plain && is_too_large(it.bytes()));
+            settled.extend(large.map(|it| (it.ticket, refused.clone())));
+            let stale;
+            (batch, stale) = history.take_batch();
+            let stale = stale.into_iter();
+            settled.extend(stale.map(|(ticket, value)| (ticket, Settled::Reject(value))));
+        }
         if !batch.is_empty() {
             let has_update = batch.iter().any(|it| it.expected != Expected::Any);
             let mut ops = Vec::with_capacity(batch.len() + 1);
@@ -170,7 +182,7 @@ impl Requests {
                 row.has_update = has_update;
             }
         }
-        (self.rows.iter().skip(begin).cloned().collect(), stale)
+        (self.rows.iter().skip(begin).cloned().collect(), settled)
     }
 
     /// Sends a request without effect to a new primary if there is nothing to repeat. The log

@@ -530,6 +530,37 @@ fn a_primary_that_does_not_answer_requests_is_left() {
 }
 
 #[test]
+fn a_server_that_could_not_open_the_object_is_asked_again_as_the_primary() {
+    for fails_first in [true, false] {
+        let mut lab = Lab::new(2);
+        (0..2).for_each(|server| lab.up(server));
+        lab.machine.object(&object(), model::ObjectKind::Temporary);
+        lab.drain();
+        lab.edges[1].asks.clear();
+        lab.settle_all();
+        let failed = vec![ObjectEvent::Status(ObjectStatus::CreationFailed)];
+        lab.edges[1].updates.push_back(update(0, failed));
+        if fails_first {
+            lab.deliver(1);
+        }
+        lab.lose(0);
+        let ticket = lab.set("a", "x");
+        lab.settle_all();
+        assert_eq!(lab.settled[&ticket], Settled::Success(Version(2)));
+    }
+}
+
+#[test]
+fn requests_that_no_edge_would_read_are_refused_without_being_sent() {
+    let (mut lab, large) = (Lab::running(1), "x".repeat(300_000));
+    for ticket in [lab.set("a", &large), lab.send(&large)] {
+        let refused = Settled::Refused(ObjectStatus::NoWriteAccess);
+        assert_eq!(lab.settled[&ticket], refused);
+    }
+    assert!(lab.edges[0].asks.is_empty());
+}
+
+#[test]
 fn an_object_lost_by_all_servers_is_cleared() {
     let mut lab = Lab::running(1);
     lab.other("a", "x");

@@ -6,6 +6,9 @@
 //! | `call METHOD` | `METHOD = RESULT`, or `METHOD failed CODE` |
 //! | `use OBJECT` | `uses OBJECT` |
 //! | `set OBJECT` or `remove OBJECT`, of the slot `own` | `set: success`, `set: lost`, or `set: CODE` |
+//! | `overfill OBJECT`, which sets `own` to 70,000 bytes | the same |
+//! | `flood OBJECT`, which sets 1,024 slots at once, five of them to 60,000 bytes | `flooded` |
+//! | `shout OBJECT`, which sends 20,000 values | `shout: CODE` |
 //! | `update OBJECT`, which adds 1 to the slot `n` | `updated N`, or `update: CODE` |
 //! | `close` | |
 //!
@@ -53,6 +56,18 @@ const commands = {
   },
   set: (name) => objects[name].setProperty("own", 1),
   remove: (name) => objects[name].setProperty("own", null),
+  overfill: (name) => objects[name].setProperty("own", "x".repeat(70000)),
+  flood: (name) => {
+    let left = 1024;
+    objects[name].addEventListener("sync", ({ changes }) => {
+      if (left > 0 && (left -= changes.filter(({ code }) => code === "success").length) === 0) say("flooded");
+    });
+    for (let slot = 0; slot < 1024; slot++) objects[name].setProperty(`${slot}`, "x".repeat(slot < 1019 ? 1 : 60000));
+  },
+  shout: (name) => {
+    objects[name].addEventListener("netStatus", ({ info }) => say("shout:", info.code), { once: true });
+    objects[name].send("hear", Array(20000).fill(true));
+  },
   update: (name) => objects[name].update("n", (n = 0) => n + 1).then((n) => say("updated", n), ({ code }) => say("update:", code)),
   close: () => connection.close(),
 };
@@ -168,17 +183,33 @@ async fn execute(multi: MultiConnection, command: String, lines: Lines) {
             Err(error) => format!("{method} failed {}", error.code().unwrap_or_default()),
         },
         ("use", name) => return multi.shared_object_setup(name, false).await.unwrap(),
-        (verb @ ("set" | "remove"), name) => {
+        (verb @ ("set" | "remove" | "overfill"), name) => {
             let path = format!("{name}.data.own");
-            let value = if verb == "set" {
-                1.0.into()
-            } else {
-                Value::Null
+            let value = match verb {
+                "set" => 1.0.into(),
+                "remove" => Value::Null,
+                _ => "x".repeat(70_000).as_str().into(),
             };
             format!(
                 "set: {}",
                 outcome(multi.set_so_value(&path, value).await.unwrap())
             )
+        }
+        ("flood", name) => {
+            let mut writes = tokio::task::JoinSet::new();
+            for slot in 0..1_024 {
+                let (multi, path) = (multi.clone(), format!("{name}.data.{slot}"));
+                let text = "x".repeat(if slot < 1_019 { 1 } else { 60_000 });
+                writes.spawn(async move { multi.set_so_value(&path, text.as_str().into()).await });
+            }
+            for written in writes.join_all().await {
+                assert_eq!(outcome(written.unwrap()), "success");
+            }
+            "flooded".to_owned()
+        }
+        ("shout", name) => {
+            let sent = multi.so_send(name, "hear", vec![Value::from(true); 20_000]);
+            format!("shout: {}", outcome(sent.await.unwrap()))
         }
         ("update", name) => {
             let (path, mut new) = (format!("{name}.data.n"), 0.0);
@@ -204,7 +235,8 @@ fn outcome(outcome: SoOutcome) -> String {
         SoOutcome::Success { .. } => "success".to_owned(),
         SoOutcome::Reject { .. } => "lost".to_owned(),
         SoOutcome::Refused { code } => code,
-        SoOutcome::Undecided | SoOutcome::Unreachable | SoOutcome::Replaced => {
+        SoOutcome::Undecided => "SharedObject.Undecided".to_owned(),
+        SoOutcome::Unreachable | SoOutcome::Replaced => {
             format!("{outcome:?}")
         }
     }

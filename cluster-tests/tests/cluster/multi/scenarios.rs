@@ -32,7 +32,7 @@ fn in_javascript() {
 
 /// The scenarios mostly wait for the clients' timeouts, so they run at the same time.
 fn run(language: Language) {
-    let scenarios: [(_, fn(&Scene)); 8] = [
+    let scenarios: [(_, fn(&Scene)); 10] = [
         ("one", one_server_is_enough),
         ("all", a_silent_server_fails_a_setup_that_needs_all),
         ("slow", a_slow_server_is_awaited_if_one_is_enough),
@@ -40,6 +40,11 @@ fn run(language: Language) {
         ("rejected", the_reason_of_a_rejection_is_reported),
         ("mute", a_server_that_falls_silent_repeats_nothing),
         ("cross", changes_of_others_are_not_taken_for_the_answer),
+        (
+            "limit",
+            requests_past_a_limit_are_refused_and_keep_their_numbers,
+        ),
+        ("shut", a_repeated_write_without_access_ends),
         ("count", updates_lose_nothing_and_report_a_refusal),
     ];
     let stage = Stage::start(&scenarios.map(|(instance, _)| instance));
@@ -150,10 +155,7 @@ fn the_reason_of_a_rejection_is_reported(scene: &Scene) {
 
 /// The call and the update are carried out, but their responses and the broadcast do not arrive through the first server.
 fn a_server_that_falls_silent_repeats_nothing(scene: &Scene) {
-    let (first, second) = (Relay::open(scene.edges[0]), Relay::held(scene.edges[1]));
-    let mut amy = scene.connect("amy", &[first.addr, second.addr]);
-    second.hold(false);
-    amy.until(1, "up 1");
+    let (mut amy, [first, second]) = connect_twice(scene);
     for object in ["open/a", "open/b"] {
         amy.ask(&format!("use {object}"), "uses");
     }
@@ -179,6 +181,52 @@ fn a_server_that_falls_silent_repeats_nothing(scene: &Scene) {
         BTreeSet::from_iter(amy.lines("sync")),
         ["sync n", "sync own"].map(String::from).into()
     );
+}
+
+/// Connects through two relays. The first has the primary.
+fn connect_twice(scene: &Scene) -> (Program, [Relay; 2]) {
+    let relays = [Relay::open(scene.edges[0]), Relay::held(scene.edges[1])];
+    let amy = scene.connect("amy", &[relays[0].addr, relays[1].addr]);
+    relays[1].hold(false);
+    amy.until(1, "up 1");
+    (amy, relays)
+}
+
+/// If client and edge counted differently, the log would take a later write for the repetition of an earlier one.
+fn requests_past_a_limit_are_refused_and_keep_their_numbers(scene: &Scene) {
+    let (mut amy, [first, _second]) = connect_twice(scene);
+    amy.ask("use open/a", "uses");
+    let refused = "SharedObject.NoWriteAccess";
+    assert_eq!(
+        amy.ask("shout open/a", "shout"),
+        format!("shout: {refused}")
+    );
+    for _ in 0..3 {
+        assert_eq!(amy.ask("overfill open/a", "set"), format!("set: {refused}"));
+    }
+    amy.ask("flood open/a", "flooded");
+    first.hold(true);
+    for count in 1..=4 {
+        assert_eq!(
+            amy.ask("update open/a", "update"),
+            format!("updated {count}")
+        );
+    }
+    let mut bob = scene.connect("bob", &scene.edges[1..]);
+    bob.ask("use open/a", "uses");
+    assert_eq!(bob.ask("update open/a", "update"), "updated 5");
+}
+
+/// The second edge cannot know whether the first has allowed it.
+fn a_repeated_write_without_access_ends(scene: &Scene) {
+    let (mut amy, [first, _second]) = connect_twice(scene);
+    amy.ask("use closed", "uses");
+    first.hold(true);
+    // On a busy machine, the first one may already go to the second edge.
+    for statuses in [&["Undecided", "NoWriteAccess"][..], &["NoWriteAccess"]] {
+        let result = amy.ask("set closed", "set");
+        assert!(statuses.iter().any(|it| result.ends_with(it)), "{result}");
+    }
 }
 
 /// Bob's removal is on its way to Amy when she sends hers, which is refused because he has set the slot again.

@@ -31,12 +31,13 @@ impl Requests {
     /// Reads the status of an update, and sets an undecided request aside.
     pub(super) fn read_status(&mut self, update: &ObjectUpdate, now: Instant) -> Reading {
         let status = refusal_in(update);
-        let applies = self.outcome_wait.is_some() && !self.plain && !is_of_nothing(update);
+        let applies = !self.plain && !is_of_nothing(update);
+        let awaits = self.outcome_wait.is_some();
         let mut pending = self.rows.iter_mut();
         let oldest =
             pending.find(|row| row.is_open() && row.sent.is_some() && row.object == update.name);
         match (oldest.filter(|_| applies), status) {
-            (Some(row), Some(ObjectStatus::Undecided)) if !row.tickets.is_empty() => {
+            (Some(row), Some(ObjectStatus::Undecided)) if awaits && !row.tickets.is_empty() => {
                 (row.sent, row.merged, row.again) = (None, None, true);
                 self.repeat_at.get_or_insert(now + REPEAT_PAUSE);
                 Reading::Repeat

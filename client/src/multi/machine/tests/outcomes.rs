@@ -72,6 +72,17 @@ fn the_answer_to_a_repetition_says_whether_a_write_was_not_applied() {
 }
 
 #[test]
+fn the_refusal_of_a_repetition_says_nothing_about_the_first_attempt() {
+    let mut lab = Lab::running(1);
+    let ticket = lab.set("a", "x");
+    lab.read(0);
+    lab.lose(0);
+    lab.up(0);
+    refuse_write(&mut lab, ObjectStatus::NoWriteAccess);
+    assert_eq!(lab.settled[&ticket], Settled::Undecided);
+}
+
+#[test]
 fn messages_are_repeated_when_none_is_pending_and_are_delivered_once() {
     let mut lab = lab();
     let tickets = [lab.send("one"), lab.send("two")];
