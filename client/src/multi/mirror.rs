@@ -30,6 +30,8 @@ pub(super) struct Mirror {
 pub(super) struct Folded {
     /// It has a newer version than the copy.
     pub(super) grown: bool,
+    /// The server has not sent the object yet, so its refusals name no slots.
+    pub(super) is_early: bool,
     /// All slots were removed first.
     pub(super) cleared: bool,
     /// The slots in it, in order.
@@ -62,6 +64,7 @@ impl Mirror {
         let grown = spoken && update.version > self.version;
         let mut folded = Folded {
             grown,
+            is_early: !self.live,
             ..Folded::default()
         };
         for event in &update.events {

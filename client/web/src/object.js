@@ -50,7 +50,7 @@ const UNHEARD_MAX = 1024;
 /** Edges close the connection after a message with more events, or with more than 256 KiB, or a longer name of a slot. */
 const [EVENTS_MAX, REQUEST_BYTES_MAX, NAME_BYTES_MAX] = [1024, 240 << 10, 1024];
 
-/** Edges refuse a larger value, and with it the whole batch of a client that numbers its requests. */
+/** Edges refuse a larger message or value, and with a value the whole batch of a client that numbers its requests. */
 const VALUE_BYTES_MAX = 64 << 10;
 
 /** Tells the number of a message that was delivered, in place of a level. */
@@ -63,6 +63,9 @@ const UNDECIDED = "SharedObject.Undecided";
 const UNAVAILABLE = "SharedObject.Unavailable";
 
 const NO_WRITE_ACCESS = "SharedObject.NoWriteAccess";
+
+/** The object cannot be opened, or a request exceeds a limit. */
+const FAILED = "SharedObject.ObjectCreationFailed";
 
 /** An event of a message. @typedef {{type: number, data: Uint8Array}} WireEvent */
 
@@ -295,10 +298,13 @@ export class SharedObject extends Emitter {
         break;
       }
       writes.push(write);
+    }
+    // If this throws, the writes stay for the next attempt.
+    this.#batch = this.#request([...writes, ...mark]);
+    for (const [name, value] of [...this.#written].slice(0, writes.length)) {
       this.#written.delete(name);
       this.#pending.set(name, value);
     }
-    this.#batch = this.#request([...writes, ...mark]);
   }
 
   /** The value is read together with the version that the request names. @param {Update} update */
@@ -426,15 +432,20 @@ export class SharedObject extends Emitter {
    *   edge has sent the object.
    */
   #noteRefusal(status, isAlone) {
-    if (status === UNDECIDED || status === UNAVAILABLE || (status === NO_WRITE_ACCESS && !this.ready)) {
+    if (status === UNDECIDED || status === UNAVAILABLE) {
       const message = this.#connection?._refused(this.#name, status === UNDECIDED);
-      if (status !== UNDECIDED) {
+      if (status === UNAVAILABLE) {
         this.#unheard = this.#unheard.filter((ours) => ours.message !== message);
       }
       return message;
     }
-    if (status === NO_WRITE_ACCESS && isAlone) {
-      this.#unheard.splice(0, 1).forEach(({ message }) => this.#connection?._answered(message));
+    // These refusals overtake the answers to earlier requests.
+    if (status === NO_WRITE_ACCESS && !this.ready && this.#batch) {
+      return this.#batch;
+    }
+    const index = this.#unheard.findIndex(({ payload }) => status === NO_WRITE_ACCESS || (status === FAILED && payload.length > VALUE_BYTES_MAX));
+    if (isAlone && index >= 0) {
+      this.#connection?._answered(this.#unheard.splice(index, 1)[0].message);
     }
     return undefined;
   }
@@ -445,6 +456,7 @@ export class SharedObject extends Emitter {
     this.#updating = null;
     for (const [name, value] of this.#pending) {
       changes.push({ code: "reject", name, oldValue: value === REMOVED ? undefined : value });
+      this.#refused.set(name, value);
     }
     this.#pending.clear();
   }

@@ -97,10 +97,16 @@ export class Requests {
     if (request) {
       request.isAnswered = true;
     }
-    while (this.#list[0]?.isAnswered) {
+    while (this.#list[0]?.isAnswered || this.#isOverdue()) {
       this.#list.shift();
       this.first++;
     }
+  }
+
+  /** Whether the first request will get no answer, as after its object was closed. The Raft log has forgotten it by now. */
+  #isOverdue() {
+    const half = REQUESTS_MAX / 2;
+    return this.#list.length > half && !this.#list[0].isHeld && this.#list.filter(({ isAnswered }) => isAnswered).length >= half;
   }
 }
 

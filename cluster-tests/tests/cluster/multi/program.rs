@@ -8,7 +8,8 @@
 //! | `set OBJECT` or `remove OBJECT`, of the slot `own` | `set: success`, `set: lost`, or `set: CODE` |
 //! | `overfill OBJECT`, which sets `own` to 70,000 bytes | the same |
 //! | `flood OBJECT`, which sets 1,024 slots at once, five of them to 60,000 bytes | `flooded` |
-//! | `shout OBJECT`, which sends 20,000 values | `shout: CODE` |
+//! | `shout OBJECT`, which sends 20,000 values, or `drone OBJECT`, which sends 70,000 bytes | `shout: CODE` |
+//! | `whisper OBJECT`, which sends a message without arguments | |
 //! | `update OBJECT`, which adds 1 to the slot `n` | `updated N`, or `update: CODE` |
 //! | `close` | |
 //!
@@ -64,9 +65,11 @@ const commands = {
     });
     for (let slot = 0; slot < 1024; slot++) objects[name].setProperty(`${slot}`, "x".repeat(slot < 1019 ? 1 : 60000));
   },
-  shout: (name) => {
+  whisper: (name) => objects[name].send("hear"),
+  drone: (name) => commands.shout(name, "x".repeat(70000)),
+  shout: (name, argument = Array(20000).fill(true)) => {
     objects[name].addEventListener("netStatus", ({ info }) => say("shout:", info.code), { once: true });
-    objects[name].send("hear", Array(20000).fill(true));
+    objects[name].send("hear", argument);
   },
   update: (name) => objects[name].update("n", (n = 0) => n + 1).then((n) => say("updated", n), ({ code }) => say("update:", code)),
   close: () => connection.close(),
@@ -207,8 +210,13 @@ async fn execute(multi: MultiConnection, command: String, lines: Lines) {
             }
             "flooded".to_owned()
         }
-        ("shout", name) => {
-            let sent = multi.so_send(name, "hear", vec![Value::from(true); 20_000]);
+        ("whisper", name) => return drop(multi.so_send(name, "hear", []).await.unwrap()),
+        (verb @ ("shout" | "drone"), name) => {
+            let args = match verb {
+                "shout" => vec![Value::from(true); 20_000],
+                _ => vec!["x".repeat(70_000).as_str().into()],
+            };
+            let sent = multi.so_send(name, "hear", args);
             format!("shout: {}", outcome(sent.await.unwrap()))
         }
         ("update", name) => {

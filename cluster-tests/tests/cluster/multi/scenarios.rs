@@ -201,11 +201,17 @@ fn requests_past_a_limit_are_refused_and_keep_their_numbers(scene: &Scene) {
         amy.ask("shout open/a", "shout"),
         format!("shout: {refused}")
     );
+    assert_eq!(
+        amy.ask("drone open/a", "shout"),
+        "shout: SharedObject.ObjectCreationFailed"
+    );
     for _ in 0..3 {
         assert_eq!(amy.ask("overfill open/a", "set"), format!("set: {refused}"));
     }
     amy.ask("flood open/a", "flooded");
     first.hold(true);
+    amy.say("whisper open/a");
+    assert_ne!(amy.ask("overfill open/a", "set"), "set: success");
     for count in 1..=4 {
         assert_eq!(
             amy.ask("update open/a", "update"),

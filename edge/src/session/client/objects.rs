@@ -228,7 +228,10 @@ impl State {
     /// Says once why the client cannot write, if it needs a key by default: its users may not know that.
     fn explain_write_access(&mut self, own: &Client, request: &ObjectRequest) {
         let is_write = |ask: &ObjectAsk| matches!(ask, ObjectAsk::Write(_) | ObjectAsk::Send(_));
-        if request.access.write || self.objects.is_told || !request.asks.iter().any(is_write) {
+        // A value past the limits is refused like a write without access.
+        let access = self.objects.uses.get(&request.name);
+        let may_write = request.access.write || access.is_some_and(|it| it.write);
+        if may_write || self.objects.is_told || !request.asks.iter().any(is_write) {
             return;
         }
         let Some(hint) = own.context.settings.gate.hint(Verb::Write) else {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectName, SlotName, SlotValue};
 use session::client::object::MARK;
+use session::limits::OBJECT_VALUE_BYTES_MAX;
 
 use super::outcomes::Reading;
 use super::{Answered, Ask, Request, Requests, Settled, State, Ticket, is_of_nothing, slot_of};
@@ -69,18 +70,36 @@ impl Requests {
                 row.merged.get_or_insert(now + MERGED_PATIENCE);
             }
         }
+        // Refusals for access and for limits overtake the answers to earlier requests.
+        let failed = ObjectStatus::CreationFailed;
+        let is_denied = update.events == [ObjectEvent::Status(ObjectStatus::NoWriteAccess)];
+        let has_write = !self.open_write(&update.name).is_empty();
         match status {
-            Some(status) if !is_of_nothing(update) => self.refuse_oldest(&update.name, status),
+            Some(status) if is_denied && folded.is_early && has_write => {
+                self.refuse_oldest(&update.name, status, |ask| matches!(ask, Ask::Write(_)))
+            }
+            Some(status) if !is_of_nothing(update) => {
+                self.refuse_oldest(&update.name, status, |_| true)
+            }
+            None if update.events == [ObjectEvent::Status(failed)] => {
+                let is_large =
+                    |ask: &Ask| matches!(ask, Ask::Send(it) if it.len() > OBJECT_VALUE_BYTES_MAX);
+                self.refuse_oldest(&update.name, failed, is_large)
+            }
             Some(_) | None => Answered::default(),
         }
     }
 
-    /// A refusal without slots answers the oldest request for the object.
-    fn refuse_oldest(&mut self, object: &ObjectName, status: ObjectStatus) -> Answered {
-        let refused = self
-            .rows
-            .iter_mut()
-            .find(|row| row.is_open() && row.sent.is_some() && row.object == *object);
+    /// A refusal without slots answers the oldest request for the object that it can mean.
+    fn refuse_oldest(
+        &mut self,
+        object: &ObjectName,
+        status: ObjectStatus,
+        is_meant: fn(&Ask) -> bool,
+    ) -> Answered {
+        let refused = self.rows.iter_mut().find(|row| {
+            row.is_open() && row.sent.is_some() && row.object == *object && is_meant(&row.ask)
+        });
         let Some(row) = refused else {
             return Answered::default();
         };

@@ -83,6 +83,24 @@ fn the_refusal_of_a_repetition_says_nothing_about_the_first_attempt() {
 }
 
 #[test]
+fn a_refusal_that_overtakes_a_message_is_not_taken_for_its_answer() {
+    let mut lab = Lab::running(1);
+    let (sent, large) = (lab.send("one"), lab.send(&"x".repeat(70_000)));
+    let written = lab.set("a", "x");
+    lab.lose(0);
+    lab.up(0);
+    for status in [ObjectStatus::CreationFailed, ObjectStatus::NoWriteAccess] {
+        lab.edges[0].updates = [update(0, vec![ObjectEvent::Status(status)])].into();
+        lab.deliver(0);
+    }
+    let failed = Settled::Refused(ObjectStatus::CreationFailed);
+    assert_eq!(
+        [sent, large, written].map(|it| lab.settled.get(&it)),
+        [None, Some(&failed), Some(&Settled::Undecided)]
+    );
+}
+
+#[test]
 fn messages_are_repeated_when_none_is_pending_and_are_delivered_once() {
     let mut lab = lab();
     let tickets = [lab.send("one"), lab.send("two")];
