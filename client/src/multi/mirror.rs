@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
+use model::object::{MARK, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{SlotName, SlotOp, SlotValue, Version};
 
 use super::limits::{SENDS_KEPT_BYTES, SENDS_KEPT_MAX};
@@ -30,8 +30,6 @@ pub(super) struct Mirror {
 pub(super) struct Folded {
     /// It has a newer version than the copy.
     pub(super) grown: bool,
-    /// The server has not sent the object yet, so its refusals name no slots.
-    pub(super) is_early: bool,
     /// All slots were removed first.
     pub(super) cleared: bool,
     /// The slots in it, in order.
@@ -54,17 +52,17 @@ impl Mirror {
     /// Applies an update. `own` are our changes without a result: the server confirms a slot, not
     /// its value.
     pub(super) fn fold(&mut self, update: &ObjectUpdate, own: &[SlotOp]) -> Folded {
-        // Messages and statuses may have any version.
+        // Messages and statuses may have any version, also with the mark.
         let spoken = update.events.iter().any(|event| {
-            !matches!(
-                event,
-                ObjectEvent::Send(_) | ObjectEvent::Sent { .. } | ObjectEvent::Status(_)
-            )
+            !is_mark(event)
+                && !matches!(
+                    event,
+                    ObjectEvent::Send(_) | ObjectEvent::Sent { .. } | ObjectEvent::Status(_)
+                )
         });
         let grown = spoken && update.version > self.version;
         let mut folded = Folded {
             grown,
-            is_early: !self.live,
             ..Folded::default()
         };
         for event in &update.events {
@@ -114,6 +112,11 @@ impl Mirror {
         }
         folded
     }
+}
+
+/// Whether the event is the [`MARK`] of an answer.
+pub(super) fn is_mark(event: &ObjectEvent) -> bool {
+    matches!(event, ObjectEvent::Remove { slot } if slot.as_str() == MARK)
 }
 
 /// Adds a message to the latest ones.

@@ -402,8 +402,9 @@ export class SharedObject extends Emitter {
     /** @type {Change[]} */
     let changes = [];
     this.#settleUpdate(events, reason, changes);
-    this.#awaitsMark &&= isHeld || !events.some((event) => removes(event, MARK));
-    if (refused === this.#batch && events.length === 1 && !isHeld) {
+    const hasMark = events.some((event) => removes(event, MARK));
+    this.#awaitsMark &&= isHeld || !hasMark;
+    if (!isHeld && (hasMark ? status && !wasReady : refused === this.#batch && events.length === 1)) {
       this.#refuseBatch(reason, changes);
     }
     events.forEach(({ type, data }) => this.#event(type, new Reader(data), changes, wasReady, status !== ""));
@@ -428,8 +429,8 @@ export class SharedObject extends Emitter {
   /**
    * Tells the connection of a refusal. Returns the request, if only its place in the order identifies it.
    * @param {string} status
-   * @param {boolean} isAlone The refusal of a message has nothing else. That of a write has the values of its slots, once the
-   *   edge has sent the object.
+   * @param {boolean} isAlone The refusal of a message has nothing else. That of a write has its mark, and the values of its
+   *   slots once the edge has sent the object. An earlier release of the edge has no mark before that.
    */
   #noteRefusal(status, isAlone) {
     if (status === UNDECIDED || status === UNAVAILABLE) {
@@ -440,12 +441,11 @@ export class SharedObject extends Emitter {
       return message;
     }
     // These refusals overtake the answers to earlier requests.
-    if (status === NO_WRITE_ACCESS && !this.ready && this.#batch) {
-      return this.#batch;
-    }
     const index = this.#unheard.findIndex(({ payload }) => status === NO_WRITE_ACCESS || (status === FAILED && payload.length > VALUE_BYTES_MAX));
     if (isAlone && index >= 0) {
       this.#connection?._answered(this.#unheard.splice(index, 1)[0].message);
+    } else if (isAlone && status === NO_WRITE_ACCESS && !this.ready) {
+      return this.#batch ?? undefined;
     }
     return undefined;
   }
@@ -456,7 +456,6 @@ export class SharedObject extends Emitter {
     this.#updating = null;
     for (const [name, value] of this.#pending) {
       changes.push({ code: "reject", name, oldValue: value === REMOVED ? undefined : value });
-      this.#refused.set(name, value);
     }
     this.#pending.clear();
   }

@@ -13,6 +13,10 @@ name_type! {
     ObjectName, max = 255, slashes = true
 }
 
+/// A slot that programs do not use. A batch that ends with its removal is answered by the one message that has this removal, so
+/// another client's change cannot be taken for the answer. Accepted operations come before it in that message.
+pub const MARK: &str = "\u{0}selvage.mark";
+
 /// A SharedObject: `chat/room1/users`. Persistence is not identity: the first creator
 /// fixes the kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

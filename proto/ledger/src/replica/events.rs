@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{ObjectEvent, ObjectStatus};
+use model::object::{MARK, ObjectEvent, ObjectStatus};
 use model::{ObjectKind, SlotName, SlotOp, SlotValue, Version};
 
 use super::object::{Change, Held};
@@ -110,6 +110,11 @@ pub(super) fn refused(
     if let Some(held) = held {
         let places: Vec<u16> = (0..ops.len()).filter_map(|at| at.try_into().ok()).collect();
         events.extend(written(ops, &places, held, |_| false));
+    } else if let Some(SlotOp::Remove { slot }) = ops.last()
+        && slot.as_str() == MARK
+    {
+        // Without the slots, only this tells it from the refusal of a message.
+        events.push(ObjectEvent::Remove { slot: slot.clone() });
     }
     events
 }

@@ -36,10 +36,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use amf::Value;
+pub use model::object::MARK;
 use model::{ObjectKind, ObjectName, SlotName};
 
 use self::swap::Swap;
-pub use self::swap::{MARK, Swapped};
+pub use self::swap::Swapped;
 use super::error::Error;
 use super::limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, SLOTS_MAX};
 use crate::object::encode_value;

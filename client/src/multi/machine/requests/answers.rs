@@ -5,19 +5,18 @@ use std::time::Instant;
 use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectName, SlotName, SlotValue};
-use session::client::object::MARK;
 use session::limits::OBJECT_VALUE_BYTES_MAX;
 
 use super::outcomes::Reading;
 use super::{Answered, Ask, Request, Requests, Settled, State, Ticket, is_of_nothing, slot_of};
 use crate::multi::history::Verdict;
 use crate::multi::limits::MERGED_PATIENCE;
-use crate::multi::mirror::{Folded, Mirror};
+use crate::multi::mirror::{Folded, Mirror, is_mark};
 
 impl Requests {
     /// Looks for the answer to a request in an update of the primary.
     ///
-    /// The answer to a numbered write has the [`MARK`]. Others are recognised by what the server must do: a confirmation names
+    /// The answer to a numbered write has the mark. Others are recognised by what the server must do: a confirmation names
     /// a slot that only we changed; a refusal changes nothing, so the version stays the same;
     /// changes by others have a new version. An update that is neither (a refusal merged with the
     /// change behind it) counts as the answer if no other arrives.
@@ -36,7 +35,6 @@ impl Requests {
             .find(|row| row.sent.is_some() && row.is_write_of(&update.name));
         if let Some(row) = found {
             let subscribed = update.events.contains(&ObjectEvent::UseSuccess);
-            let is_mark = |event: &ObjectEvent| matches!(event, ObjectEvent::Remove { slot } if slot.as_str() == MARK);
             let mark = update.events.iter().position(is_mark);
             let answers: Vec<SlotAnswer<'_>> = row
                 .ops()
@@ -52,7 +50,7 @@ impl Requests {
                 .iter()
                 .all(|answer| answer.wanted.is_none() && answer.how == How::Gone);
             let is_answer = match row.is_marked() {
-                true => accepted || (all && mark.is_some()),
+                true => accepted || (mark.is_some() && (all || status.is_some())),
                 false => {
                     accepted
                         || (status.is_some() && any)
@@ -70,17 +68,26 @@ impl Requests {
                 row.merged.get_or_insert(now + MERGED_PATIENCE);
             }
         }
-        // Refusals for access and for limits overtake the answers to earlier requests.
         let failed = ObjectStatus::CreationFailed;
-        let is_denied = update.events == [ObjectEvent::Status(ObjectStatus::NoWriteAccess)];
-        let has_write = !self.open_write(&update.name).is_empty();
         match status {
-            Some(status) if is_denied && folded.is_early && has_write => {
-                self.refuse_oldest(&update.name, status, |ask| matches!(ask, Ask::Write(_)))
-            }
             Some(status) if !is_of_nothing(update) => {
-                self.refuse_oldest(&update.name, status, |_| true)
+                // This one overtakes the answer to a write, whose own refusal has the mark.
+                let mut rows = self.rows.iter();
+                let is_of_send = status == ObjectStatus::NoWriteAccess
+                    && !self.plain
+                    && rows.any(|row| {
+                        row.is_open()
+                            && row.object == update.name
+                            && matches!(row.ask, Ask::Send(_))
+                    });
+                match is_of_send {
+                    true => {
+                        self.refuse_oldest(&update.name, status, |ask| matches!(ask, Ask::Send(_)))
+                    }
+                    false => self.refuse_oldest(&update.name, status, |_| true),
+                }
             }
+            // This refusal overtakes the answers to earlier messages.
             None if update.events == [ObjectEvent::Status(failed)] => {
                 let is_large =
                     |ask: &Ask| matches!(ask, Ask::Send(it) if it.len() > OBJECT_VALUE_BYTES_MAX);

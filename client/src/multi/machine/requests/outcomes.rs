@@ -9,6 +9,7 @@ use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 
 use super::{Requests, Settled, Ticket, is_of_nothing};
 use crate::multi::limits::{OUTCOME_WAIT_MAX, REPEAT_PAUSE, SETTLE_PATIENCE};
+use crate::multi::mirror::is_mark;
 
 /// What an update says about the oldest pending request of its object.
 pub(super) enum Reading {
@@ -87,6 +88,12 @@ fn refusal_in(update: &ObjectUpdate) -> Option<ObjectStatus> {
             | ObjectStatus::Unavailable
             | ObjectStatus::Undecided),
         ) => Some(*status),
+        // Without the mark, it may also be the failure of the subscription.
+        ObjectEvent::Status(status @ ObjectStatus::CreationFailed)
+            if update.events.iter().any(is_mark) =>
+        {
+            Some(*status)
+        }
         ObjectEvent::Status(_)
         | ObjectEvent::UseSuccess
         | ObjectEvent::Clear

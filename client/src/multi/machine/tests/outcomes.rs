@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::Version;
-use model::object::{ObjectEvent, ObjectStatus};
+use model::object::{MARK, ObjectEvent, ObjectStatus};
 
 use super::super::Settled;
 use super::lab::{Lab, slot, update};
@@ -83,21 +83,28 @@ fn the_refusal_of_a_repetition_says_nothing_about_the_first_attempt() {
 }
 
 #[test]
-fn a_refusal_that_overtakes_a_message_is_not_taken_for_its_answer() {
-    let mut lab = Lab::running(1);
-    let (sent, large) = (lab.send("one"), lab.send(&"x".repeat(70_000)));
-    let written = lab.set("a", "x");
-    lab.lose(0);
-    lab.up(0);
-    for status in [ObjectStatus::CreationFailed, ObjectStatus::NoWriteAccess] {
-        lab.edges[0].updates = [update(0, vec![ObjectEvent::Status(status)])].into();
+fn a_refusal_that_overtakes_other_answers_ends_its_own_request() {
+    let [failed, denied] = [ObjectStatus::CreationFailed, ObjectStatus::NoWriteAccess];
+    let mark = ObjectEvent::Remove { slot: slot(MARK) };
+    for (status, mark, refused) in [
+        (denied, None, 0),
+        (failed, None, 1),
+        (denied, Some(&mark), 2),
+        (failed, Some(&mark), 2),
+    ] {
+        let mut lab = Lab::running(1);
+        let written = lab.set("a", "x");
+        let tickets = [lab.send("one"), lab.send(&"x".repeat(70_000)), written];
+        let events = [ObjectEvent::Status(status)]
+            .into_iter()
+            .chain(mark.cloned());
+        lab.edges[0].updates = [update(0, events.collect())].into();
         lab.deliver(0);
+        assert_eq!(
+            lab.settled,
+            [(tickets[refused], Settled::Refused(status))].into()
+        );
     }
-    let failed = Settled::Refused(ObjectStatus::CreationFailed);
-    assert_eq!(
-        [sent, large, written].map(|it| lab.settled.get(&it)),
-        [None, Some(&failed), Some(&Settled::Undecided)]
-    );
 }
 
 #[test]

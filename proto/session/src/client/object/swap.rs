@@ -4,14 +4,11 @@ use std::sync::Arc;
 
 use amf::Value;
 use model::SlotName;
+use model::object::MARK;
 
 use super::{Error, RemoteObject, Sync, SyncCode, Write};
 use crate::object::encode_value;
 use crate::object::wire::{ObjectMessage, WireEvent};
-
-/// A slot that programs do not use. A batch that ends with its removal is answered by the one message that has this removal, so
-/// another client's change cannot be taken for the answer. Accepted operations come before it in that message.
-pub const MARK: &str = "\u{0}selvage.mark";
 
 /// The outcome of [`RemoteObject::swap`].
 #[derive(Clone, Debug, PartialEq, Eq)]
