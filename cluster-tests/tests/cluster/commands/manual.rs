@@ -257,6 +257,7 @@ mod needs_system {
         let second = second.replace("ID", &id).replace(['[', ']'], "");
         let mut second = reader.start_line(&second);
         until_said(&second, &format!("joined {id}"));
+        until_said(&first, "joined ");
         second.say("hello");
         until_said(&first, "amy: hello");
     }

@@ -401,6 +401,7 @@ fn direct_connections_between_clients_create_spans() {
     let (mut bob, id) = comes("bob", &["--connect", &ann], true);
     until("they have joined", SOON, || {
         bob.stdout().contains(&format!("joined {ann}"))
+            && quiet.stdout().contains(&format!("joined {id}"))
     });
     bob.say("hello");
     until("it is heard", SOON, || {
