@@ -262,7 +262,7 @@ impl<T: Traces> Stream<T> {
     }
 
     /// Attaches an output, and sends it the backlog. An output that is attached already is sent the
-    /// backlog again. A new one is told of a live publisher, who may have begun while its viewers waited.
+    /// backlog again. A new one is notified of a live publish, which may have begun while its viewers waited.
     pub fn attach(&self, id: OutputId, output: Arc<dyn Output<T>>) {
         let mut state = self.lock();
         let is_new = !state.outputs.iter().any(|(other, _)| *other == id);

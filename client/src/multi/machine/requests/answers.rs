@@ -70,31 +70,27 @@ impl Requests {
         }
         let failed = ObjectStatus::CreationFailed;
         match status {
-            Some(status) if !is_of_nothing(update) => {
-                // This one overtakes the answer to a write, whose own refusal has the mark.
-                let mut rows = self.rows.iter();
-                let is_of_send = status == ObjectStatus::NoWriteAccess
-                    && !self.plain
-                    && rows.any(|row| {
-                        row.is_open()
-                            && row.object == update.name
-                            && matches!(row.ask, Ask::Send(_))
-                    });
-                match is_of_send {
-                    true => {
-                        self.refuse_oldest(&update.name, status, |ask| matches!(ask, Ask::Send(_)))
-                    }
-                    false => self.refuse_oldest(&update.name, status, |_| true),
-                }
+            Some(_) if is_of_nothing(update) => Answered::default(),
+            // This refusal overtakes the answer to a write, whose own refusal has the mark.
+            Some(status @ ObjectStatus::NoWriteAccess)
+                if !self.plain && self.has_open_send(&update.name) =>
+            {
+                self.refuse_oldest(&update.name, status, |ask| matches!(ask, Ask::Send(_)))
             }
+            Some(status) => self.refuse_oldest(&update.name, status, |_| true),
             // This refusal overtakes the answers to earlier messages.
             None if update.events == [ObjectEvent::Status(failed)] => {
                 let is_large =
                     |ask: &Ask| matches!(ask, Ask::Send(it) if it.len() > OBJECT_VALUE_BYTES_MAX);
                 self.refuse_oldest(&update.name, failed, is_large)
             }
-            Some(_) | None => Answered::default(),
+            None => Answered::default(),
         }
+    }
+
+    fn has_open_send(&self, object: &ObjectName) -> bool {
+        let mut open = self.rows.iter().filter(|row| row.is_open());
+        open.any(|row| row.object == *object && matches!(row.ask, Ask::Send(_)))
     }
 
     /// A refusal without slots answers the oldest request for the object that it can mean.
