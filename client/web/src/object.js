@@ -403,7 +403,9 @@ export class SharedObject extends Emitter {
     let changes = [];
     this.#settleUpdate(events, reason, changes);
     const hasMark = events.some((event) => removes(event, MARK));
-    this.#awaitsMark &&= isHeld || !hasMark;
+    // An earlier release of the edge refuses a value that is too large with its slot, but without the mark.
+    const isAnswer = hasMark || (status === NO_WRITE_ACCESS && events.length > 1);
+    this.#awaitsMark &&= isHeld || !isAnswer;
     if (!isHeld && (hasMark ? status && !wasReady : refused === this.#batch && events.length === 1)) {
       this.#refuseBatch(reason, changes);
     }
