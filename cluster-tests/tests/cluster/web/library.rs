@@ -303,7 +303,13 @@ mod needs_system {
             program("npm", "npm").args(["pack", "--silent", "--pack-destination", ".."]),
             &at("client"),
         );
-        let packed = at("selvage-client-0.1.0.tgz").display().to_string();
+        let packed = at(concat!(
+            "selvage-client-",
+            env!("CARGO_PKG_VERSION"),
+            ".tgz"
+        ))
+        .display()
+        .to_string();
         run(
             program("node", "nodejs")
                 .arg(peers("publint/src/cli.js"))
