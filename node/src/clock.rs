@@ -1,31 +1,33 @@
 //! The wall clock. It labels media and events, and never orders them: the clocks of two machines differ.
 
-use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// Seconds that are added to the machine's clock. Tests of clock skew set it: a static program cannot preload a library.
-const OFFSET_VARIABLE: &str = "SELVAGETEST_CLOCK_OFFSET";
-
-static OFFSET_SECONDS: LazyLock<i64> = LazyLock::new(|| {
-    let text = std::env::var(OFFSET_VARIABLE).unwrap_or_default();
-    text.parse().unwrap_or_default()
-});
 
 /// The time since 1970.
 #[must_use]
 pub fn since_1970() -> Duration {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.unwrap_or_default();
-    let offset = Duration::from_secs(OFFSET_SECONDS.unsigned_abs());
-    if OFFSET_SECONDS.is_negative() {
-        now.saturating_sub(offset)
-    } else {
-        now.saturating_add(offset)
-    }
+    #[cfg(feature = "clock-offset")]
+    let now = with_offset(now);
+    now
 }
 
 /// Milliseconds since 1970.
 #[must_use]
 pub fn now_ms() -> u64 {
     u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Adds the seconds that a test of clock skew has set. Released programs lack this: an offset revives expired tokens.
+#[cfg(feature = "clock-offset")]
+fn with_offset(now: Duration) -> Duration {
+    static SECONDS: std::sync::LazyLock<i64> = std::sync::LazyLock::new(|| {
+        let text = std::env::var("SELVAGETEST_CLOCK_OFFSET").unwrap_or_default();
+        text.parse().unwrap_or_default()
+    });
+    let offset = Duration::from_secs(SECONDS.unsigned_abs());
+    match SECONDS.is_negative() {
+        true => now.saturating_sub(offset),
+        false => now.saturating_add(offset),
+    }
 }

@@ -37,7 +37,7 @@ pub struct Process {
 pub const PLANTED: &str = "s3cret";
 
 /// The variable with the seconds that a process adds to its wall clock.
-pub const CLOCK_OFFSET: &str = "SELVAGETEST_CLOCK_OFFSET";
+const CLOCK_OFFSET: &str = "SELVAGETEST_CLOCK_OFFSET";
 
 /// The output of a process so far.
 #[derive(Debug, Default)]
@@ -398,10 +398,18 @@ pub struct Launch {
 }
 
 impl Launch {
-    /// The release that tests update from: `SELVAGE_EARLIER_PROGRAM`, or else the server under test.
+    /// The previous release, which `cluster-tests/run` builds and names in `SELVAGE_EARLIER_PROGRAM`.
+    ///
+    /// # Panics
+    /// There is no such program.
     #[must_use]
     pub fn earlier() -> Self {
         let program = std::env::var_os("SELVAGE_EARLIER_PROGRAM").map(PathBuf::from);
+        assert!(
+            program.as_deref().is_some_and(Path::is_file),
+            "this test needs the previous release, which cluster-tests/run builds from the git history; \
+             SELVAGE_EARLIER_PROGRAM is {program:?}"
+        );
         Self {
             program,
             ..Self::default()
@@ -409,9 +417,25 @@ impl Launch {
     }
 
     /// Like [`selvage`], with this program and clock.
+    ///
+    /// # Panics
+    /// The program cannot shift its clock.
     #[must_use]
     pub fn command(&self) -> Command {
-        let mut command = self.program.as_deref().map_or_else(selvage, selvage_at);
+        if self.clock_offset == 0 {
+            return self.program.as_deref().map_or_else(selvage, selvage_at);
+        }
+        // Only the program that Cargo builds beside the tests has the feature `clock-offset`.
+        let program = self.program.clone();
+        let program = program.unwrap_or_else(|| profile_dir().join("selvage"));
+        let mut search = Command::new("grep");
+        let found = search.args(["-qF", CLOCK_OFFSET]).arg(&program).status();
+        assert!(
+            found.is_ok_and(|status| status.success()),
+            "{} cannot shift its clock: build it with cargo test --workspace --no-run",
+            program.display()
+        );
+        let mut command = selvage_at(&program);
         command.env(CLOCK_OFFSET, self.clock_offset.to_string());
         command
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::publish;
-use selvage_cluster_tests::lab::process::{CLOCK_OFFSET, selvage};
+use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{
     Cadence, Cluster, PLAYER, Process, SOON, http, ports, until, until_some,
 };
@@ -27,8 +27,11 @@ fn numbers_go_on_at_an_edge_with_a_slower_clock_although_the_origin_has_forgotte
     let mut cluster = Cluster::start(1, 1);
     let (origin, first) = (&mut cluster.origins[0], &cluster.edges[0]);
     let (known, any) = (origin.addr.to_string(), ports::any());
-    let mut command = selvage();
-    command.env(CLOCK_OFFSET, "-120");
+    let behind = Launch {
+        clock_offset: -120,
+        ..Launch::default()
+    };
+    let mut command = behind.command();
     command.args(["edge", "--id", "slow", "--origins", &known]);
     command.args(["--rtmp", &any, "--http", &any]);
     let mut process = Process::spawn("slow", &command);
