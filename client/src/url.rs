@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use model::url::without_query;
+use model::url::{ServerError, Url, without_query};
 
 /// The address of a stream: `rtmp://host[:port]/app[/instance]/stream[?query]`, or the same with
 /// `rtmps`, `rtmfp` or `rtmfps`.
@@ -266,21 +266,18 @@ impl FromStr for Target {
         {
             return Ok(Self::without_server(stream));
         }
-        let (scheme, rest) = url
-            .split_once("://")
-            .and_then(|(name, rest)| Some((Scheme::of(name)?, rest)))
+        let (scheme, parts) = Url::parse(url)
+            .and_then(|parts| Some((Scheme::of(parts.scheme)?, parts)))
             .ok_or_else(|| UrlError::Scheme(repeatable(url)))?;
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (host, port) = host_and_port(authority, scheme).map_err(|error| {
-            // The slash may be part of a password, which the error must not repeat.
-            let credentials = without_query(path).contains('@');
-            if credentials {
-                UrlError::UserInfo
-            } else {
-                error
+        let (host, port) = host_and_port(parts, scheme).map_err(|error| {
+            // The character that ended the host may be part of a password, which the error must not repeat.
+            let after_host = parts.rest.get(1..).unwrap_or_default();
+            match without_query(after_host).contains('@') {
+                true => UrlError::UserInfo,
+                false => error,
             }
         })?;
-        let (app, stream) = app_and_stream(path);
+        let (app, stream) = app_and_stream(parts.path_and_query());
         if app.is_empty() {
             return Err(UrlError::NoApp);
         }
@@ -318,36 +315,16 @@ fn repeatable(text: &str) -> String {
     format!("{scheme}{rest}")
 }
 
-fn host_and_port(authority: &str, scheme: Scheme) -> Result<(String, u16), UrlError> {
-    if authority.contains('@') {
+fn host_and_port(url: Url<'_>, scheme: Scheme) -> Result<(String, u16), UrlError> {
+    if url.login.is_some() {
         return Err(UrlError::UserInfo);
     }
-    let (host, port) = if let Some(rest) = authority.strip_prefix('[') {
-        let bad = || UrlError::Brackets(authority.to_owned());
-        let (host, rest) = rest.split_once(']').ok_or_else(bad)?;
-        match rest.strip_prefix(':') {
-            Some(port) => (host, Some(port)),
-            None if rest.is_empty() => (host, None),
-            None => return Err(bad()),
-        }
-    } else {
-        match authority.split_once(':') {
-            Some((host, port)) => (host, Some(port)),
-            None => (authority, None),
-        }
-    };
-    if host.is_empty() {
-        return Err(UrlError::NoHost);
+    match (url.host(), url.port()) {
+        (_, Err(ServerError::Brackets)) => Err(UrlError::Brackets(url.server.to_owned())),
+        ("", _) => Err(UrlError::NoHost),
+        (_, Err(ServerError::Port(text))) => Err(UrlError::Port(text.to_owned())),
+        (host, Ok(port)) => Ok((host.to_owned(), port.unwrap_or(scheme.default_port()))),
     }
-    let port = match port {
-        None => scheme.default_port(),
-        Some(text) => text
-            .parse()
-            .ok()
-            .filter(|port| *port != 0)
-            .ok_or_else(|| UrlError::Port(text.to_owned()))?,
-    };
-    Ok((host.to_owned(), port))
 }
 
 /// Splits the path. Slashes in a query do not count.

@@ -5,13 +5,18 @@ use std::time::{Duration, Instant};
 
 use crate::limits::{FOLLOW_PAUSE, FOLLOW_PAUSE_MAX};
 
+const PAUSES: model::Backoff = model::Backoff {
+    first: FOLLOW_PAUSE,
+    longest: FOLLOW_PAUSE_MAX,
+};
+
 /// The pauses between one client's attempts. The state is passed on from each attempt to the next,
 /// also to those of a later request, so that a client is slowed down by servers that accept and
 /// then reject it, too.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backoff {
-    /// The pause before the next attempt; zero before the first.
-    pause: Duration,
+    /// Attempts since the last stable connection.
+    attempts: usize,
     /// Since when the last attempt's connection has been open.
     since: Option<Instant>,
 }
@@ -27,18 +32,20 @@ impl Backoff {
 
     /// After an attempt whose connection turned out to be useless. The next one waits in any case.
     pub(super) fn failed(self, now: Instant) -> Self {
-        let pause = if self.is_stable(now) {
-            FOLLOW_PAUSE
-        } else {
-            self.pause.max(FOLLOW_PAUSE)
+        let attempts = match self.is_stable(now) {
+            true => 1,
+            false => self.attempts.max(1),
         };
-        Self { pause, since: None }
+        Self {
+            attempts,
+            since: None,
+        }
     }
 
     /// Begins an attempt. Returns the pause before it, to be [`jittered`].
     pub(super) fn attempt(&mut self) -> Duration {
-        let pause = self.pause;
-        self.pause = (pause * 2).clamp(FOLLOW_PAUSE, FOLLOW_PAUSE_MAX);
+        let pause = PAUSES.after(self.attempts);
+        self.attempts += 1;
         self.since = None;
         pause
     }

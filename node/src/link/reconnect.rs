@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use model::Backoff;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -119,27 +120,6 @@ enum End {
         lasted: Duration,
         error: String,
     },
-}
-
-/// Exponential backoff.
-#[derive(Clone, Copy, Debug)]
-pub struct Backoff {
-    /// The pause after the first failure. It doubles with each further failure.
-    pub first: Duration,
-    /// The longest pause.
-    pub longest: Duration,
-}
-
-impl Backoff {
-    /// The pause after this many failures in a row.
-    pub fn after(&self, failures: usize) -> Duration {
-        let Some(doublings) = failures.checked_sub(1) else {
-            return Duration::ZERO;
-        };
-        let doublings = u32::try_from(doublings).unwrap_or(u32::MAX);
-        let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
-        self.first.saturating_mul(factor).min(self.longest)
-    }
 }
 
 /// Decides which candidate is tried next, after what pause, and which failures are new.

@@ -273,7 +273,7 @@ impl Files {
 
     /// The name of a file that began at this time: milliseconds since 1970.
     pub(crate) fn name_of(&self, stream: &str, publish: Epoch, began_ms: u64) -> String {
-        let (date, time) = utc(began_ms / 1_000);
+        let (date, time) = model::date::date_and_time(Duration::from_millis(began_ms));
         let name = self.name.replace("{date}", &date).replace("{time}", &time);
         let name = name.replace("{publish}", &publish.0.to_string());
         name.replace("{stream}", stream)
@@ -292,33 +292,6 @@ impl Files {
         }
         Ok(())
     }
-}
-
-/// Date and time in UTC, such as `2026-12-24` and `05-02-23`.
-fn utc(seconds: u64) -> (String, String) {
-    let (mut days, rest) = (seconds / 86_400, seconds % 86_400);
-    let is_leap = |year: u64| {
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-    };
-    let mut year = 1970;
-    while days >= 365 + u64::from(is_leap(year)) {
-        days -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let february = 28 + u64::from(is_leap(year));
-    let mut month = 1;
-    for length in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-        if days < length {
-            break;
-        }
-        days -= length;
-        month += 1;
-    }
-    let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
-    (
-        format!("{year:04}-{month:02}-{:02}", days + 1),
-        format!("{hour:02}-{minute:02}-{second:02}"),
-    )
 }
 
 /// MP4 and FLV files that are played as recordings are.
@@ -340,15 +313,6 @@ mod tests {
 
     #[test]
     fn names_of_files_have_the_time_and_the_stream() {
-        for (seconds, date, time) in [
-            (0, "1970-01-01", "00-00-00"),
-            (951_782_400, "2000-02-29", "00-00-00"),
-            (1_798_156_799, "2026-12-24", "23-59-59"),
-            (1_798_761_600, "2027-01-01", "00-00-00"),
-            (1_835_395_200, "2028-02-29", "00-00-00"),
-        ] {
-            assert_eq!(utc(seconds), (date.into(), time.into()));
-        }
         let files = Files {
             name: "{date}/{stream}-{publish}.flv".into(),
             ..Files::default()

@@ -32,8 +32,11 @@ use super::{Error, record};
 use crate::log::{self, Log, RESTORE};
 use rules::{Answer, Me, Step, Why};
 
-/// Pauses between rounds of questions: the first after each new answer, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// Pauses between rounds of questions that get the same answer.
+const BACKOFF: model::Backoff = model::Backoff {
+    first: Duration::from_millis(200),
+    longest: Duration::from_secs(2),
+};
 
 /// Timeout for an answer, and for the lookup of a name.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -121,14 +124,14 @@ pub(super) async fn find_or_found(
     };
     report(String::new());
     let mut last = String::new();
-    let mut pause = PAUSES.0;
+    let mut rounds = 0;
     // A repeated reason is logged once, and lengthens the pause.
     let mut wait = |why: Why| {
         let text = why.to_string();
         if last == text {
-            pause = (pause * 2).min(PAUSES.1);
+            rounds += 1;
         } else {
-            pause = PAUSES.0;
+            rounds = 1;
             match why {
                 Why::NotYet(_) => tracing::info!(why = text, "waiting for the cluster"),
                 Why::Never(_) => tracing::error!(why = text, "cannot take part in a cluster"),
@@ -136,7 +139,7 @@ pub(super) async fn find_or_found(
             report(text.clone());
             last = text;
         }
-        pause
+        BACKOFF.after(rounds)
     };
     loop {
         let answers = ask_all(discovery, me.node, raft).await;

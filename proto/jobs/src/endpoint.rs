@@ -92,26 +92,27 @@ impl Endpoint {
         }
         let unknown =
             "a URL with rtmp://, rtmps://, rtsp://, rtsps://, http://, https:// or srt://";
-        let (scheme, after) = text.split_once("://").ok_or(unknown)?;
+        let parts = url::Url::parse(text).ok_or(unknown)?;
         let mut schemes = SCHEMES.into_iter();
-        let found = schemes.find(|(_, name, _)| name.eq_ignore_ascii_case(scheme));
+        let found = schemes.find(|(_, name, _)| name.eq_ignore_ascii_case(parts.scheme));
         let (scheme, _, usual) = found.ok_or(unknown)?;
-        let (authority, rest) = after.split_at(after.find(['/', '?', '#']).unwrap_or(after.len()));
-        let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let host = Host::parse(host, usual, scheme == Scheme::Srt);
+        let (login, rest) = (parts.login.unwrap_or_default(), parts.rest);
+        let host = Host::of(parts, usual, scheme == Scheme::Srt);
         // Otherwise the beginning of such a password would be shown as a host and a port.
         let is_ambiguous = login.is_empty()
             && !scheme.is_native()
-            && authority.contains(':')
+            && parts.server.contains(':')
             && url::without_query(rest).contains('@');
-        let host = host
-            .filter(|_| !is_ambiguous)
-            .ok_or(match rest.contains('@') {
-                true => {
-                    "a password with %2F, %3F and %23 for /, ? and #, and a path with %40 for @"
-                }
-                false => "a host and a port such as example.com:1935, without placeholders",
-            })?;
+        // FFmpeg ends the host at `#`, and would connect to another one than `jobs.hosts` has allowed.
+        let is_ambiguous = is_ambiguous || login.contains('#');
+        let host =
+            host.filter(|_| !is_ambiguous)
+                .ok_or(match is_ambiguous || rest.contains('@') {
+                    true => {
+                        "a password with %2F, %3F and %23 for /, ? and #, and a path with %40 for @"
+                    }
+                    false => "a host and a port such as example.com:1935, without placeholders",
+                })?;
         if scheme.is_native() && !login.is_empty() {
             return Err(
                 "no user and password, which RTMP jobs cannot log in with: use a key or a query",
@@ -223,26 +224,18 @@ impl Endpoint {
 
 impl Host {
     /// `usual` is the default port, or 0.
-    fn parse(text: &str, usual: u16, may_be_empty: bool) -> Option<Self> {
-        let (name, port) = match text.strip_prefix('[') {
-            Some(rest) => rest
-                .split_once(']')
-                .filter(|(name, _)| name.parse::<std::net::Ipv6Addr>().is_ok())?,
-            None => {
-                let (name, port) = text.split_at(text.find(':').unwrap_or(text.len()));
-                let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-                name.bytes().all(is_name).then_some((name, port))?
-            }
+    fn of(url: url::Url<'_>, usual: u16, may_be_empty: bool) -> Option<Self> {
+        let port = url.port().ok()?.unwrap_or(usual);
+        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+        let is_valid = match url.server.starts_with('[') {
+            true => url.host().parse::<std::net::Ipv6Addr>().is_ok(),
+            false => url.host().bytes().all(is_name),
         };
-        let port = match port {
-            "" => usual,
-            port => port.strip_prefix(':')?.parse().ok()?,
-        };
-        let name = match name {
+        let name = match url.host() {
             "" if may_be_empty => "0.0.0.0".to_owned(),
             name => name.to_ascii_lowercase(),
         };
-        (port != 0 && !name.is_empty()).then_some(Self { name, port })
+        (is_valid && port != 0 && !name.is_empty()).then_some(Self { name, port })
     }
 
     /// Whether an entry of a list names it: `example.com`, `example.com:1935`, `*.example.com` or `*`.

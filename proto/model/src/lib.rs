@@ -1,4 +1,4 @@
-//! The vocabulary of Selvage: types that all other crates share, without logic.
+//! The vocabulary of Selvage: types and small functions that all other crates share.
 //!
 //! * [`name`] and [`key`]: names and keys (`AppName`, `StreamKey`, …), validated once on entry and
 //!   cheap to clone afterwards.
@@ -7,7 +7,10 @@
 //! * [`object`]: the parts of a remote SharedObject.
 //! * [`recording`]: what a publisher wants of its recording.
 //! * [`time`]: media time, and the single place where the 32-bit wire clock is unwrapped.
+//! * [`url`], [`date`] and [`Backoff`]: the one URL parser, calendar and exponential backoff.
 
+mod backoff;
+pub mod date;
 pub mod frame;
 pub mod id;
 pub mod key;
@@ -17,6 +20,7 @@ pub mod recording;
 pub mod time;
 pub mod url;
 
+pub use backoff::Backoff;
 pub use frame::{Class, FourCc, Frame, Kind, Position, Sequenced, Slot};
 pub use id::{EdgeId, EdgeLife, Epoch, LogIndex, NodeId, OriginId, SessionId};
 pub use key::{AppInstance, StreamKey};

@@ -1,4 +1,4 @@
-//! RTMP URLs, queries and percent-encoding. Every part of the server reads them with these functions, so that two
+//! URLs, queries and percent-encoding. Every part of the server reads them with these functions, so that two
 //! parts never disagree about what a client has sent.
 
 use std::borrow::Cow;
@@ -27,36 +27,88 @@ const UNSAFE_IN_QUERY: &AsciiSet = &CONTROLS
     .add(b'>')
     .add(b'\\');
 
-/// The parts of `rtmp://user@host:port/path?query`, as they are written. Encoders do not follow RFC 3986: they send
-/// spaces, `#` and `%` as they were typed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RtmpUrl<'a> {
-    /// Without the brackets of an IPv6 address.
-    pub host: &'a str,
-    /// Without the first slash.
-    pub path: &'a str,
-    /// Without the question mark.
-    pub query: &'a str,
+/// The parts of `rtmp://user:password@host:port/path?query`, as they are written. Encoders do not follow RFC 3986: they
+/// send spaces, `#` and `%` as they were typed. There is no `Debug`, because most parts may hold secrets.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Url<'a> {
+    /// Without `://`.
+    pub scheme: &'a str,
+    /// The text before `@`.
+    pub login: Option<&'a str>,
+    /// Host and port.
+    pub server: &'a str,
+    /// Everything after the server. It is empty, or begins with `/`, `?` or `#`.
+    pub rest: &'a str,
 }
 
-impl<'a> RtmpUrl<'a> {
-    /// Parts that cannot be parsed are empty.
+/// Why the host and port of a URL are invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerError<'a> {
+    /// The closing bracket of an IPv6 address is missing, or is followed by something other than a port.
+    Brackets,
+    /// This text is not a number from 1 to 65535.
+    Port(&'a str),
+}
+
+impl<'a> Url<'a> {
+    /// Splits a URL; `None` if it has no `://` before its query.
     #[must_use]
-    pub fn parse(text: &'a str) -> Self {
-        let (address, query) = split_query(text);
-        let (_, rest) = address.split_once("://").unwrap_or_default();
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let authority = authority
-            .rsplit_once('@')
-            .map_or(authority, |(_, host)| host);
-        let host = match authority.strip_prefix('[') {
-            Some(v6) => v6.split_once(']').map_or("", |(host, _)| host),
-            None => authority
-                .split_once(':')
-                .map_or(authority, |(host, _)| host),
-        };
-        Self { host, path, query }
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let (scheme, after) = text.split_once("://").filter(|it| !it.0.contains('?'))?;
+        let authority = split_before(after, &['/', '?']).0;
+        let login = authority.rsplit_once('@').map(|(login, _)| login);
+        let after_login = &after[login.map_or(0, |login| login.len() + 1)..];
+        let (server, rest) = split_before(after_login, &['/', '?', '#']);
+        Some(Self {
+            scheme,
+            login,
+            server,
+            rest,
+        })
     }
+
+    /// The host, without the brackets of an IPv6 address. It may be empty.
+    #[must_use]
+    pub fn host(&self) -> &'a str {
+        self.split_server().unwrap_or_default().0
+    }
+
+    /// The port, if the URL has one.
+    ///
+    /// # Errors
+    /// The brackets or the port are invalid.
+    pub fn port(&self) -> Result<Option<u16>, ServerError<'a>> {
+        let (_, after_host) = self.split_server().ok_or(ServerError::Brackets)?;
+        if after_host.is_empty() {
+            return Ok(None);
+        }
+        let text = after_host.strip_prefix(':').ok_or(ServerError::Brackets)?;
+        let port = text.parse().ok().filter(|port| *port != 0);
+        port.map(Some).ok_or(ServerError::Port(text))
+    }
+
+    /// The path with its query, without the first slash.
+    #[must_use]
+    pub fn path_and_query(&self) -> &'a str {
+        self.rest.strip_prefix('/').unwrap_or_default()
+    }
+
+    /// The path, without the first slash.
+    #[must_use]
+    pub fn path(&self) -> &'a str {
+        without_query(self.path_and_query())
+    }
+
+    fn split_server(&self) -> Option<(&'a str, &'a str)> {
+        match self.server.strip_prefix('[') {
+            Some(bracketed) => bracketed.split_once(']'),
+            None => Some(split_before(self.server, &[':'])),
+        }
+    }
+}
+
+fn split_before<'a>(text: &'a str, delimiters: &[char]) -> (&'a str, &'a str) {
+    text.split_at(text.find(delimiters).unwrap_or(text.len()))
 }
 
 /// Splits a URL or a name at its first `?`.
@@ -135,17 +187,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_rtmp_url_is_split_without_decoding() {
+    fn a_url_is_split_without_decoding() {
         let parts = |text| {
-            let url = RtmpUrl::parse(text);
-            [url.host, url.path, url.query]
+            let url = Url::parse(text).unwrap();
+            [url.login.unwrap_or("-"), url.host(), url.path(), url.rest]
         };
-        assert_eq!(
-            parts("rtmp://a:b@[::1]:1/c d/%?e?f"),
-            ["::1", "c d/%", "e?f"]
-        );
-        assert_eq!(parts("rtmp://host?a=b://c/d"), ["host", "", "a=b://c/d"]);
-        assert_eq!(parts("live?key=k"), ["", "", "key=k"]);
+        let expected = ["a:b#@", "::1", "c d/%", "/c d/%?e?f"];
+        assert_eq!(parts("rtmp://a:b#@@[::1]:1/c d/%?e?f"), expected);
+        assert_eq!(parts("rtmp://h?a=b://c@/d"), ["-", "h", "", "?a=b://c@/d"]);
+        assert_eq!(parts("srt://:9#a/b"), ["-", "", "", "#a/b"]);
+        assert!(Url::parse("live?from=rtmp://h/a").is_none());
+    }
+
+    #[test]
+    fn a_bad_port_is_an_error_and_leaves_the_host() {
+        for (text, host, port) in [
+            ("rtmp://h", "h", Ok(None)),
+            ("rtmp://[::1]:65535/a", "::1", Ok(Some(65535))),
+            ("rtmp://h:0", "h", Err(ServerError::Port("0"))),
+            ("rtmp://h:/a", "h", Err(ServerError::Port(""))),
+            ("rtmp://[::1]1", "::1", Err(ServerError::Brackets)),
+            ("rtmp://[::1/a", "", Err(ServerError::Brackets)),
+        ] {
+            let url = Url::parse(text).unwrap();
+            assert_eq!((url.host(), url.port()), (host, port), "{text}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Playlists: RFC 8216, and its second edition for parts.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use crate::Packager;
 use crate::cut::target;
@@ -106,7 +107,7 @@ fn begin(text: &mut String, segment: &Segment, before: Option<&Segment>, suffix:
     let _ = writeln!(
         text,
         "#EXT-X-PROGRAM-DATE-TIME:{}",
-        date(segment.cut.wall_ms)
+        model::date::rfc3339(Duration::from_millis(segment.cut.wall_ms))
     );
 }
 
@@ -153,35 +154,12 @@ pub(crate) fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1_000, ms % 1_000)
 }
 
-/// RFC 3339, in UTC. Days are counted as in Howard Hinnant's "chrono-Compatible Low-Level Date Algorithms".
-fn date(ms: u64) -> String {
-    let (days, rest) = (ms / 86_400_000, ms % 86_400_000);
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = year + era * 400 + u64::from(month <= 2);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
-        rest / 3_600_000,
-        rest / 60_000 % 60,
-        rest / 1_000 % 60,
-        rest % 1_000
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn dates_and_queries_are_written_as_players_read_them() {
-        assert_eq!(date(0), "1970-01-01T00:00:00.000Z");
-        assert_eq!(date(951_782_400_000), "2000-02-29T00:00:00.000Z");
-        assert_eq!(date(1_798_761_599_999), "2026-12-31T23:59:59.999Z");
+    fn queries_are_written_as_players_read_them() {
         assert_eq!(suffix(""), "");
         assert_eq!(suffix("_HLS_msn=7&_HLS_part=1"), "");
         assert_eq!(suffix("key=a%20b&_HLS_msn=7&x=\"\n"), "?key=a%20b&x=");

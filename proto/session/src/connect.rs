@@ -1,7 +1,7 @@
 //! `connect`: its arguments and its response.
 
 use amf::Value;
-use model::url::{RtmpUrl, split_query};
+use model::url::{Url, split_query};
 use model::{AppInstance, NameError, SessionId, VhostName};
 
 use crate::command::{Command, whole};
@@ -26,14 +26,18 @@ const CAPABILITIES: f64 = 31.0;
 pub(crate) fn parse(command: Command) -> Result<Connect, NameError> {
     let object = &command.object;
     let tc_url = text(object, "tcUrl");
-    let url = RtmpUrl::parse(&tc_url);
+    let url = Url::parse(&tc_url).unwrap_or_default();
     // Clients may omit `app`; `tcUrl` contains it, too.
     let app = text(object, "app");
-    let (path, query) = split_query(if app.is_empty() { url.path } else { &app });
-    let query = if query.is_empty() { url.query } else { query };
+    let (path, query) = split_query(if app.is_empty() { url.path() } else { &app });
+    let query = if query.is_empty() {
+        split_query(&tc_url).1
+    } else {
+        query
+    };
     Ok(Connect {
         at: AppInstance::at_path(VhostName::default_vhost(), path.trim())?,
-        host: url.host.to_owned(),
+        host: url.host().to_owned(),
         query: query.to_owned(),
         page_url: text(object, "pageUrl"),
         swf_url: text(object, "swfUrl"),

@@ -81,8 +81,11 @@ async fn until_free(
     addresses: &watch::Receiver<Addresses>,
     condition: &Condition,
 ) {
-    let least = PAUSE + Duration::from_millis(setup.incarnation % 64);
-    let mut pause = least;
+    let backoff = model::Backoff {
+        first: PAUSE + Duration::from_millis(setup.incarnation % 64),
+        longest: PAUSE_MAX,
+    };
+    let mut unanswered = 0;
     let mut refused = None;
     let mut said = false;
     let quiet_until = Instant::now() + QUIET_START;
@@ -90,7 +93,7 @@ async fn until_free(
         match ask_all(setup, addresses, quiet_until).await {
             Round::Free(known) if refused.is_none() || known >= KNOWN_FOR => break,
             Round::Taken => {
-                pause = least;
+                unanswered = 0;
                 let since = *refused.get_or_insert_with(Instant::now);
                 // Origins forget a killed process only after a while.
                 if !said && since.elapsed() > PEERS_SILENCE * 2 {
@@ -103,11 +106,11 @@ async fn until_free(
                     );
                 }
             }
-            Round::Free(_) => pause = least,
-            Round::Unknown => pause = (pause * 2).min(PAUSE_MAX),
+            Round::Free(_) => unanswered = 0,
+            Round::Unknown => unanswered += 1,
         }
         let more = if said { PEERS_SILENCE } else { Duration::ZERO };
-        tokio::time::sleep(pause + more).await;
+        tokio::time::sleep(backoff.after(unanswered + 1) + more).await;
     }
     if said {
         info!(edge = %setup.edge, "the name is free now");

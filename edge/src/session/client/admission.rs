@@ -1,17 +1,18 @@
 //! The developer key that RTMFP clients may have to present.
 
 use amf::Value;
-use model::url::RtmpUrl;
+use model::url::{Url, split_query};
 use node::config::Secret;
 use session::Connect;
 
 /// Whether a client presents the key: as a string argument of `connect`, as a segment of its URL's path, or
 /// as `developerKey` in a query.
 pub(super) fn has_key(connect: &Connect, key: &Secret) -> bool {
-    let url = RtmpUrl::parse(&connect.tc_url);
-    let segments = url.path.split('/');
+    let url = Url::parse(&connect.tc_url).unwrap_or_default();
+    let segments = url.path().split('/');
     let arguments = connect.args.iter().filter_map(Value::as_str);
-    let values = [url.query, &connect.query].map(|query| model::url::values(query, "developerKey"));
+    let queries = [split_query(&connect.tc_url).1, &connect.query];
+    let values = queries.map(|query| model::url::values(query, "developerKey"));
     // All candidates are compared, so that the time reveals nothing.
     arguments
         .chain(segments)

@@ -9,7 +9,6 @@ use model::url::{decode, encode, encode_path, sanitize_query};
 use serde_json::{Value, json};
 use sha1::Sha1;
 
-use super::text::iso8601;
 use super::{About, Answer, Body, Question, json_body, mac};
 use crate::Verb;
 
@@ -33,7 +32,7 @@ pub(super) fn request(asked: &Question, about: About, now: Duration) -> Body {
                 About::End | About::Recorded => "closing",
             },
             "url": url(asked, &asked.path),
-            "time": iso8601(now),
+            "time": model::date::rfc3339(now),
         },
     });
     if !asked.flash_ver.is_empty() {

@@ -1,4 +1,4 @@
-//! Times as back ends write and read them.
+//! Durations as webhooks write them.
 
 use std::time::Duration;
 
@@ -28,39 +28,6 @@ pub(super) fn duration(value: &Value) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-/// Writes a time since 1970 as ISO 8601 has it: `2021-05-12T13:45:00.000Z`.
-pub(super) fn iso8601(now: Duration) -> String {
-    let (seconds, millis) = (now.as_secs(), now.subsec_millis());
-    let (mut days, rest) = (seconds / 86400, seconds % 86400);
-    let is_leap = |year: u64| {
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-    };
-    let mut year = 1970;
-    loop {
-        let length = if is_leap(year) { 366 } else { 365 };
-        // Clocks that are set to the distant future must not keep us busy.
-        if days < length || year == 9999 {
-            break;
-        }
-        days -= length;
-        year += 1;
-    }
-    let february = if is_leap(year) { 29 } else { 28 };
-    let mut month = 1;
-    for length in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-        if days < length {
-            break;
-        }
-        days -= length;
-        month += 1;
-    }
-    let (hours, minutes, seconds) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!(
-        "{year}-{month:02}-{:02}T{hours:02}:{minutes:02}:{seconds:02}.{millis:03}Z",
-        days + 1
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,20 +51,5 @@ mod tests {
             let expected = expected.map(Duration::from_millis);
             assert_eq!(duration(&value), expected, "{value}");
         }
-    }
-
-    #[test]
-    fn times_are_written_as_the_calendar_has_them() {
-        for (seconds, expected) in [
-            (0, "1970-01-01T00:00:00.007Z"),
-            (951_782_400, "2000-02-29T00:00:00.007Z"),
-            (1_620_827_100, "2021-05-12T13:45:00.007Z"),
-            (4_107_542_399, "2100-02-28T23:59:59.007Z"),
-            (4_107_542_400, "2100-03-01T00:00:00.007Z"),
-            (1_735_689_599, "2024-12-31T23:59:59.007Z"),
-        ] {
-            assert_eq!(iso8601(Duration::new(seconds, 7_000_000)), expected);
-        }
-        let _ = iso8601(Duration::MAX);
     }
 }

@@ -301,7 +301,8 @@ impl Replica {
                 true
             }
             (Request::Edge(edge::Request::Register), Answer::Full { .. }) => {
-                self.timers.set(Timer::Register, now + limits::RETRY_LAST);
+                self.timers
+                    .set(Timer::Register, now + limits::RETRY.longest);
                 true
             }
             (Request::Object(object::Request::Open { key, .. }), answer) => {

@@ -46,12 +46,12 @@ pub const DEPARTED_MAX: usize = 65_536;
 /// entries.
 pub const ENDS_PER_REQUEST: usize = 256;
 
-/// The first pause before unanswered requests are proposed again: longer than some elections, so
-/// that a new leader gets them first from the origins that already have them.
-pub const RETRY_FIRST: Duration = Duration::from_secs(1);
-
-/// The longest such pause.
-pub const RETRY_LAST: Duration = Duration::from_secs(8);
+/// Pauses before unanswered requests are proposed again. The first is longer than some elections, so
+/// that a new leader gets the requests first from the origins that already have them.
+pub const RETRY: model::Backoff = model::Backoff {
+    first: Duration::from_secs(1),
+    longest: Duration::from_secs(8),
+};
 
 /// How long an origin may be without a leader, or not answer an attachment, before another is
 /// tried.

@@ -137,7 +137,7 @@ impl Replica {
             }
         }
         if session.is_under_way() {
-            self.timers.start(Timer::Retry(id), now + session.pause);
+            self.timers.start(Timer::Retry(id), now + session.pause());
         }
         let is_left = session.subscriber.is_none() && id != self.own;
         for (who, content, handed) in refused {
@@ -156,7 +156,7 @@ impl Replica {
         if self.link != Link::Attached || !session.is_under_way() {
             return;
         }
-        session.pause = (session.pause * 2).min(limits::RETRY_LAST);
+        session.retries += 1;
         session.rewind();
         self.pump(id, now);
     }
@@ -165,7 +165,9 @@ impl Replica {
     pub(super) fn progressed(&mut self, id: SessionId, now: Instant) {
         let timer = Timer::Retry(id);
         match self.sessions.get(&id) {
-            Some(session) if session.is_under_way() => self.timers.set(timer, now + session.pause),
+            Some(session) if session.is_under_way() => {
+                self.timers.set(timer, now + session.pause())
+            }
             Some(_) | None => self.timers.stop(&timer),
         }
     }

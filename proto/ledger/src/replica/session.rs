@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Epoch, ObjectKey, Policy, SlotOp, Version};
 
 use super::interface::{CallId, SubscriberId};
-use super::limits::RETRY_FIRST;
+use super::limits::RETRY;
 use crate::command::Request;
 use crate::effect::Answer;
 use crate::lease::Fence;
@@ -34,8 +34,8 @@ pub(super) struct Session {
     /// The gap that the ledger reported last, until there is progress: it reports a gap once for
     /// each request after it.
     gap: Option<u64>,
-    /// The pause before requests are proposed again.
-    pub(super) pause: Duration,
+    /// How often the unanswered requests have been proposed again.
+    pub(super) retries: usize,
     /// The lease under which its requests are made.
     pub(super) fence: Option<Fence>,
 }
@@ -167,6 +167,11 @@ pub(super) enum Gap {
 }
 
 impl Session {
+    /// The pause before unanswered requests are proposed again.
+    pub(super) fn pause(&self) -> Duration {
+        RETRY.after(self.retries + 1)
+    }
+
     pub(super) fn new(durable: bool, subscriber: Option<SubscriberId>, next: u64) -> Self {
         Self {
             durable,
@@ -177,7 +182,7 @@ impl Session {
             cursor: next,
             floor: 1,
             gap: None,
-            pause: RETRY_FIRST,
+            retries: 0,
             fence: None,
         }
     }
@@ -318,7 +323,7 @@ impl Session {
         self.floor = self.floor.max(seq + 1);
         let at = self.place(seq)?;
         self.gap = None;
-        self.pause = RETRY_FIRST;
+        self.retries = 0;
         let pending = self.requests.remove(at)?;
         self.bytes -= pending.content.bytes();
         Some(pending)
