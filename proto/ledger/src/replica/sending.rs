@@ -166,7 +166,7 @@ impl Replica {
         let timer = Timer::Retry(id);
         match self.sessions.get(&id) {
             Some(session) if session.is_under_way() => {
-                self.timers.set(timer, now + session.pause())
+                self.timers.set(timer, now + session.pause());
             }
             Some(_) | None => self.timers.stop(&timer),
         }
