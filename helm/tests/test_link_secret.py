@@ -70,6 +70,11 @@ def earlier() -> Object:
     return made
 
 
+def test_an_upgrade_from_a_chart_without_rollback_hooks_adds_no_origins(helm: Helm) -> None:
+    with pytest.raises(ValueError, match="in a second upgrade"):
+        helm({"origin": {"replicas": 5}}, earlier())
+
+
 def test_a_new_installation_is_strict_and_upgrades_keep_that(helm: Helm) -> None:
     first = helm({})
     secret = first.one("Secret")

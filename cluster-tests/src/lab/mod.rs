@@ -31,6 +31,7 @@ pub mod players;
 pub mod ports;
 pub mod process;
 pub mod raw;
+pub mod release;
 pub mod repeating;
 pub mod settings;
 pub mod strangers;

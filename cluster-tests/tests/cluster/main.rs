@@ -20,6 +20,7 @@ mod observe;
 mod origins;
 mod product;
 mod recordings;
+mod releases;
 mod rtmfp;
 mod streams;
 mod timeline;

@@ -1,6 +1,5 @@
 """Upgrades from the released chart, and with one edge on every node."""
 
-import os
 from pathlib import Path
 
 import chart
@@ -11,7 +10,7 @@ from clients import FFMPEG, Clients
 from lab import run, until
 from release import NAME, ONE_ORIGIN, Release
 
-RELEASED = "e8653ef3"
+PREVIOUS_COMMIT = (chart.ROOT / "tools/releases.txt").read_text().split()[-1]
 
 pytestmark = pytest.mark.long
 
@@ -19,12 +18,11 @@ pytestmark = pytest.mark.long
 @pytest.fixture(scope="module")
 def released(cluster: lab.Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The released chart. Its program has the tag `released`."""
-    program = os.environ.get("SELVAGE_EARLIER_PROGRAM")
-    assert program, f"SELVAGE_EARLIER_PROGRAM must name the program of {RELEASED}"
+    program = run(chart.ROOT / "cluster-tests/releases/build", "--static", timeout=3600).stdout.strip()
     folder = tmp_path_factory.mktemp("released")
     lab.build("localhost/selvage:released", Path(program), folder)
     cluster.load("localhost/selvage:released")
-    run("git", "-C", chart.ROOT, "archive", "--output", folder / "chart.tar", RELEASED, "helm/selvage")
+    run("git", "-C", chart.ROOT, "archive", "--output", folder / "chart.tar", PREVIOUS_COMMIT, "helm/selvage")
     run("tar", "-xf", "chart.tar", cwd=folder)
     return folder / "helm/selvage"
 
@@ -46,8 +44,6 @@ def test_an_upgrade_from_the_released_chart_drops_no_hls_viewer(
     ffmpeg = clients.start("ffmpeg", *FFMPEG, "-i", url, "-c", "copy", "-f", "flv", "-")
     ffmpeg.until_more()
 
-    with pytest.raises(AssertionError, match="in a second upgrade"):
-        release.upgrade(image=NEW, origin={"replicas": 5})
     release.upgrade("--reuse-values", "--wait", image=NEW)
     release.settle()
     until("the old edges have ended", lambda: not release.pods("edge", terminating=True))

@@ -1,7 +1,7 @@
 //! All processes are restarted one after the other, like in a rolling update, with viewers,
-//! recorded publishers, callers of a deployed script, and a client that writes to a shared object.
+//! recorded publishers, a push, callers of a deployed script, and a client that writes to a shared object.
 //!
-//! With `SELVAGE_EARLIER_PROGRAM`, the cluster starts with that program and is updated to the server under test.
+//! The cluster starts with the previous release, and is updated to the server under test.
 //!
 //! The edges are behind one address ([`Front`]). Clients that follow a ReconnectRequest lose no
 //! frame, neither as viewers nor as publishers, nor in recordings. Other viewers reconnect once for
@@ -10,6 +10,8 @@
     clippy::print_stdout,
     reason = "tests fail by panicking, in their helpers too"
 )]
+
+mod push;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -98,7 +100,8 @@ async fn roll(order: Order, edges: usize, viewers: usize) {
     let started = Instant::now();
     let grace = format!("drain_grace = '{}s'\n", GRACE.as_secs());
     let recording = Settings::new(&format!("{grace}[record]\nstreams = ['live/*']\n"));
-    let draining = Settings::new(&grace);
+    let destination = push::Destination::start();
+    let draining = Settings::new(&(grace + &destination.rule()));
     let mut nodes = Nodes::start(&recording.args(), edges, &draining.args());
     nodes.deploy();
     let doors = nodes.edges.iter().map(|edge| (edge.addr, edge.http));
@@ -126,6 +129,8 @@ async fn roll(order: Order, edges: usize, viewers: usize) {
         viewers.iter().all(|viewer| viewer.newest() > 0)
     })
     .await;
+    destination.watch(&stage);
+    destination.until_past(0).await;
     let recorder = Recorder::new("rolling", 0);
     let edges: Vec<_> = nodes.edges.iter().map(|edge| edge.addr).collect();
     let writer = tokio::spawn(write(Arc::clone(&stage), edges.clone(), recorder.clone()));
@@ -158,6 +163,7 @@ async fn roll(order: Order, edges: usize, viewers: usize) {
             );
             until_async(&what, SOON, || viewer.newest() > end).await;
         }
+        destination.until_past(ends[0]).await;
         let since = Instant::now();
         let is_new = |call: &Call| call.is_answered() && call.asked > since;
         until_async("the script answers at every edge", SOON, || {
@@ -182,6 +188,7 @@ async fn roll(order: Order, edges: usize, viewers: usize) {
     judge::demand(&recorder.history());
     let closed = stage.closed.lock().unwrap().clone();
     judge_closed(&closed, nodes.edges.len());
+    destination.judge(edges.len());
     let mut pictures = 0;
     for viewer in &viewers {
         pictures += viewer.judge();

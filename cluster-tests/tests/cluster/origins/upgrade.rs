@@ -1,4 +1,4 @@
-//! Data of an earlier release opens whole, and the step of an update that cannot be taken back.
+//! Data of an earlier release opens whole, and an update can be taken back.
 //!
 //! `cluster-tests/releases` has data folders that releases have written with [`write_data`]. [`super::rolling`] updates
 //! a cluster under load.
@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::field::copy;
@@ -18,8 +17,7 @@ use selvage_cluster_tests::lab::numbered::{
 };
 use selvage_cluster_tests::lab::origins::command;
 use selvage_cluster_tests::lab::process::{Launch, selvage};
-use selvage_cluster_tests::lab::{Process, SOON, Settings, ports, stays, until, until_ok};
-use selvage_cluster_tests::target::target_dir;
+use selvage_cluster_tests::lab::{Process, SOON, Settings, ports, until, until_ok};
 
 use crate::recordings::object_store::Store;
 
@@ -28,9 +26,6 @@ const KEY: &str = "a-key-of-an-earlier-release";
 
 /// The imported recording has several segments.
 const IMPORTED: u32 = 200;
-
-/// What the leader logs when it switches to entries that earlier releases do not know.
-const ENABLED: &str = "replicated tables and leases are enabled";
 
 /// The recordings in the data folders. Session 1 was replaced by session 2.
 fn recordings() -> [(&'static str, Vec<FrameId>); 2] {
@@ -196,7 +191,7 @@ fn opens_whole(written: &Path) {
 
 /// The data folder of the last release without a catalog of recordings.
 fn released() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/e8653ef3")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/0.2.0")
 }
 
 #[test]
@@ -204,13 +199,11 @@ fn the_data_folder_of_a_release_opens_whole() {
     opens_whole(&released());
 }
 
-/// The folder stays in `target`; `cluster-tests/releases/README.md` says how it becomes a fixture.
 #[test]
 fn a_data_folder_that_the_earlier_program_writes_opens_whole() {
-    let data = target_dir().join("earlier-data");
-    let _there_is_none = std::fs::remove_dir_all(&data);
-    write_data(&Launch::earlier(), &data);
-    opens_whole(&data);
+    let data = tempfile::tempdir().unwrap();
+    write_data(&Launch::earlier(), data.path());
+    opens_whole(data.path());
 }
 
 #[test]
@@ -254,65 +247,32 @@ fn stop(origin: &mut Node) {
     until("the origin ends", SOON, || origin.process.ended().is_some());
 }
 
-/// `SELVAGE_EARLIER_PROGRAM` must be a release without tables and leases. The server under test has them from its first start
-/// on, and can return at any step.
 #[test]
-fn an_origin_can_return_to_the_earlier_release_until_the_last_one_is_updated() {
+fn origins_can_return_to_the_previous_release_during_the_update_and_after_it() {
     let (earlier, current) = (Launch::earlier(), Launch::default());
-    let lacks_tables = earlier.program.is_some();
     let addrs = ports::free(3);
     let mut origins = [0, 1, 2].map(|number| Node::founding_as(&earlier, number, &addrs, &[]));
     let edge = Node::lasting_edge_as(&earlier, 0, &addrs, &[]);
     for node in origins.iter().chain([&edge]) {
         until_ok(SOON, || node.readiness());
     }
-    let is_enabled = |origins: &[Node]| {
-        let mut logs = origins.iter().map(|origin| origin.process.stderr());
-        logs.any(|log| log.contains(ENABLED))
-    };
-    if !lacks_tables {
-        until(ENABLED, SOON, || is_enabled(&origins));
-    }
-
-    replace(&mut origins[0], &current);
-    replace(&mut origins[1], &current);
-    // The updated origins write to their folders, and one of them is the leader.
-    until_ok(SOON, || {
-        let said = command(addrs[0], &["transfer", "origin-0"]);
-        said.status.success().then_some(()).ok_or(said.stderr)
-    });
-    write_object(&current, edge.addr, "1");
-    record(edge.addr, "show", "record", 1);
-    until_ok(SOON, || has_frames(edge.addr, "show", &frames_of(1, SHORT)));
-    if lacks_tables {
-        stays(
-            "the last origin holds the step back",
-            Duration::from_secs(3),
-            || !is_enabled(&origins),
-        );
-    }
-    replace(&mut origins[0], &earlier);
-    replace(&mut origins[1], &earlier);
-    assert_eq!(read_object(edge.addr), "1");
-    until_ok(SOON, || has_frames(edge.addr, "show", &frames_of(1, SHORT)));
-
-    for origin in &mut origins {
-        replace(origin, &current);
-    }
-    if lacks_tables {
-        until(ENABLED, SOON, || is_enabled(&origins));
-        write_object(&current, edge.addr, "2");
-        for origin in &mut origins {
-            // A restart makes it apply the Raft log up to that write.
+    for (updated, session) in [(2, 1), (3, 2)] {
+        for origin in &mut origins[..updated] {
             replace(origin, &current);
-            stop(origin);
-            let refused = origin.try_again_as(&earlier).wait(SOON);
-            let names_the_data = refused.stderr.contains("the saved state cannot be read");
-            assert!(!refused.status.success() && names_the_data, "{refused:?}");
-            origin.start_again();
-            until_ok(SOON, || origin.readiness());
         }
-        assert_eq!(read_object(edge.addr), "2");
+        // The updated origins write to their folders, and one of them is the leader.
+        until_ok(SOON, || {
+            let said = command(addrs[0], &["transfer", "origin-0"]);
+            said.status.success().then_some(()).ok_or(said.stderr)
+        });
+        let (value, frames) = (session.to_string(), frames_of(session, SHORT));
+        write_object(&current, edge.addr, &value);
+        record(edge.addr, "show", "record", session);
+        until_ok(SOON, || has_frames(edge.addr, "show", &frames));
+        for origin in &mut origins[..updated] {
+            replace(origin, &earlier);
+        }
+        assert_eq!(read_object(edge.addr), value);
+        until_ok(SOON, || has_frames(edge.addr, "show", &frames));
     }
-    until_ok(SOON, || has_frames(edge.addr, "show", &frames_of(1, SHORT)));
 }

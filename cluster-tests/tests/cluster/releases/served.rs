@@ -1,0 +1,177 @@
+//! The data folder of `selvage serve` opens whole in a later release.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use selvage_cluster_tests::lab::field::copy;
+use selvage_cluster_tests::lab::numbered::{
+    Encoder, End, FrameId, SHORT, frames_in, frames_of, has_frames, record,
+};
+use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::{Process, SOON, Settings, http, ports, until, until_ok};
+use selvage_cluster_tests::target::target_dir;
+use tempfile::TempDir;
+
+/// The key that allows playing `live/private`.
+const VIEWER_KEY: &str = "a-key-of-an-earlier-release";
+
+/// The stream name at the destination of the push, which only the rule knows.
+const PUSH_KEY: &str = "a-destination-key-of-an-earlier-release";
+
+/// The other server of the stored rules. Its address is part of the data, and outside the range of `ports::host`.
+const PARTNER: &str = "127.3.0.1:19350";
+
+/// One server, whose data folder is `selvage-data` in its working folder.
+struct Server {
+    launch: Launch,
+    process: Process,
+    rtmp: SocketAddr,
+    admin: String,
+    folder: TempDir,
+}
+
+impl Server {
+    fn start(launch: Launch, folder: TempDir) -> Self {
+        let settings = format!("jobs.hosts = ['{PARTNER}']\n");
+        std::fs::write(folder.path().join("selvage.toml"), settings).unwrap();
+        let (any, mut command) = (ports::any(), launch.command());
+        command.args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any]);
+        let mut process = Process::spawn("serve", command.current_dir(folder.path()));
+        let [rtmp, admin] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
+        Self {
+            launch,
+            process,
+            rtmp,
+            admin: admin.to_string(),
+            folder,
+        }
+    }
+
+    /// Runs a command of the server's own release in its working folder, where the command finds the admin token.
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let mut command = self.launch.command();
+        command
+            .args(line.split(' '))
+            .current_dir(self.folder.path());
+        Process::spawn(line, &command).wait(SOON).well(line).stdout
+    }
+
+    #[track_caller]
+    fn admin(&self, line: &str) -> String {
+        self.run(&format!("{line} --admin {}", self.admin))
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.folder.path().join(name), text).unwrap();
+    }
+
+    fn stop(mut self) -> TempDir {
+        self.process.terminate();
+        self.process.wait(SOON).well("serve");
+        self.folder
+    }
+}
+
+fn recorded() -> Vec<FrameId> {
+    [frames_of(1, SHORT), frames_of(2, SHORT)].concat()
+}
+
+/// Lets a release fill a data folder. `written` gets that folder, and the stream key that only the first start prints.
+fn write_data(launch: Launch, written: &Path) {
+    let server = Server::start(launch, tempfile::tempdir().unwrap());
+    let printed = server.process.stderr();
+    let mut lines = printed.lines().map(str::trim);
+    let key = lines.find_map(|line| line.strip_prefix("Stream key"));
+    let key = key.unwrap().trim();
+    record(server.rtmp, key, "live", 1);
+    record(server.rtmp, key, "append", 2);
+    until_ok(SOON, || has_frames(server.rtmp, "main", &recorded()));
+
+    server.write("viewer.key", VIEWER_KEY);
+    server.admin("key new viewer --may play,write --on live --key-file viewer.key");
+    let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
+    server.run(&format!("so set --persistent {url} board slot=42"));
+    server.write("push.key", PUSH_KEY);
+    server.admin(&format!(
+        "push add live/main rtmp://{PARTNER}/live --key-file push.key --name out"
+    ));
+    server.admin(&format!(
+        "pull add cams/door rtmp://{PARTNER}/live/door --name door"
+    ));
+    let folder = server.stop();
+    copy(
+        &folder.path().join("selvage-data"),
+        &written.join("selvage-data"),
+    )
+    .unwrap();
+    std::fs::write(written.join("stream.key"), key).unwrap();
+}
+
+/// Starts the server under test on a copy of a folder from [`write_data`], and uses everything in it.
+fn opens_whole(written: &Path) {
+    let folder = tempfile::tempdir().unwrap();
+    copy(written, folder.path()).unwrap();
+    let read = |folder: &Path, name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    // The first start may migrate the folder, and the second one must find the result.
+    let folder = Server::start(Launch::default(), folder).stop();
+    let server = Server::start(Launch::default(), folder);
+    let token = "selvage-data/admin.token";
+    assert_eq!(read(server.folder.path(), token), read(written, token));
+
+    until_ok(SOON, || has_frames(server.rtmp, "main", &recorded()));
+    server.admin("record export live/main main.mp4");
+    let exported = std::fs::read(server.folder.path().join("main.mp4")).unwrap();
+    assert_eq!(frames_in(&exported), recorded());
+    let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
+    assert_eq!(server.run(&format!("so get {url} board slot")), "42\n");
+    server.run(&format!("so set --persistent {url} board slot=43"));
+
+    let _partner = partner();
+    let partner: SocketAddr = PARTNER.parse().unwrap();
+    let _camera = Encoder::start(partner, "door", "live", 3);
+    until("the stored pull runs", SOON, || {
+        server.admin("streams").contains("cams/door")
+    });
+    let encoder = Encoder::start(server.rtmp, &read(written, "stream.key"), "append", 4);
+    until("the stored push delivers under its key", SOON, || {
+        let file = http::get_bytes(partner, &format!("/recordings/live/{PUSH_KEY}.flv"));
+        let frames = frames_in(&file.unwrap_or_default());
+        frames.iter().any(|frame| frame.session == 4)
+    });
+    assert_eq!(encoder.finish(), End::Finished);
+    let all = [recorded(), encoder.frames()].concat();
+    until_ok(SOON, || has_frames(server.rtmp, "main", &all));
+}
+
+/// The server at [`PARTNER`]. It records `live/*`, and asks for no keys.
+fn partner() -> (Process, TempDir) {
+    let (folder, any) = (tempfile::tempdir().unwrap(), ports::any());
+    let settings = Settings::new("access.trust_loopback = true\n");
+    let mut command = Launch::default().command();
+    command.args(["serve", "--rtmp", PARTNER, "--http", &any, "--admin", &any]);
+    command.args(settings.args()).current_dir(folder.path());
+    let mut process = Process::spawn("partner", &command);
+    process.listening("edge-0", "rtmp");
+    (process, folder)
+}
+
+/// One test opens all folders, because they share [`PARTNER`]. The new folder stays in `target`;
+/// `cluster-tests/releases/README.md` says how it becomes a fixture.
+#[test]
+fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
+    let written = target_dir().join("earlier-served");
+    let _there_is_none = std::fs::remove_dir_all(&written);
+    write_data(Launch::earlier(), &written);
+    opens_whole(&written);
+
+    let releases = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("releases"));
+    let folders = releases.unwrap().map(|entry| entry.unwrap().path());
+    let stored: Vec<_> = folders
+        .filter(|it| it.join("selvage-data").is_dir())
+        .collect();
+    assert!(!stored.is_empty(), "no release has a folder of serve");
+    for folder in stored {
+        opens_whole(&folder);
+    }
+}
