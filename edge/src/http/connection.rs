@@ -19,22 +19,23 @@ pub(crate) use self::bypass::{Bypass, Chunks, chunk};
 use super::Routes;
 use crate::transport::HttpParts;
 
-/// Serves requests on a connection until it ends. `sent` counts the bytes that the client takes. `held` is dropped
-/// with the connection, which a WebSocket takes along. Once `leaving` has started, the next download is the last.
-pub(crate) async fn serve(
-    parts: HttpParts,
-    peer: SocketAddr,
-    routes: Routes,
-    (sent, leaving): (Counter, Drain),
-    held: impl Send + Sync + 'static,
-) {
+/// The shard's side of an HTTP connection.
+pub(crate) struct Owner {
+    /// Counts the bytes that the client takes.
+    pub(crate) sent: Counter,
+    /// Once this drain has started, the client's next download is its last on the connection.
+    pub(crate) leaving: Drain,
+    /// Dropped with the socket, which may outlive HTTP as a WebSocket.
+    pub(crate) _held: Box<dyn Send + Sync>,
+}
+
+/// Serves requests on a connection until it ends.
+pub(crate) async fn serve(parts: HttpParts, peer: SocketAddr, routes: Routes, owner: Owner) {
     let router = routes.router.clone();
     let hooks = EdgeHooks {
         routes,
-        bypass: parts.tcp.map(|tcp| Bypass::new(tcp, sent.clone())),
-        sent,
-        leaving,
-        _held: Box::new(held),
+        bypass: parts.tcp.map(|tcp| Bypass::new(tcp, owner.sent.clone())),
+        owner,
     };
     let connection = Connection {
         io: Box::new(parts.connection),
@@ -48,9 +49,7 @@ pub(crate) async fn serve(
 struct EdgeHooks {
     routes: Routes,
     bypass: Option<Bypass>,
-    sent: Counter,
-    leaving: Drain,
-    _held: Box<dyn Send + Sync>,
+    owner: Owner,
 }
 
 impl Hooks for EdgeHooks {
@@ -70,11 +69,11 @@ impl Hooks for EdgeHooks {
     }
 
     fn sent(&self, bytes: usize) {
-        self.sent.inc_by(bytes as u64);
+        self.owner.sent.inc_by(bytes as u64);
     }
 
     fn is_leaving(&self) -> bool {
-        self.leaving.is_draining()
+        self.owner.leaving.is_draining()
     }
 
     fn flushed(&self) {

@@ -35,7 +35,7 @@ pub(super) fn respond(
     let spliced = is_gzip.then(|| gzip::spliced(&template, suffix.as_bytes(), plain_len));
     let (body, len) = match spliced.flatten() {
         Some(whole) => (Body::from(whole), None),
-        None => chunked(template, suffix, (is_gzip, plain_len)),
+        None => chunked(template, suffix, is_gzip, plain_len),
     };
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -59,7 +59,8 @@ pub(super) fn respond(
 fn chunked(
     template: Bytes,
     suffix: String,
-    (is_gzip, plain_len): (bool, usize),
+    is_gzip: bool,
+    plain_len: usize,
 ) -> (Body, Option<usize>) {
     let mut chunks = Chunks {
         rest: template,

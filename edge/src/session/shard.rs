@@ -319,9 +319,13 @@ impl Shard {
         if self.is_closing.get() {
             return;
         }
-        let hooks = (metrics.sent_by(protocol), self.http_leaving.clone());
+        let owner = connection::Owner {
+            sent: metrics.sent_by(protocol),
+            leaving: self.http_leaving.clone(),
+            _held: Box::new(held),
+        };
         tokio::select! {
-            () = connection::serve(socket.into_parts(), peer, routes, hooks, held) => {}
+            () = connection::serve(socket.into_parts(), peer, routes, owner) => {}
             () = closed => {}
         }
     }
