@@ -157,6 +157,8 @@ struct State<T: Traces> {
     /// The last frame before viewers were told of the end. An origin that does not know of the end may
     /// still have the publish, and would send its frames again.
     ended: Option<Position>,
+    /// The configurations in force after `ended`, until a later frame arrives.
+    ended_configs: Vec<Frame>,
     /// The payload of the newest cut.
     last_cut: Bytes,
     /// The first frame that the origin did not have when it began to send this publish.
@@ -202,6 +204,7 @@ impl<T: Traces> Stream<T> {
                 floor: Epoch::default(),
                 completion: None,
                 ended: None,
+                ended_configs: Vec::new(),
                 last_cut: Bytes::new(),
                 behind: None,
                 follower: None,
@@ -317,8 +320,13 @@ impl<T: Traces> Stream<T> {
         now: Instant,
     ) {
         let mut state = self.lock();
-        let taken = items.into_iter().filter_map(|item| state.take(item, now));
-        let taken: Vec<_> = taken.collect();
+        let mut taken = Vec::with_capacity(items.len());
+        for item in items {
+            for config in state.configs_before(&item) {
+                taken.extend(state.take(config, now));
+            }
+            taken.extend(state.take(item, now));
+        }
         traced.retain(|(at, _)| {
             let mut frames = taken.iter();
             frames.any(|item| matches!(item, Item::Frame(frame) if frame.at == *at))
@@ -453,7 +461,10 @@ impl<T: Traces> Stream<T> {
         if is_interrupted {
             state.source = Source::Absent;
             state.last_frame = None;
-            state.ended = state.backlog.head().or(state.ended);
+            if let Some(head) = state.backlog.head() {
+                state.ended = Some(head);
+                state.ended_configs = state.backlog.in_force().to_vec();
+            }
             state.backlog.end();
             self.tell(&state, || Event::Unpublished);
         }
@@ -498,6 +509,20 @@ impl<T: Traces> Stream<T> {
 }
 
 impl<T: Traces> State<T> {
+    /// The configurations for a frame that continues a publish which was given up. The origin sends configurations only for
+    /// the frame at which a subscription joins, and that frame is dropped if viewers have had it.
+    fn configs_before(&mut self, item: &Item) -> Vec<Item> {
+        match (item, self.ended) {
+            (&Item::Frame(Sequenced { at, .. }), Some(ended)) if at > ended => {
+                let follows = (at.epoch, at.seq) == (ended.epoch, ended.seq + 1);
+                let configs = std::mem::take(&mut self.ended_configs).into_iter();
+                let configs = configs.filter(|_| follows);
+                configs.map(|config| Item::InForce(at, config)).collect()
+            }
+            (Item::Frame(_) | Item::InForce(..), _) => Vec::new(),
+        }
+    }
+
     /// Puts an item into the backlog; `None` if it is a duplicate or stale.
     fn take(&mut self, item: Item, now: Instant) -> Option<Item> {
         match item {

@@ -174,6 +174,23 @@ fn frames_do_not_return_after_the_end() {
 }
 
 #[test]
+fn a_publish_that_continues_after_it_was_given_up_has_its_configuration() {
+    let (stream, output) = (stream(), Arc::new(Recorder::default()));
+    stream.attach(OutputId(1), output.clone());
+    let config = || Item::InForce(at(5, 7), frame(Class::Config, 0));
+    stream.handle_published(Epoch(5), None, None);
+    push(&stream, vec![config(), key(5, 7)], start());
+    assert!(stream.interrupt(None) && stream.give_up());
+    // The new subscription joins at a frame that viewers have had.
+    stream.handle_published(Epoch(5), None, None);
+    push(&stream, vec![config(), key(5, 7)], start());
+    output.take();
+    push(&stream, vec![key(5, 8)], start());
+    assert_eq!(stream.lock().backlog.in_force().len(), 1);
+    assert_eq!(output.positions(), [at(5, 8), at(5, 8)]);
+}
+
+#[test]
 fn a_later_output_receives_the_backlog_and_is_detached_by_its_number() {
     let stream = stream();
     stream.handle_published(Epoch(5), None, None);
