@@ -267,10 +267,6 @@ impl Recordings {
             let why = "HLS cannot carry the codecs of this recording: download it as .flv";
             return refuse(StatusCode::NOT_FOUND, why);
         };
-        if whole.is_revised && !named.is_revised {
-            let why = "this name is from an earlier release: load the playlist again";
-            return refuse(StatusCode::NOT_FOUND, why);
-        }
         // The name of a piece never has another content.
         let kind = (
             super::hls::content_type(whole.is_transport),

@@ -43,7 +43,7 @@ pub const FILMS_BYTES: u64 = 128 << 20;
 pub const FILM_PIECE_MS: u64 = 2_000;
 
 /// How long a recording waits for the beginning of a segment, in milliseconds of media. Then it begins anywhere: there
-/// are no key frames, or the publisher's edge is of an earlier release.
+/// are no key frames.
 pub const START_MS: u64 = 12_000;
 
 /// Sessions in the catalog's row of a recording. The row is written with every segment, so older ones are added up.

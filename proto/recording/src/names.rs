@@ -1,7 +1,6 @@
-//! The names of recording segments in HLS playlists: `STEM.FROM[r]`.
+//! The names of recording segments in HLS playlists: `STEM.FROMr`.
 //!
-//! Release e8653ef3 packs some recording segments into other bytes, and a playlist cannot know which. So playlists have
-//! names with `r`, which that release does not know. Its own names are served as long as the bytes are the same.
+//! The `r` has no meaning, but release 0.3.0 refuses some names without it. Playlists of release 0.2.0 lack it.
 
 use crate::piece::Piece;
 use crate::timeline::Entry;
@@ -13,8 +12,6 @@ pub struct Named {
     pub piece: Piece,
     /// The first frame that counts.
     pub from: u64,
-    /// The name is not one of release e8653ef3.
-    pub is_revised: bool,
 }
 
 /// How a playlist names a recording segment, without an ending.
@@ -30,11 +27,8 @@ pub fn name(entry: &Entry) -> String {
 pub fn read_name(name: &str) -> Option<Named> {
     let (stem, from) = name.rsplit_once('.')?;
     let piece: Piece = format!("{stem}.flv").parse().ok()?;
-    let is_revised = from.ends_with('r');
     let from = from.strip_suffix('r').unwrap_or(from).parse().ok()?;
-    (piece.first..piece.next).contains(&from).then_some(Named {
-        piece,
-        from,
-        is_revised,
-    })
+    (piece.first..piece.next)
+        .contains(&from)
+        .then_some(Named { piece, from })
 }

@@ -167,6 +167,7 @@ mod tests {
             let name = line.strip_suffix(".m4s?key=k").unwrap();
             let named = read_name(name).unwrap();
             assert_eq!((named.piece, named.from), (entry.piece, entry.from));
+            assert_eq!(read_name(name.strip_suffix('r').unwrap()), Some(named));
         }
         assert!(!playlist(&timeline, true, "").contains("ENDLIST"));
         for wrong in [

@@ -132,8 +132,8 @@ impl Writer {
                 *waited >= START_MS
             }
             (Some(open), None) if is_media => {
-                let has_cuts = open.cut.is_some_and(|cut| cut.layout.is_some());
-                let is_long = !has_cuts && frame.time.0.abs_diff(open.time.0) >= PIECE_MS_MAX;
+                let is_long =
+                    open.cut.is_none() && frame.time.0.abs_diff(open.time.0) >= PIECE_MS_MAX;
                 is_long || open.bytes >= PIECE_BYTES_MAX
             }
             (None | Some(_), None) => false,
@@ -205,11 +205,8 @@ impl Open {
         let is_first = self.cut.is_some_and(|cut| !cut.is_settled());
         let time = span.earliest().filter(|_| is_first);
         let time = time.map_or(self.time, |time| time.min(self.time));
-        // An edge of release e8653ef3 does not close jumps.
-        let (is_closed, newest) = (
-            self.cut.is_some_and(|it| it.layout.is_some()),
-            span.newest()?,
-        );
+        // Jumps are closed from the first cut on.
+        let (is_closed, newest) = (self.cut.is_some(), span.newest()?);
         let next = next.filter(|next| is_closed || next.0.abs_diff(newest.0) < LEAP_MS);
         let duration_ms = span.duration_ms(time, next, cut.and_then(|cut| cut.step_ms()))?;
         let (data, bytes) = encode(&self.in_force, &self.frames);

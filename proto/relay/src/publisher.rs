@@ -235,7 +235,7 @@ impl<U: Uplink> Publisher<U> {
             }
             Stage::Accepted => {
                 if grant.completes != self.feed.completes() {
-                    // An origin of an earlier release takes only frames of the new epoch.
+                    // The earlier epoch was reopened after the request, and this origin takes only the new one.
                     self.feed.restart(grant.epoch, now);
                 }
                 if let Some(pause) = self.feed.attach(uplink, grant, now) {

@@ -20,7 +20,7 @@ pub struct Cut {
     pub wall_ms: u64,
     /// Milliseconds from which the target duration is rounded.
     pub longest_ms: u64,
-    /// `None` if the publisher's edge runs release e8653ef3.
+    /// `None` in recordings of release 0.2.0.
     pub layout: Option<Layout>,
 }
 
@@ -55,7 +55,7 @@ pub struct Layout {
     pub(crate) has_mp3: bool,
 }
 
-/// Edges of earlier releases pass it to players as a data message, which they ignore.
+/// The name of the data message that carries a cut.
 const NAME: &str = "onSelvageCut";
 
 impl Cut {
@@ -260,7 +260,7 @@ mod tests {
     };
 
     #[test]
-    fn a_cut_of_the_earlier_release_is_read_and_nothing_shorter() {
+    fn a_recorded_cut_of_release_0_2_0_is_read_and_nothing_shorter() {
         let payload = EARLIER.frame(MediaTime(7)).payload;
         assert_eq!(payload.len(), 15 + 4 * 9);
         assert_eq!(Cut::read(&payload), Some(EARLIER));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_follows_what_the_earlier_release_reads() {
+    fn the_layout_follows_the_numbers_that_every_cut_has() {
         let layout = Cut::of_file(Some(2), None, true).layout;
         let cut = Cut { layout, ..EARLIER };
         let payload = cut.frame(MediaTime(7)).payload;

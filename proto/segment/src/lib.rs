@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 pub mod aligner;
+mod configured;
 mod cue;
 mod cut;
 mod cutter;

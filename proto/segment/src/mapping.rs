@@ -80,7 +80,7 @@ pub(crate) struct Mapping {
     floors: Both<u64>,
 }
 
-/// The name of the stamp before a jump, or after silence. Players and earlier releases ignore it.
+/// The name of the stamp before a jump, or after silence. Players ignore it.
 const SHIFT: &str = "onSelvageTime";
 
 impl Mapping {

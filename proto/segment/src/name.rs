@@ -1,5 +1,7 @@
 //! The file names of segments and parts.
 
+mod compat;
+
 use std::fmt;
 
 use model::Epoch;
@@ -21,7 +23,7 @@ pub(crate) struct Name {
 pub(crate) enum Form {
     /// As MP4.
     Plain,
-    /// As MP4, with other bytes than release e8653ef3 makes.
+    /// Another spelling of [`Self::Plain`]: see [`compat`].
     Revised,
     /// As a transport stream whose tables name only audio, or video, too.
     Transport,

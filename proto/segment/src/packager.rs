@@ -11,7 +11,7 @@ use model::{Class, FourCc, Frame, MediaTime, Position};
 use crate::aligner::{Aligner, Selection};
 use crate::cut::{Cut, window_ms};
 use crate::inventory::Inventory;
-use crate::limits::{AHEAD_MAX, BYTES_MAX, LEAP_MS, PART_MAX_MS, SEGMENTS_MIN};
+use crate::limits::{AHEAD_MAX, BYTES_MAX, PART_MAX_MS, SEGMENTS_MIN};
 use crate::name::Name;
 use crate::segment::{Beginning, End, Open, Purpose, Segment};
 use crate::timeline::Reader;
@@ -26,8 +26,6 @@ pub struct Packager {
     /// Those that apply to this frame, if it follows a gap.
     primed: Option<(Position, Configs)>,
     timeline: Reader,
-    /// The time of the last frame.
-    newest: MediaTime,
     open: Option<Open>,
     /// Finished ones, in order and without gaps.
     segments: VecDeque<Segment>,
@@ -52,8 +50,6 @@ pub struct Packager {
 pub enum Problem {
     /// MP4 has no place for its codecs.
     Codec(FourCc),
-    /// It has frames, and none was stamped: the publisher's edge runs an earlier release.
-    NoCuts,
 }
 
 /// A file of a stream.
@@ -66,9 +62,6 @@ pub enum File {
     /// It is not, or no longer, known.
     Unknown,
 }
-
-/// Frames without a cut, after which there is none to come.
-const FRAMES_WITHOUT_CUT: u64 = 1_000;
 
 impl Packager {
     /// Packs a variant of the stream that consists of some of its tracks.
@@ -223,10 +216,7 @@ impl Packager {
         if open.is_some_and(|it| it.segment.tracks.is_some()) || !self.segments.is_empty() {
             return None;
         }
-        let frames = self.next.map_or(0, |next| next.seq);
-        let lacks_cuts = frames > FRAMES_WITHOUT_CUT && self.aligner.is_none();
-        let no_cuts = lacks_cuts.then_some(Problem::NoCuts);
-        self.problem.or(no_cuts)
+        self.problem
     }
 
     /// Whether the segment with this number, or its part, is in the playlist. Later ones count, too. A part behind the
@@ -313,7 +303,7 @@ impl Packager {
             Some(part) => segment.parts.get(part).map(std::slice::from_ref),
             None => Some(&segment.parts[..]),
         };
-        match parts.filter(|_| segment.name(name.part) == name) {
+        match parts.filter(|_| segment.answers_to(name)) {
             Some(parts) => File::Here(parts.iter().flat_map(|it| &it.data).cloned().collect()),
             None => File::Unknown,
         }
@@ -370,23 +360,19 @@ impl Packager {
     }
 
     fn stamp(&mut self, at: Position, frame: &Frame, time: MediaTime) {
-        let Some(cut) = Cut::read(&frame.payload) else {
+        let cut = Cut::read(&frame.payload);
+        let Some((cut, layout)) = cut.and_then(|cut| Some((cut, cut.layout?))) else {
             if let Some((open, ids)) = self.open.as_mut().zip(self.timeline.ids()) {
                 open.set_ids(ids);
                 open.push_stamp(at.seq, frame);
             }
             return;
         };
-        let follows = (self.newest.0..self.newest.0 + LEAP_MS).contains(&time.0);
-        let shown_until = cut.layout.map(|layout| layout.shown_until);
-        let shown_until = shown_until.or(follows.then_some(time));
-        self.close(
-            shown_until.map_or(End::LastFrame, |shown_until| End::Boundary {
-                time,
-                shown_until,
-                published: frame.time,
-            }),
-        );
+        self.close(End::Boundary {
+            time,
+            shown_until: layout.shown_until,
+            published: frame.time,
+        });
         if self
             .segments
             .back()
@@ -412,15 +398,9 @@ impl Packager {
         let Some(open) = &mut self.open else {
             return;
         };
-        if open.has_leapt(frame) {
-            return self.close(End::LastFrame);
-        }
         let state = |it: &Segment| (it.parts.len(), it.tracks.as_ref().map(Arc::as_ptr));
         let before = state(&open.segment);
         open.push(at.seq, frame, published, self.configs.frames());
-        if open.leads(frame) {
-            self.newest = frame.time;
-        }
         if open.segment.tracks.is_none() {
             self.problem.get_or_insert(Problem::Codec(frame.codec));
         }

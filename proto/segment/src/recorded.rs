@@ -7,6 +7,7 @@ use bytes::Bytes;
 use media::{Configs, Limits};
 use model::{Class, Epoch, Frame, Kind, MediaTime};
 
+use crate::configured::Configured;
 use crate::cut::Cut;
 use crate::segment::{Beginning, End, Open, Purpose, Segment};
 use crate::silence;
@@ -19,8 +20,6 @@ pub struct Whole {
     pub init: Bytes,
     /// The media, in slices that share the memory of the frames.
     pub media: Vec<Bytes>,
-    /// Release e8653ef3 makes other bytes of these frames.
-    pub is_revised: bool,
     /// Both are MPEG-2 transport streams, and not MP4.
     pub is_transport: bool,
 }
@@ -41,7 +40,6 @@ pub fn whole<'a>(
         init: tracks.init.clone(),
         is_transport: tracks.is_transport,
         media: media.collect(),
-        is_revised: segment.revised_from.is_some() || tracks.is_transport,
     })
 }
 
@@ -65,7 +63,10 @@ fn pack<'a>(
             .any(|it| it.kind == kind && is_carried(it.codec))
     };
     let mut silent: VecDeque<Range<u64>> = in_force.iter().filter_map(silence::times).collect();
-    // Parts have these numbers. Release e8653ef3 takes the stamp of a jump for data, and counts it.
+    // Release 0.2.0 recorded the jumps of the publisher's clock, and cuts without a layout.
+    let may_jump = cut.is_some_and(|cut| cut.layout.is_none());
+    let mut configured = None;
+    // Parts have these numbers, which count the stamps of jumps. The bytes under a name must stay the same.
     let frames_at = frames.iter().filter(|it| !it.is_boundary()).zip(1..);
     for (frame, seq) in frames_at {
         configs.note(frame, &Limits::DEFAULT);
@@ -82,7 +83,8 @@ fn pack<'a>(
                     };
                     Open::new(&beginning, Purpose::Recorded)
                 });
-                if open.has_leapt(frame) {
+                let new = || Configured::new(configs, frame);
+                if may_jump && configured.get_or_insert_with(new).jumps_at(frame) {
                     break;
                 }
                 fill(open, &mut silent, frame.time.0);

@@ -157,9 +157,6 @@ impl fmt::Display for Refusal {
             Self::Problem(Problem::Codec(codec)) => {
                 write!(f, "HLS cannot carry {codec}: play the stream as .flv")
             }
-            Self::Problem(Problem::NoCuts) => f.write_str(
-                "the stream has no segments: its publisher's edge runs an earlier release",
-            ),
         }
     }
 }

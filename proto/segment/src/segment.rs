@@ -1,19 +1,18 @@
 //! A segment, and how it is divided into parts.
 
-mod earlier;
+mod compat;
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use model::{Class, Epoch, Frame, MediaTime};
 
-use self::earlier::Earlier;
+use self::compat::{Marks, OldPackager, Pushed};
 use crate::cue::Cue;
 use crate::cut::{Cut, Layout};
 use crate::draft::{Draft, Sample};
 use crate::limits::{
-    CUES_BYTES_MAX, EARLY_MS, LEAP_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, SILENT_FRAMES_MAX,
-    TARGET_MS,
+    CUES_BYTES_MAX, EARLY_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, SILENT_FRAMES_MAX, TARGET_MS,
 };
 use crate::mapping::{Both, Medium};
 use crate::name::{Form, Name};
@@ -31,8 +30,7 @@ pub(crate) struct Segment {
     pub(crate) tracks: Option<Arc<Tracks>>,
     pub(crate) parts: Vec<Part>,
     truncated: Option<Truncated>,
-    /// From this part on, release e8653ef3 has other bytes.
-    pub(crate) revised_from: Option<usize>,
+    marks: Marks,
 }
 
 /// The end of a segment whose publish was over before the next boundary. Another edge may have received more frames, or
@@ -41,8 +39,10 @@ pub(crate) struct Segment {
 struct Truncated {
     /// The index of the part that was being made.
     part: usize,
-    /// The number of the last frame.
+    /// The number of the last frame that was packed.
     last: u64,
+    /// The number of the last video or audio frame, whether it was packed or not.
+    received: u64,
 }
 
 impl Segment {
@@ -68,8 +68,18 @@ impl Segment {
         self.cut.layout.is_some_and(|layout| layout.is_gap)
     }
 
-    /// The name of the whole segment, or of a part.
+    /// The name that playlists have for the whole segment, or for a part.
     pub(crate) fn name(&self, part: Option<usize>) -> Name {
+        self.marks.spell(self.plain_name(part))
+    }
+
+    /// Whether a request with this name gets the segment, or its part.
+    pub(crate) fn answers_to(&self, name: Name) -> bool {
+        let received = self.truncated.map(|truncated| truncated.received);
+        name == self.name(name.part) || name.is_spelling_of(self.plain_name(name.part), received)
+    }
+
+    fn plain_name(&self, part: Option<usize>) -> Name {
         let is_from = |first: usize| part.is_none_or(|part| part >= first);
         let truncated = self.truncated.filter(|truncated| is_from(truncated.part));
         Name {
@@ -80,7 +90,6 @@ impl Segment {
             form: match self.tracks.as_ref().filter(|tracks| tracks.is_transport) {
                 Some(tracks) if tracks.each[Medium::Video].is_some() => Form::TransportWithVideo,
                 Some(_) => Form::Transport,
-                None if self.revised_from.is_some_and(is_from) => Form::Revised,
                 None => Form::Plain,
             },
         }
@@ -137,10 +146,11 @@ pub(crate) struct Open {
     draft: Draft,
     cue_bytes: usize,
     silent_frames: usize,
-    /// The number of the last frame.
+    /// The number of the last frame that was packed.
     last: u64,
-    /// `None` before the first frame.
-    earlier: Option<Earlier>,
+    /// The number of the last video or audio frame; `None` before the first one.
+    received: Option<u64>,
+    old: Option<OldPackager>,
 }
 
 /// What a segment begins with.
@@ -159,7 +169,7 @@ impl Open {
         let (&Beginning { cut, configs, .. }, (seq, time)) = (beginning, beginning.at);
         let layout = cut.layout.unwrap_or_else(|| Layout::configured(configs));
         let known = beginning.before.and_then(|before| {
-            let is_same = before.cut.discontinuity == cut.discontinuity && cut.layout.is_some();
+            let is_same = before.cut.discontinuity == cut.discontinuity;
             Some((before.tracks.clone()?, is_same))
         });
         let describe = |medium: Medium| {
@@ -180,7 +190,7 @@ impl Open {
                 tracks: known.map(|(tracks, _)| tracks),
                 parts: Vec::new(),
                 truncated: None,
-                revised_from: None,
+                marks: Marks::default(),
             },
             purpose,
             time: time.0,
@@ -198,7 +208,8 @@ impl Open {
             cue_bytes: 0,
             silent_frames: 0,
             last: seq,
-            earlier: None,
+            received: None,
+            old: None,
         };
         this.renew_tracks();
         this
@@ -209,12 +220,6 @@ impl Open {
         self.ids = ids;
     }
 
-    /// Whether the clock has jumped before this frame. Release e8653ef3 has its next cut after that, at a key frame.
-    pub(crate) fn has_leapt(&self, frame: &Frame) -> bool {
-        let earlier = self.earlier.as_ref();
-        self.segment.cut.layout.is_none() && earlier.is_some_and(|it| it.has_leapt(frame))
-    }
-
     /// Adds timed metadata.
     pub(crate) fn push_data(&mut self, seq: u64, frame: &Frame) {
         if self.cue_bytes < CUES_BYTES_MAX
@@ -222,7 +227,7 @@ impl Open {
         {
             self.cue_bytes += cue.tag.len();
             self.draft.cues.push(cue);
-            self.last = seq;
+            self.note_packed(seq);
             self.revise_if(true);
         }
     }
@@ -232,8 +237,13 @@ impl Open {
         if let Some(times) = silence::times(stamp)
             && self.fill(&times)
         {
-            self.last = seq;
+            self.note_packed(seq);
         }
+    }
+
+    const fn note_packed(&mut self, seq: u64) {
+        self.last = seq;
+        self.segment.marks.note_packed();
     }
 
     /// Returns whether frames were added.
@@ -272,48 +282,37 @@ impl Open {
         published: MediaTime,
         configs: &[Frame],
     ) {
-        let mut earlier = self.earlier.take().unwrap_or_else(|| {
+        if self.received.replace(seq).is_none() {
             self.draft.number = seq;
-            Earlier::new(configs, frame)
-        });
+        }
         let taken = self.take(frame, configs);
         let is_main = Medium::of(frame.kind).is_some_and(|it| self.ids[it] == track::id(frame));
         if self.segment.cut.may_begin_earlier() && is_main && timeline::is_media(frame) {
             let earlier = self.time.saturating_sub(frame.time.0);
             (self.time, self.began) = (self.time - earlier, self.began - earlier);
         }
-        let has_it = earlier.has(frame);
-        if has_it || taken.is_some() {
-            self.last = seq;
-        }
-        let is_same = match &taken {
-            Some((medium, content)) => {
-                let track = (self.described[*medium].as_ref(), self.numbers[*medium]);
-                frame.time == published && earlier.packs(frame, content, track)
-            }
-            None => !has_it || flv::content(frame.kind, &frame.payload).is_none(),
-        };
         let position = taken.as_ref();
         let position = position.and_then(|(medium, _)| self.position(*medium, frame.time.0));
-        let ends = position.is_some_and(|position| self.ends_before(position));
-        let is_divided = position.is_some_and(|position| self.is_too_long(position));
-        let ended = earlier.ends_before(frame);
-        self.revise_if(ends != ended || is_divided || earlier.has_leapt(frame));
-        // The frame's time is also the end of the part before it.
-        self.revise_if(ends && !is_same);
-        if let Some(position) = position.filter(|_| ends) {
+        let pushed = Pushed {
+            seq,
+            frame,
+            published,
+            taken: taken.as_ref(),
+            position,
+        };
+        let differs = self.compare_frame(&pushed, configs);
+        if let Some(position) = position.filter(|position| self.ends_before(*position)) {
             self.divide(position, frame.time.0);
             if self.purpose == Purpose::Recorded || position >= self.began + PART_MIN_MS {
                 let draft = std::mem::replace(&mut self.draft, Draft::new(seq));
                 self.finish(draft, position, frame.time.0);
             }
         }
-        self.revise_if(!is_same);
-        earlier.note(frame, ended);
-        self.earlier = Some(earlier);
+        self.revise_if(differs);
         let Some((medium, content)) = taken else {
             return;
         };
+        self.note_packed(seq);
         let time = frame.time.0;
         self.spans[medium] = Some((self.spans[medium].map_or(time, |(first, _)| first), time));
         let samples = &mut self.draft.samples[medium];
@@ -381,10 +380,6 @@ impl Open {
         }
     }
 
-    pub(crate) fn leads(&self, frame: &Frame) -> bool {
-        frame.kind == self.lead().kind()
-    }
-
     /// How far the segment has come with a frame, if a part may begin there.
     fn position(&self, medium: Medium, time: u64) -> Option<u64> {
         let layout = self.segment.cut.layout;
@@ -402,9 +397,9 @@ impl Open {
 
     /// The end of the segment, at the latest.
     fn latest(&self) -> u64 {
-        match (self.purpose, self.segment.cut.layout) {
-            (Purpose::Live, Some(_)) => self.time + self.segment.cut.limit_ms(),
-            _ => u64::MAX,
+        match self.purpose {
+            Purpose::Live => self.time + self.segment.cut.limit_ms(),
+            Purpose::Recorded => u64::MAX,
         }
     }
 
@@ -454,43 +449,32 @@ impl Open {
         self.began = end;
     }
 
-    fn revise_if(&mut self, differs: bool) {
-        if differs {
-            let part = self.segment.parts.len();
-            self.segment.revised_from.get_or_insert(part);
-        }
-    }
-
     /// The segment ends at a point that does not follow from the frames.
     pub(crate) fn truncate(&mut self) {
-        let (part, last) = (self.segment.parts.len(), self.last);
-        self.segment.truncated = Some(Truncated { part, last });
+        let truncated = Truncated {
+            part: self.segment.parts.len(),
+            last: self.last,
+            received: self.received.unwrap_or(self.last),
+        };
+        self.segment.truncated = Some(truncated);
     }
 
     /// The finished segment; `None` if players could not use it.
     pub(crate) fn close(mut self, end: End) -> Option<Segment> {
-        if self.segment.cut.layout.is_none() {
-            self.keep_described();
-        }
         let (end, shown_until) = match end {
             End::Boundary {
                 time,
                 shown_until,
                 published,
             } => {
-                let last = self.draft.samples[Medium::Video].last();
-                let is_same = |last: &Sample| {
-                    shown_until == published
-                        && (last.time..last.time + LEAP_MS).contains(&published.0)
-                };
-                self.revise_if(!last.is_none_or(is_same));
+                self.compare_boundary(shown_until, published);
                 (time.0, shown_until.0)
             }
             End::LastFrame => self.last_frame_ends(None)?,
             End::Pause(end) => self.last_frame_ends(Some(end.0))?,
         };
         let shown_until = shown_until.max(self.complete_audio().unwrap_or_default());
-        self.revise_if(!self.earlier.as_ref().is_some_and(Earlier::has_part));
+        self.compare_last_part();
         let end = end.min(self.latest());
         self.divide(end, shown_until);
         let draft = std::mem::take(&mut self.draft);

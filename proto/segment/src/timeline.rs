@@ -34,8 +34,7 @@ pub fn restore_stamp(frame: Frame) -> Frame {
     }
 }
 
-/// Gives frames their times on the timeline. Until the first stamp, and after the cuts of release e8653ef3, these are the
-/// publisher's times.
+/// Gives frames their times on the timeline. Until the first stamp these are the publisher's times.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reader(Option<Mapping>);
 

@@ -135,13 +135,13 @@ impl Track {
         if kind == Kind::Video {
             track.set_presentation(Presentation::in_force(in_force));
         } else if track.codec == "ac-3" {
-            // Release e8653ef3 described AC-3 only if a segment began with audio.
+            // Release 0.2.0 described AC-3 only if a segment began with audio.
             track.is_revised |= in_force.iter().any(|it| it.kind == Kind::Video);
         }
         Some(track)
     }
 
-    /// Whether release e8653ef3 left this track out of its segments, or described it with other bytes.
+    /// Whether release 0.2.0 left this track out of its segments, or described it with other bytes.
     pub(crate) const fn is_revised(&self) -> bool {
         self.is_revised
     }

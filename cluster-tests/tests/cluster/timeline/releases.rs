@@ -1,129 +1,132 @@
-//! An edge of the earlier release beside one of this release: no name has two contents.
-//!
-//! Without `SELVAGE_EARLIER_PROGRAM` both edges run this release, and a checksum stands for the earlier one.
+//! An edge of the previous release beside one of this release: both have the same playlists and the same files.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{PLAYER, SOON, http, until, until_some};
+use selvage_cluster_tests::lab::{Cadence, PLAYER, SOON, http, until};
 
 use super::cases::{self, Case, Stage, publish, regular};
 
-/// The checksum of the segments from second 2 to second 8 of the regular case, as release e8653ef3 serves them.
-const REGULAR: u32 = 3_420_431_241;
+/// A publish of this many milliseconds has a playlist before it ends.
+const LISTED_MS: i64 = 8_500;
 
-fn checksum(bytes: &[u8]) -> u32 {
-    let add = |sum: u32, byte: &u8| sum.wrapping_mul(31).wrapping_add((*byte).into());
-    bytes.iter().fold(0, add)
+/// Publishes that run at the same time.
+const WORKERS: usize = 4;
+
+#[derive(Clone, Copy)]
+struct Edges {
+    previous: SocketAddr,
+    current: SocketAddr,
 }
 
-/// The playlist, once it has this many segments.
-fn playlist(edge: SocketAddr, path: &str, segments: usize) -> String {
-    until_some(&format!("{path} has its segments"), PLAYER, || {
-        let (_, text) = http::get(edge, path).unwrap();
-        (text.matches("#EXTINF").count() >= segments).then_some(text)
-    })
-}
-
-/// Downloads every file of these playlists at both edges. Returns the segments that both have.
-fn common(edges: [SocketAddr; 2], folder: &str, lists: &[String]) -> Vec<Vec<u8>> {
-    let lines = lists.iter().flat_map(|list| list.lines());
-    let lines = lines.filter(|line| !line.contains("PRELOAD-HINT"));
-    let names = lines.filter_map(|it| {
-        it.split('"')
-            .nth(1)
-            .or((!it.starts_with('#')).then_some(it))
-    });
-    let names: BTreeSet<&str> = names.collect();
-    let get =
-        |name: &str| edges.map(|edge| http::get_bytes(edge, &format!("{folder}/{name}")).ok());
-    // An edge lets a request wait for a file that it expects, so they are sent together.
-    let files: Vec<_> = std::thread::scope(|scope| {
-        let requests: Vec<_> = names.iter().map(|name| scope.spawn(|| get(name))).collect();
-        requests.into_iter().map(|it| it.join().unwrap()).collect()
-    });
-    let both = names.iter().zip(files).filter_map(|(name, [old, new])| {
-        let (old, new) = (old?, new?);
-        assert!(old == new, "{folder}/{name} has two contents");
-        let is_segment = lists
-            .iter()
-            .any(|list| list.lines().any(|line| line == *name));
-        is_segment.then_some(new)
-    });
-    both.collect()
-}
-
-/// Publishes at one of the edges, and compares live HLS and the recording. Returns their common segments.
-fn compare(edges: [SocketAddr; 2], at: usize, case: &Case) -> [Vec<Vec<u8>>; 2] {
-    let folder = format!("/live/{}", case.name);
-    let mut live = Vec::new();
-    let last = case.encoder.all.last().unwrap();
-    let mut wait = cases::in_real_time();
-    let mut subscribe = cases::subscriber(&edges, case);
-    publish(edges[at], case, |sent| {
-        subscribe(sent);
-        if at == 0 {
-            // The earlier release begins at most one segment a second.
-            wait(sent);
+impl Edges {
+    /// Waits until both edges have the same playlist, with this tag.
+    fn playlist(self, path: &str, tag: &str) -> String {
+        let (mut cadence, began) = (Cadence::every(PLAYER / 300), Instant::now());
+        loop {
+            let [old, new] = [self.previous, self.current].map(|it| http::get(it, path).unwrap().1);
+            if old == new && new.contains(tag) {
+                return new;
+            }
+            assert!(
+                began.elapsed() < PLAYER,
+                "{path}, with {tag}:\n{old}\n{new}"
+            );
+            cadence.tick();
         }
-        if std::ptr::eq(sent, last) {
-            let segments = match case.name {
-                "regular" => 4,
-                "regular-at-old-edge" => 3,
-                _ => 1,
+    }
+
+    /// Downloads the files of such a playlist at both edges, and compares them. Returns their names.
+    fn compare(self, folder: &str, playlist: &str, tag: &str) -> BTreeSet<String> {
+        let list = self.playlist(&format!("{folder}/{playlist}"), tag);
+        let names: BTreeSet<String> = list
+            .lines()
+            .filter_map(name_in)
+            .map(str::to_owned)
+            .collect();
+        for name in &names {
+            let get = |edge, name: &str| {
+                let file = http::get_bytes(edge, &format!("{folder}/{name}"));
+                file.unwrap_or_else(|error| panic!("{folder}/{name} at {edge}: {error}"))
             };
-            let lists = edges.map(|edge| playlist(edge, &format!("{folder}/low.m3u8"), segments));
-            live = common(edges, &folder, &lists);
+            let old = get(self.previous, name);
+            assert!(
+                old == get(self.current, name),
+                "{folder}/{name} has two contents"
+            );
+            // The next release will list this spelling.
+            if let Some(plain) = name.strip_prefix('r') {
+                assert!(old == get(self.current, plain), "{folder}/{plain} differs");
+            }
         }
-    });
-    let folder = format!("/recordings{folder}");
-    let lists = edges.map(|edge| playlist(edge, &format!("{folder}/index.m3u8"), 1));
-    [live, common(edges, &folder, &lists)]
+        names
+    }
+
+    /// Publishes at one of the edges, and compares live HLS and the recording. Returns the names of the live files.
+    fn publish_and_compare(self, at: SocketAddr, case: &Case) -> BTreeSet<String> {
+        let folder = format!("/live/{}", case.name);
+        let mut names = BTreeSet::new();
+        let last = case.encoder.all.last().unwrap();
+        let both = [self.previous, self.current];
+        let mut subscribe = cases::subscriber(&both, case);
+        publish(at, case, |sent| {
+            subscribe(sent);
+            if std::ptr::eq(sent, last) && last.due >= LISTED_MS {
+                names = self.compare(&folder, "low.m3u8", "#EXT-X-PART:");
+            }
+        });
+        names.extend(self.compare(&folder, "live.m3u8", "#EXT-X-ENDLIST"));
+        let recorded = self.compare(&format!("/recordings{folder}"), "index.m3u8", "#EXTINF");
+        assert!(!names.is_empty() && !recorded.is_empty(), "{}", case.name);
+        names
+    }
+}
+
+/// The file that a line of a playlist names, unless it is only announced.
+fn name_in(line: &str) -> Option<&str> {
+    if line.starts_with("#EXT-X-PART:") || line.starts_with("#EXT-X-MAP:") {
+        return line.split('"').nth(1);
+    }
+    (!line.starts_with('#')).then_some(line)
 }
 
 #[test]
-fn regular_streams_have_the_same_segments_and_others_share_no_name() {
+fn both_releases_have_the_same_playlists_and_files_for_every_encoder() {
     let stage = Stage::start(&[], "");
-    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[stage.origin], &[]);
+    let config = stage.folder.path().join("edge.toml");
+    let flags = ["--config", config.to_str().unwrap()];
+    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[stage.origin], &flags);
     until("the earlier edge is ready", SOON, || old.is_ready());
-    let edges = [old.addr, stage.edge];
-    let encoder = regular(9_000);
-    let [live, recorded] = compare(
-        edges,
-        1,
-        &Case {
-            name: "regular",
-            encoder,
-        },
-    );
-    assert_eq!((live.len(), checksum(&live[1..].concat())), (4, REGULAR));
-    assert!(!recorded.is_empty());
-    let encoder = regular(9_000);
-    let [live, _] = compare(
-        edges,
-        0,
-        &Case {
-            name: "regular-at-old-edge",
-            encoder,
-        },
-    );
-    assert!(live.len() >= 3);
-    let irregular = [
-        "annex-b",
-        "mp3-audio",
-        "jump-forwards",
-        "steps-back",
-        "audio-pauses",
-        "video-pauses-1s",
-    ];
-    std::thread::scope(|scope| {
-        for case in cases::all()
+    let edges = Edges {
+        previous: old.addr,
+        current: stage.edge,
+    };
+    for (name, at) in [("regular", edges.current), ("at-old-edge", edges.previous)] {
+        let encoder = regular(9_000);
+        let names = edges.publish_and_compare(at, &Case { name, encoder });
+        assert!(names.iter().any(|it| it.ends_with(".0.m4s")), "{names:?}");
+    }
+    let all = cases::all();
+    let names: Vec<String> = std::thread::scope(|scope| {
+        let compare = |cases: &[Case]| -> Vec<String> {
+            let each = cases
+                .iter()
+                .zip([edges.current, edges.previous].into_iter().cycle());
+            each.flat_map(|(case, at)| edges.publish_and_compare(at, case))
+                .collect()
+        };
+        let shares = all.chunks(all.len().div_ceil(WORKERS));
+        let workers: Vec<_> = shares.map(|it| scope.spawn(move || compare(it))).collect();
+        workers
             .into_iter()
-            .filter(|case| irregular.contains(&case.name))
-        {
-            scope.spawn(move || compare(edges, 1, &case));
-        }
+            .flat_map(|it| it.join().unwrap())
+            .collect()
     });
+    assert!(
+        names.iter().any(|it| it.starts_with('r')),
+        "no name is marked"
+    );
 }

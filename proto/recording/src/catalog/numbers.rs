@@ -16,7 +16,7 @@ pub(crate) struct Count {
     pub(crate) discontinuities: u64,
 }
 
-/// The numbers in the row of a recording. An origin of an earlier release drops them when it writes the row.
+/// The numbers in the row of a recording.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Numbers {
     /// Of the recording's first segment. The numbers go on when a recording is deleted or replaced.

@@ -224,7 +224,7 @@ fn an_epoch_is_completed_again_if_the_link_breaks_before_the_new_one_is_granted(
 }
 
 #[test]
-fn an_origin_of_an_earlier_release_gets_the_new_epoch_from_the_newest_key_frame() {
+fn an_origin_that_expects_the_new_epoch_too_early_gets_it_from_the_newest_key_frame() {
     let (mut publisher, now) = regranted();
     let link = Link::new(2);
     publisher.handle_grant(link.clone(), grant(7, 0, 1000), now);

@@ -37,8 +37,7 @@ pub enum Outgoing<'a> {
 pub struct Grant {
     /// The epoch for which it was asked.
     pub epoch: Epoch,
-    /// The earlier epoch whose frames the origin expects, if it was asked for that. Origins of earlier
-    /// releases never do.
+    /// The earlier epoch whose frames the origin expects, if it was asked for that.
     pub completes: Option<Epoch>,
     /// The first frame that the origin lacks; 0 if it has none.
     pub next: u64,

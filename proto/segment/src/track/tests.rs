@@ -168,7 +168,7 @@ fn adts_headers_are_removed_and_stand_for_the_configuration() {
 }
 
 #[test]
-fn ac3_keeps_the_entry_of_the_earlier_release() {
+fn ac3_keeps_the_entry_of_release_0_2_0() {
     // 48 kHz, 192 kbit/s, 5.1.
     let ac3 = padded(b"\x0b\x77\0\0\x14\x40\xeb\xf8", 768);
     let first = frame(Kind::Audio, &[b"\x91ac-3", &ac3, &ac3]);

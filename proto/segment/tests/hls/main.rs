@@ -9,4 +9,6 @@
 mod corpus;
 mod faults;
 mod packing;
+mod recorded;
 mod requests;
+mod spellings;

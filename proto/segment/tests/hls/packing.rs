@@ -268,7 +268,7 @@ proptest! {
     #[test]
     fn damaged_frames_do_no_harm(payloads in proptest::collection::vec(any::<Vec<u8>>(), 1..40)) {
         let mut packager = Packager::default();
-        let cut = Cut { number: 5, discontinuity: 0, wall_ms: NOW, longest_ms: 2_000, layout: None };
+        let cut = Cut { number: 5, discontinuity: 0, wall_ms: NOW, longest_ms: 2_000, ..Cut::of_file(Some(0), None, false) };
         packager.push(Position { epoch: Epoch(1), seq: 0 }, &frame(Kind::Video, Class::Config, 0, AVC.into()));
         for (payload, seq) in payloads.into_iter().zip(1_u64..) {
             let class = [Class::Cut, Class::Key, Class::Delta, Class::Config][payload.len() % 4];
