@@ -13,7 +13,7 @@ use crate::cut::{Cut, window_ms};
 use crate::inventory::Inventory;
 use crate::limits::{AHEAD_MAX, BYTES_MAX, PART_MAX_MS, SEGMENTS_MIN};
 use crate::name::Name;
-use crate::segment::{Beginning, End, Open, Purpose, Segment};
+use crate::segment::{Beginning, End, Listed, Open, Purpose, Segment};
 use crate::timeline::Reader;
 
 /// Packs a stream into segments and parts. See the [crate's documentation](crate).
@@ -27,6 +27,8 @@ pub struct Packager {
     primed: Option<(Position, Configs)>,
     timeline: Reader,
     open: Option<Open>,
+    /// Frames of the open segment are missing. Its parts stay in playlists, but it takes no more frames.
+    is_interrupted: bool,
     /// Finished ones, in order and without gaps.
     segments: VecDeque<Segment>,
     /// Parts that were finished.
@@ -117,8 +119,7 @@ impl Packager {
             Some(next) if next.epoch == at.epoch && at.seq < next.seq => return,
             Some(next) => {
                 match next.epoch == at.epoch {
-                    // Other edges have the whole segment, and playlists must not contradict theirs.
-                    true => self.open = None,
+                    true => self.is_interrupted = self.open.is_some(),
                     false => self.truncate(),
                 }
                 self.timeline = Reader::default();
@@ -176,7 +177,7 @@ impl Packager {
             Class::Cut => self.stamp(at, frame, time),
             Class::Key | Class::Delta | Class::Audio => self.pack(at, &placed, frame.time),
             Class::Config | Class::Data => {
-                if let Some(open) = &mut self.open {
+                if let Some(open) = self.growing() {
                     open.push_data(at.seq, &placed);
                 }
             }
@@ -188,7 +189,7 @@ impl Packager {
     /// those that players have from other edges.
     pub fn wait_for(&mut self, next: Position) {
         self.playlists = Default::default();
-        let is_new = self.segments.is_empty() && self.open.is_none();
+        let is_new = self.segments.is_empty() && self.growing().is_none();
         self.behind = Some(next).filter(|next| is_new && next.seq > 0);
     }
 
@@ -204,8 +205,8 @@ impl Packager {
     /// No more frames are expected: the last segment ends with the frames that it has, and playlists end.
     pub fn end(&mut self) {
         self.stop_waiting();
-        self.truncate();
         self.has_ended = true;
+        self.truncate();
         self.parts += 1;
     }
 
@@ -311,7 +312,14 @@ impl Packager {
 
     /// The finished segments of a playlist, oldest first, and the one that is being made.
     pub(crate) fn listed(&self) -> (impl Iterator<Item = &Segment>, Option<&Segment>) {
-        let (end, open) = self.final_ones();
+        let is_listed = |segment: &Segment| segment.listed != Listed::No;
+        let end = self
+            .segments
+            .iter()
+            .rposition(is_listed)
+            .map_or(0, |last| last + 1);
+        let open = self.open.as_ref().map(|open| &open.segment);
+        let open = open.filter(|open| is_listed(open));
         let (mut count, mut duration) = (0, 0);
         let mut longest = self.longest_ms();
         for segment in self.segments.range(..end).rev() {
@@ -327,11 +335,28 @@ impl Packager {
         (self.segments.range(end - count..end), open)
     }
 
-    /// How many finished segments a playlist may name, and the open one if it may. What is listed must not change, and
-    /// at the beginning of a publish a track may still be added, and the target duration may grow.
-    fn final_ones(&self) -> (usize, Option<&Segment>) {
+    /// Adds what has become final to the playlists.
+    fn advance_listing(&mut self) {
+        let (end, is_open_final) = self.final_ones();
+        // A playlist with parts should not end with a finished segment: players would expect that the next one belongs to the
+        // same publish. But it needs one finished segment.
+        let is_last_whole = is_open_final || self.has_ended || end == 1;
+        for (index, segment) in self.segments.range_mut(..end).enumerate() {
+            segment.listed = segment.listed.max(match index + 1 < end || is_last_whole {
+                true => Listed::Whole,
+                false => Listed::Parts,
+            });
+        }
+        if let Some(open) = self.open.as_mut().filter(|_| is_open_final) {
+            open.segment.listed = Listed::Parts;
+        }
+    }
+
+    /// How many finished segments a playlist may name, and whether it may name the open one. What is listed must not change,
+    /// and at the beginning of a publish a track may still be added, and the target duration may grow.
+    fn final_ones(&self) -> (usize, bool) {
         let Some(Open { segment: open, .. }) = &self.open else {
-            return (self.segments.len(), None);
+            return (self.segments.len(), false);
         };
         let earlier = self.segments.len() - self.unsettled(open);
         let is_final = open
@@ -339,8 +364,8 @@ impl Packager {
             .as_ref()
             .is_some_and(|tracks| open.cut.is_settled() || tracks.has_both() && earlier > 0);
         match is_final {
-            true => (self.segments.len(), Some(open)),
-            false => (earlier, None),
+            true => (self.segments.len(), true),
+            false => (earlier, false),
         }
     }
 
@@ -359,15 +384,25 @@ impl Packager {
             .map_or(0, |newest| newest.cut.longest_ms)
     }
 
+    /// The open segment, if it takes frames.
+    fn growing(&mut self) -> Option<&mut Open> {
+        self.open.as_mut().filter(|_| !self.is_interrupted)
+    }
+
     fn stamp(&mut self, at: Position, frame: &Frame, time: MediaTime) {
         let cut = Cut::read(&frame.payload);
         let Some((cut, layout)) = cut.and_then(|cut| Some((cut, cut.layout?))) else {
-            if let Some((open, ids)) = self.open.as_mut().zip(self.timeline.ids()) {
+            if let Some((ids, open)) = self.timeline.ids().zip(self.growing()) {
                 open.set_ids(ids);
                 open.push_stamp(at.seq, frame);
             }
             return;
         };
+        if self.is_interrupted {
+            // Other edges have the whole segment, and playlists must not contradict theirs. So they begin again after it.
+            (self.open, self.is_interrupted) = (None, false);
+            self.segments.clear();
+        }
         self.close(End::Boundary {
             time,
             shown_until: layout.shown_until,
@@ -391,11 +426,12 @@ impl Packager {
         };
         self.open = Some(Open::new(&beginning, Purpose::Live));
         self.handle_tracks();
+        self.advance_listing();
         self.parts += 1;
     }
 
     fn pack(&mut self, at: Position, frame: &Frame, published: MediaTime) {
-        let Some(open) = &mut self.open else {
+        let Some(open) = self.open.as_mut().filter(|_| !self.is_interrupted) else {
             return;
         };
         let state = |it: &Segment| (it.parts.len(), it.tracks.as_ref().map(Arc::as_ptr));
@@ -406,6 +442,7 @@ impl Packager {
         }
         if state(&open.segment) != before {
             self.handle_tracks();
+            self.advance_listing();
             self.parts += 1;
         }
     }
@@ -437,6 +474,8 @@ impl Packager {
             open.truncate();
         }
         self.close(End::LastFrame);
+        self.is_interrupted = false;
+        self.advance_listing();
     }
 
     /// Ends the segment that is being made.

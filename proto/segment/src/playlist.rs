@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::Packager;
 use crate::cut::target;
 use crate::limits::PART_MAX_MS;
-use crate::segment::Segment;
+use crate::segment::{Listed, Segment};
 
 /// Which players a media playlist is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +32,8 @@ impl Packager {
         let mut longest = open.map_or(0, |open| open.cut.longest_ms);
         let mut open = open.filter(|_| latency == Latency::Low);
         let is_growing = open.is_some();
-        if latency == Latency::Low && !is_growing && !self.has_ended && finished.len() > 1 {
-            // The publisher has left. A playlist with parts must not end with a finished segment: players would expect
-            // that the next one belongs to the same publish.
-            open = finished.pop();
+        if latency == Latency::Low && !is_growing {
+            open = finished.pop_if(|last| last.listed != Listed::Whole);
         }
         for segment in finished.iter().copied().chain(open) {
             longest = longest

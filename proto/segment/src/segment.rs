@@ -29,8 +29,20 @@ pub(crate) struct Segment {
     /// `None` while a track lacks its description.
     pub(crate) tracks: Option<Arc<Tracks>>,
     pub(crate) parts: Vec<Part>,
+    pub(crate) listed: Listed,
     truncated: Option<Truncated>,
     marks: Marks,
+}
+
+/// How much of a segment playlists have. This only advances: a playlist must not withdraw anything (RFC 8216, 6.2.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Listed {
+    /// Its tracks or the target duration may still change.
+    No,
+    /// A low-latency playlist has only its parts.
+    Parts,
+    /// All playlists have it as a finished segment.
+    Whole,
 }
 
 /// The end of a segment whose publish was over before the next boundary. Another edge may have received more frames, or
@@ -189,6 +201,7 @@ impl Open {
                 // Most segments have the tracks of the one before.
                 tracks: known.map(|(tracks, _)| tracks),
                 parts: Vec::new(),
+                listed: Listed::No,
                 truncated: None,
                 marks: Marks::default(),
             },

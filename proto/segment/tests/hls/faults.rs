@@ -110,3 +110,51 @@ fn configurations_for_frames_that_an_edge_has_already_change_nothing() {
     served.add(&reader(&sent, 0));
     served.add(&packager);
 }
+
+/// The newest finished segment in `low.m3u8`.
+fn newest_finished(packager: &Packager) -> String {
+    let list = packager.playlist(Latency::Low, "").unwrap();
+    list.lines()
+        .rfind(|it| !it.starts_with('#'))
+        .unwrap()
+        .into()
+}
+
+#[test]
+fn missing_frames_leave_the_playlist_as_it_is_until_the_next_segment_begins() {
+    let sent = publish(&mut Cutter::default(), 1, 510, 50);
+    let mut packager = reader(&sent[..500], 0);
+    let before = packager.playlist(Latency::Low, "");
+    for (_, config) in &sent[..2] {
+        packager.prime_at(sent[520].0, config);
+    }
+    push(&mut packager, &sent[520..540]);
+    assert_eq!(packager.playlist(Latency::Low, ""), before);
+    push(&mut packager, &sent[540..]);
+    let expected = reader(&sent, 520).playlist(Latency::Low, "");
+    assert_eq!(packager.playlist(Latency::Low, ""), expected);
+}
+
+#[test]
+fn a_segment_with_missing_frames_ends_before_them_if_the_publish_ends() {
+    let sent = publish(&mut Cutter::default(), 1, 510, 50);
+    let [mut skipped, mut cut_off] = [0; 2].map(|from| reader(&sent[..500], from));
+    push(&mut skipped, &sent[520..540]);
+    let [skipped, cut_off] = [&mut skipped, &mut cut_off].map(|packager| {
+        packager.end();
+        files(packager, &packager.playlist(Latency::Low, "").unwrap())
+    });
+    assert_eq!(skipped, cut_off);
+}
+
+#[test]
+fn the_last_segment_of_an_ended_playlist_stays_finished_when_a_publish_follows() {
+    let mut cutter = Cutter::default();
+    let mut packager = reader(&publish(&mut cutter, 1, 230, 50), 0);
+    packager.end();
+    let last = newest_finished(&packager);
+    for frame in publish(&mut cutter, 2, 5, 50).chunks(1) {
+        push(&mut packager, frame);
+        assert_eq!(newest_finished(&packager), last);
+    }
+}
