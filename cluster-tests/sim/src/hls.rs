@@ -7,14 +7,16 @@
 //!
 //! Edges and origins are paused and killed, links are cut in one or both directions, and origins drop their backlogs.
 //! The encoder changes its configuration and its timestamps, and returns at other edges. Publishes move, and restart
-//! under a new epoch. Wall clocks are up to two minutes wrong, and are set while they run.
+//! under a new epoch. Wall clocks are up to two minutes wrong, and are set while they run. Every second seed is played again
+//! with small backlogs at the origins, so that edges miss frames.
 //!
 //! Epochs and placement are modelled here; [`broadcast`](crate::broadcast) runs the machines that decide them.
 //!
 //! | rule | checked |
 //! |---|---|
-//! | The name of a segment, a part or an init segment has one content, at all edges and at all times | at every download |
+//! | The name of a segment, a part or an init segment has one content, in either spelling, at all edges and at all times | at every download |
 //! | An edge serves the files that its playlists list | at every download |
+//! | A playlist withdraws nothing: only its oldest segments and the parts of finished ones leave it | at every reload, and when frames go on after an interruption |
 //! | Within an epoch the numbers and dates of segments increase | at every segment boundary |
 //! | All edges have the same playlists, with the newest segments | [`RECOVERY`] after the last fault |
 
@@ -22,12 +24,16 @@ mod edge;
 mod encoder;
 mod faults;
 mod link;
+mod listing;
 mod origin;
 mod players;
+#[cfg(test)]
+mod scripts;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use media::Limits;
 use model::Epoch;
 
 use self::edge::{Edge, Ingest};
@@ -45,6 +51,9 @@ const RECOVERY: Duration = Duration::from_secs(14);
 /// A link that carries nothing in one direction for this time is closed.
 const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Bytes of small backlogs. The stream has about 3 KiB a second.
+const SMALL_BACKLOGS: [usize; 3] = [4 << 10, 12 << 10, 32 << 10];
+
 type Outcome = Result<(), String>;
 
 /// Statistics of a run.
@@ -61,10 +70,20 @@ pub(super) struct Counts {
 /// # Errors
 /// The rule that was broken, and when.
 pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, String> {
-    let mut world = World::new(seed, trace);
-    let outcome = world.run(3 * trouble);
-    outcome.map_err(|error| format!("{:?}: {error}", world.now))?;
-    Ok(world.downloads.counts())
+    let small = SMALL_BACKLOGS[(seed / 2) as usize % SMALL_BACKLOGS.len()];
+    let small = seed.is_multiple_of(2).then_some(small);
+    let mut counts = Counts::default();
+    for bytes in std::iter::once(Limits::DEFAULT.bytes).chain(small) {
+        let mut world = World::new(seed, bytes, trace);
+        world.note(format_args!("backlogs have {bytes} bytes"));
+        let outcome = world.run(3 * trouble);
+        outcome
+            .map_err(|error| format!("{:?} with backlogs of {bytes} bytes: {error}", world.now))?;
+        let Counts { files, fingerprint } = world.downloads.counts();
+        counts.files += files;
+        counts.fingerprint = counts.fingerprint.rotate_left(1) ^ fingerprint;
+    }
+    Ok(counts)
 }
 
 struct World {
@@ -72,6 +91,8 @@ struct World {
     base: Instant,
     now: Duration,
     dice: Dice,
+    /// The limits of the backlogs at origins.
+    limits: Limits,
     origins: Vec<Origin>,
     edges: Vec<Edge>,
     /// By edge and origin.
@@ -92,14 +113,19 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, trace: bool) -> Self {
+    fn new(seed: u64, backlog_bytes: usize, trace: bool) -> Self {
+        let limits = Limits {
+            bytes: backlog_bytes,
+            ..Limits::DEFAULT
+        };
         let mut dice = Dice::new(seed ^ 0x0815_5e65_0815_5e65);
         let (origins, edges) = (1 + dice.below(3), 2 + dice.below(2));
         Self {
             trace,
             base: Instant::now(),
             now: Duration::ZERO,
-            origins: (0..origins).map(|_| Origin::new()).collect(),
+            limits,
+            origins: (0..origins).map(|_| Origin::new(limits)).collect(),
             edges: (0..edges).map(|_| Edge::new(&mut dice)).collect(),
             links: BTreeMap::new(),
             cuts: BTreeMap::new(),
@@ -121,6 +147,11 @@ impl World {
             }
             self.step()?;
         }
+        self.recover()
+    }
+
+    /// Ends all faults, and checks that the edges agree again.
+    fn recover(&mut self) -> Outcome {
         self.heal();
         let healed = self.now;
         while self.now < healed + RECOVERY + self.window() {
@@ -149,7 +180,7 @@ impl World {
         }
         for edge in 0..self.edges.len() {
             if self.edges[edge].paused_until <= self.now {
-                self.run_edge(edge);
+                self.run_edge(edge)?;
                 self.play(edge)?;
             }
         }

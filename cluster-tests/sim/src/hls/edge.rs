@@ -14,6 +14,7 @@ use segment::{Cut, Cutter, Packager};
 
 use super::encoder::Encoder;
 use super::link::{TO_EDGE, ToEdge, ToOrigin, Wire};
+use super::listing::Listing;
 use super::{Outcome, World};
 use crate::dice::Dice;
 
@@ -36,9 +37,13 @@ pub(super) struct Edge {
     packed: Arc<Packed>,
     pub(super) subscription: Option<Subscription>,
     /// When the stream counts as unpublished unless a frame arrives; `None` if it does already.
-    gives_up_at: Option<Duration>,
+    pub(super) gives_up_at: Option<Duration>,
     /// The files that players have downloaded from this packager.
     pub(super) served: BTreeSet<String>,
+    /// What this packager has listed without parts, and with them.
+    pub(super) listings: [Listing; 2],
+    /// The last message from an origin was a frame.
+    is_flowing: bool,
 }
 
 pub(super) struct Subscription {
@@ -107,6 +112,8 @@ impl Edge {
             subscription: None,
             gives_up_at: None,
             served: BTreeSet::new(),
+            listings: Default::default(),
+            is_flowing: false,
         };
         edge.replace_packager();
         edge
@@ -117,6 +124,7 @@ impl Edge {
         self.stream.detach(OutputId(1));
         self.packed = Arc::default();
         self.served.clear();
+        self.listings = Default::default();
         self.attach();
     }
 
@@ -248,13 +256,24 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn run_edge(&mut self, edge: usize) {
+    pub(super) fn run_edge(&mut self, edge: usize) -> Outcome {
         for origin in 0..self.origins.len() {
             if self.is_open((edge, origin), TO_EDGE)
                 && let Some(link) = self.links.get_mut(&(edge, origin))
             {
                 for message in std::mem::take(&mut link.to_edge) {
+                    let is_frame = matches!(
+                        message,
+                        ToEdge::Item {
+                            item: Item::Frame(_),
+                            ..
+                        }
+                    );
                     self.handle((edge, origin), message);
+                    // A request may come between any two frames, but the first one after a join is where frames are missing.
+                    if !std::mem::replace(&mut self.edges[edge].is_flowing, is_frame) && is_frame {
+                        self.check_listings(edge)?;
+                    }
                 }
             }
         }
@@ -262,8 +281,10 @@ impl World {
         if this.gives_up_at.take_if(|at| *at <= self.now).is_some() {
             this.packed.handle(this.stream.id(), Event::Unpublished);
             self.note(format_args!("e{edge} gives up the stream"));
+            self.check_listings(edge)?;
         }
         self.subscribe(edge);
+        Ok(())
     }
 
     /// Moves the subscription to the origin that carries the stream.

@@ -103,11 +103,11 @@ impl World {
         for edge in 0..self.edges.len() {
             self.close((edge, origin));
         }
-        self.origins[origin] = Origin::new();
+        self.origins[origin] = Origin::new(self.limits);
         self.origins[origin].paused_until = until;
     }
 
-    fn kill_edge(&mut self, edge: usize) {
+    pub(super) fn kill_edge(&mut self, edge: usize) {
         self.note(format_args!("e{edge} restarts"));
         for origin in 0..self.origins.len() {
             self.close((edge, origin));

@@ -31,9 +31,9 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) const fn new() -> Self {
+    pub(super) const fn new(limits: Limits) -> Self {
         Self {
-            stream: Stream::new(Limits::DEFAULT),
+            stream: Stream::new(limits),
             paused_until: Duration::ZERO,
         }
     }
@@ -160,7 +160,7 @@ impl World {
         }
         // As in the hub, the stream is forgotten, and with it the last segment number.
         if stream.is_idle() {
-            *stream = Stream::new(Limits::DEFAULT);
+            *stream = Stream::new(self.limits);
         }
     }
 }

@@ -7,18 +7,21 @@ use segment::{Packager, Request, Response};
 
 use super::{Counts, Outcome, World};
 
+const PLAYLISTS: [Request<'_>; 2] = [Request::Playlist, Request::LowLatency(None)];
+
 /// The newest files of a playlist are downloaded again each time: an edge might change them.
 const REPEATED: usize = 3;
 
 /// The longest time between two segment boundaries without faults.
 const BOUNDARIES_APART: Duration = Duration::from_millis(2_500);
 
-/// The content of each name, and the edge that served it first.
+/// The content of each name without its mark, and the edge that served it first.
 #[derive(Default)]
 pub(super) struct Downloads(BTreeMap<String, (Vec<u8>, usize)>);
 
 impl Downloads {
     fn add(&mut self, edge: usize, name: &str, content: Vec<u8>) -> Outcome {
+        let name = name.trim_start_matches('r');
         match self.0.get(name) {
             Some((known, first)) if *known != content => Err(format!(
                 "{name} has two contents: {} bytes at e{first}, then {} bytes at e{edge}",
@@ -51,6 +54,7 @@ impl World {
             1 | 2 => Request::LowLatency(None),
             _ => return Ok(()),
         };
+        self.check_listings(edge)?;
         let mut served = std::mem::take(&mut self.edges[edge].served);
         let packager = self.edges[edge].packager();
         let list = playlist(&packager, request).unwrap_or_default();
@@ -70,6 +74,17 @@ impl World {
         Ok(())
     }
 
+    /// Compares both playlists of an edge with their last versions. A request waits while there is no playlist.
+    pub(super) fn check_listings(&mut self, edge: usize) -> Outcome {
+        let this = &mut self.edges[edge];
+        let lists = PLAYLISTS.map(|request| playlist(&this.packager(), request));
+        for (listing, list) in this.listings.iter_mut().zip(lists) {
+            let outcome = list.map_or(Ok(()), |list| listing.advance(&list));
+            outcome.map_err(|error| format!("e{edge} {error}"))?;
+        }
+        Ok(())
+    }
+
     /// All edges have the same playlists, with the newest segments.
     pub(super) fn check_recovery(&self) -> Outcome {
         let last = self.ingests.values().next_back().and_then(|it| it.last_cut);
@@ -77,7 +92,7 @@ impl World {
             return Err(format!("no segment has begun since {last:?}"));
         };
         let newest = format!("{}-{}.m4s", self.epoch.0, cut.number - 1);
-        for request in [Request::Playlist, Request::LowLatency(None)] {
+        for request in PLAYLISTS {
             let of =
                 |edge: usize| playlist(&self.edges[edge].packager(), request).unwrap_or_default();
             let first = of(0);
