@@ -15,18 +15,23 @@
 //!
 //! A [`Listener`] passes a connection to the server only after its [`Admission`] has accepted the
 //! peer: by the shared secret, which both ends prove, or by the [`Policy`] for peers without one.
+//!
+//! Nodes whose [releases](Release) do not work together refuse each other.
 
 mod address;
 mod admission;
+mod compat;
 mod detour;
 mod direct;
 mod handshake;
 mod io;
 mod listen;
+mod negotiation;
 mod pending;
 mod policy;
 mod reconnect;
 mod refusals;
+mod release;
 mod secret;
 mod tls;
 
@@ -40,6 +45,7 @@ use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
+use tower::layer::util::{Identity, Stack};
 use tower::service_fn;
 
 use self::detour::Path;
@@ -52,9 +58,11 @@ pub use direct::Call;
 pub use io::{Io, Peer};
 pub use listen::{Incoming, Listener};
 pub use model::Backoff;
+pub use negotiation::{Negotiate, Negotiating, refuse};
 pub use policy::Policy;
 pub use reconnect::{PerAddress, Reconnect};
 pub use refusals::{refusal, warn_if_refused, warn_unreachable};
+pub use release::{BadVersion, Mismatch, Release, Version};
 pub use secret::{SecretError, SecretFile};
 pub use tls::{Mutual, Tls};
 
@@ -222,6 +230,32 @@ pub enum Error {
         /// The reason.
         source: tonic::transport::Error,
     },
+    /// The peer has refused the connection, or has not said which release it runs.
+    #[error("cannot connect to {address}")]
+    Probe {
+        /// The address of the peer.
+        address: Address,
+        /// The reason.
+        source: tonic::Status,
+    },
+    /// The peer's release does not work with this one.
+    #[error("cannot connect to {address}")]
+    Incompatible {
+        /// The address of the peer.
+        address: Address,
+        /// The reason.
+        source: Mismatch,
+    },
+}
+
+impl Error {
+    /// The reason, if the peer has answered and its release does not work with this one.
+    pub const fn mismatch(&self) -> Option<Mismatch> {
+        match self {
+            Self::Incompatible { source, .. } => Some(*source),
+            Self::ServerName { .. } | Self::Unreachable { .. } | Self::Probe { .. } => None,
+        }
+    }
 }
 
 /// A channel to `address` in the clear, which connects when it is first used. Must be called
@@ -247,22 +281,37 @@ pub fn connect_tls(
     Ok(endpoint(settings).connect_with_connector_lazy(dialler.into_service()))
 }
 
-/// Like [`connect_tls`], but connects before it returns.
+/// Like [`connect_tls`], but connects and checks the peer's release before it returns. Every link that lasts begins with this.
 ///
 /// # Errors
-/// Those of [`connect_tls`], and the connection cannot be established.
+/// Those of [`connect_tls`], the connection cannot be established, or the peer's release does not work with this one.
 pub async fn dial(
     address: &Address,
     settings: &Settings,
     tls: Option<&ClientTls>,
 ) -> Result<Channel, Error> {
     let dialler = Dialler::new(address, settings, tls)?;
-    connect_now(endpoint(settings), dialler)
-        .await
-        .map_err(|source| Error::Unreachable {
-            address: address.clone(),
-            source,
-        })
+    let connected = connect_now(endpoint(settings), dialler).await;
+    let channel = connected.map_err(|source| Error::Unreachable {
+        address: address.clone(),
+        source,
+    })?;
+    if matches!(address, Address::Duplex(_)) {
+        return Ok(channel);
+    }
+    let probe = crate::task::boxed(negotiation::probe(channel.clone()));
+    let peer = tokio::time::timeout(settings.connect_timeout, probe).await;
+    let peer = peer.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("no answer in time")));
+    let peer = peer.map_err(|source| Error::Probe {
+        address: address.clone(),
+        source,
+    })?;
+    Release::THIS.check(peer).map_err(|source| {
+        warn_unreachable(address, &source.to_string());
+        let address = address.clone();
+        Error::Incompatible { address, source }
+    })?;
+    Ok(channel)
 }
 
 fn connect_now(
@@ -276,8 +325,8 @@ fn connect_now(
     })
 }
 
-/// A server with the windows and pings of a link. TLS, if any, is the [`Listener`]'s.
-pub fn server(settings: &Settings) -> tonic::transport::Server {
+/// A server with the windows and pings of a link, which refuses incompatible releases. TLS, if any, is the [`Listener`]'s.
+pub fn server(settings: &Settings) -> tonic::transport::Server<Stack<Negotiate, Identity>> {
     tonic::transport::Server::builder()
         .initial_stream_window_size(settings.stream_window)
         .initial_connection_window_size(settings.connection_window)
@@ -285,11 +334,14 @@ pub fn server(settings: &Settings) -> tonic::transport::Server {
         .max_concurrent_streams(limits::STREAMS_PER_CONNECTION)
         .http2_keepalive_interval(Some(settings.ping_interval))
         .http2_keepalive_timeout(Some(settings.ping_timeout))
+        .layer(Negotiate)
 }
 
 fn endpoint(settings: &Settings) -> Endpoint {
     // The connector knows the address. The URI is only the authority of requests.
     Endpoint::from_static("http://link.selvage.internal")
+        .user_agent(negotiation::announcement())
+        .unwrap_or_else(|_| unreachable!("the announcement is a header value"))
         .connect_timeout(settings.connect_timeout)
         .initial_stream_window_size(settings.stream_window)
         .initial_connection_window_size(settings.connection_window)

@@ -1,6 +1,8 @@
 //! Rules of the architecture: which crate may depend on which, what pure crates must not depend
 //! on, imports between modules, and conventions of the source tree.
 
+mod compat;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

@@ -41,8 +41,8 @@ type Proof = [u8; 32];
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error(
-        "the other node has no link secret, or runs a release without link secrets; give all nodes \
-         the same link.secret_file, with link.secret_optional until all have it"
+        "the other node has no link secret; give all nodes the same link.secret_file, with \
+         link.secret_optional until all have it, and update nodes older than 0.3.0 to 0.3.0 first"
     )]
     NoSecret,
     #[error(
@@ -99,7 +99,7 @@ impl Challenge {
 pub(super) async fn as_client(io: &mut Io, secrets: &[Secret]) -> Result<(), Error> {
     let client = nonce()?;
     send(io, &[GREETING, &client]).await?;
-    // An origin of an earlier release sends its HTTP/2 settings, and closes or resets the connection.
+    // An origin older than 0.3.0 sends its HTTP/2 settings, and closes or resets the connection.
     let ended = [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
     match receive(io).await {
         Ok(greeting) if greeting == *GREETING => {}

@@ -19,7 +19,9 @@ pub enum Policy {
 /// bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("the origin requires the link secret, and the client has none: set link.secret_file")]
+    #[error(
+        "the origin requires the link secret, and the client has none: set link.secret_file (before 0.3.0: update to 0.3.0 first)"
+    )]
     SecretRequired,
     #[error(
         "the origin refuses links from public addresses without link.secret_file, link.tls or \

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::time::Instant;
 
-use super::{Address, handshake};
+use super::{Address, Mismatch, handshake};
 use crate::limits::{REFUSALS_LOGGED, REFUSALS_QUIET};
 
 /// When a warning was logged, by peer and reason.
@@ -21,6 +21,9 @@ pub fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
         if let Some(status) = cause.downcast_ref::<tonic::Status>() {
             let is_refused = status.code() == tonic::Code::Unauthenticated;
             return is_refused.then(|| status.message().to_owned());
+        }
+        if cause.is::<Mismatch>() {
+            return Some(cause.to_string());
         }
         let inner = cause.downcast_ref::<std::io::Error>()?.get_ref()?;
         inner.is::<handshake::Error>().then(|| inner.to_string())

@@ -300,10 +300,11 @@ async fn mutual_tls_refuses_certificates_of_other_roots() {
         client(&strangers, Some(&edge), "origin"),
     ] {
         // TLS 1.3 lets a client finish before the server has looked at its certificate.
-        match dial(&address, &settings, Some(&kept_out)).await {
-            Ok(channel) => assert!(ask(&channel).await.is_err()),
-            Err(error) => assert!(matches!(error, Error::Unreachable { .. })),
-        }
+        let refused = dial(&address, &settings, Some(&kept_out)).await;
+        assert!(matches!(
+            refused,
+            Err(Error::Unreachable { .. } | Error::Probe { .. })
+        ));
     }
     assert!(
         ask(&connect(&address, &settings).unwrap()).await.is_err(),
@@ -388,4 +389,16 @@ async fn a_server_name_that_is_none_is_refused_before_anything_is_dialled() {
         refused.to_string(),
         "\"not a name\" cannot be the name of a TLS server"
     );
+}
+
+#[tokio::test]
+async fn a_server_that_is_too_new_is_not_dialled() {
+    let (listener, address) = tcp().await;
+    let announce = async || [("selvage-release", "selvage/99.0.0 oldest/98.0.0")];
+    let routes = tonic::service::Routes::from(Router::new().fallback(announce));
+    let router = tonic::transport::Server::builder().add_routes(routes);
+    tokio::spawn(router.serve_with_incoming(listener.incoming()));
+    let refused = dial(&address, &Settings::default(), None).await;
+    let reason = refusal(&refused.unwrap_err()).unwrap();
+    assert!(reason.ends_with("to 98.0.0 first"), "{reason}");
 }

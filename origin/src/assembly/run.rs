@@ -9,6 +9,7 @@ use node::metrics::Calls;
 use node::shutdown::Drain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tower::util::MapRequestLayer;
 
 use super::{Origin, RunError};
 use crate::apps::Apps;
@@ -134,7 +135,9 @@ impl Origin {
         });
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
+        let old_edges = service::compat::OldEdges::default();
         let grpc = node::link::server(&config.link)
+            .layer(MapRequestLayer::new(move |call| old_edges.guard(call)))
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
             .add_service(media.server())

@@ -23,6 +23,7 @@ use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::{AddRequest, ClusterStatus, StatusRequest};
 use member::{Restored, about};
 use model::NodeId;
+use node::failure::Failure;
 use node::link::Address;
 use node::resolve::Entry;
 use tonic::Code;
@@ -234,13 +235,14 @@ async fn ask_all(discovery: &Discovery, me: NodeId, raft: &RaftHandle) -> Vec<An
     futures_util::future::join_all(answers).await
 }
 
-/// The status of the origin at this address, if it answers and is configured for the same cluster.
+/// The status of the origin at this address, if it answers, is compatible, and is configured for the same cluster.
 pub(crate) async fn ask(address: &Address, raft: &RaftHandle) -> Option<ClusterStatus> {
-    let channel = raft.connector().channel(address).ok()?;
-    let mut client = ClusterClient::new(channel);
-    let answer = tokio::time::timeout(ANSWER, client.status(StatusRequest::default())).await;
-    let answer = answer.ok()?;
-    let answer = answer.inspect_err(|error| node::link::warn_if_refused(address, error));
+    let asked = async {
+        let mut client = ClusterClient::new(raft.connector().connected(address).await?);
+        Ok::<_, Failure>(client.status(StatusRequest::default()).await?)
+    };
+    let answer = tokio::time::timeout(ANSWER, asked).await.ok()?;
+    let answer = answer.inspect_err(|error| node::link::warn_if_refused(address, &**error));
     let status = answer.ok()?.into_inner();
     let ours = status.cluster == raft.cluster();
     if !ours {

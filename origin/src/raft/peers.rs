@@ -18,7 +18,7 @@ use fabric::v1::{RaftBatch, RaftHello, SnapshotHead, SnapshotPiece};
 use member::Snapshot;
 use model::NodeId;
 use node::failure::Failure;
-use node::link::{Address, Backoff, ClientTls, Reconnect, Settings};
+use node::link::{Address, Backoff, ClientTls, Mismatch, Reconnect, Settings};
 use node::metrics::{Calls, Timed};
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
@@ -38,6 +38,9 @@ const WAITING_COUNT: usize = 8192;
 
 /// Pieces of a snapshot that are prepared while others are sent.
 const PIECES_AHEAD: usize = 8;
+
+/// How long an origin may take to show that its release is incompatible.
+const MISMATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pauses before a stream is opened again. A peer that returns must be reached within an election
 /// timeout.
@@ -178,10 +181,19 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// A channel that has connected.
-    async fn connected(&self, address: &Address) -> Result<Timed<Channel>, node::link::Error> {
+    /// A channel that has connected to an origin of a compatible release.
+    pub(crate) async fn connected(
+        &self,
+        address: &Address,
+    ) -> Result<Timed<Channel>, node::link::Error> {
         let channel = node::link::dial(address, &self.settings, self.tls.as_ref()).await?;
         Ok(self.calls.timed(channel))
+    }
+
+    /// Why the origin at this address is incompatible, if it answers in time and is.
+    pub(crate) async fn mismatch(&self, address: &Address) -> Option<Mismatch> {
+        let connected = tokio::time::timeout(MISMATCH_TIMEOUT, self.connected(address)).await;
+        connected.ok()?.err()?.mismatch()
     }
 
     /// A channel that connects when it is first used.

@@ -146,6 +146,12 @@ impl Cluster for Service {
         if add.stamp == 0 {
             return Err(Status::invalid_argument("AddRequest.stamp is 0"));
         }
+        // The caller may be a command, so its own release says nothing about the new origin.
+        if let Ok(address) = add.address.parse()
+            && let Some(mismatch) = self.raft.connector().mismatch(&address).await
+        {
+            return Err(Status::failed_precondition(mismatch.to_string()));
+        }
         self.refuse_name_in_use(&add).await?;
         match self.raft.change(Change::Add(add.clone())).await {
             Ok(Changed::Added(reply)) => Ok(Response::new(reply)),

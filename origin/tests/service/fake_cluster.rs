@@ -35,7 +35,7 @@ type Running = (JoinHandle<Result<(), RunError>>, Drain);
 
 pub(crate) struct Cluster {
     pub(crate) disks: Vec<Ram>,
-    addresses: Vec<SocketAddr>,
+    pub(crate) addresses: Vec<SocketAddr>,
     founders: BTreeMap<NodeId, Address>,
     running: Vec<Option<Running>>,
     change: fn(&mut Config),

@@ -14,4 +14,5 @@ mod cluster;
 mod fake_cluster;
 mod fake_edge;
 mod link;
+mod releases;
 mod tls;

@@ -32,18 +32,15 @@ async fn serving(settings: &Settings) -> (Address, Admission) {
 /// The channel after one call, or what the client reports.
 async fn call(address: &Address, settings: &Settings) -> Result<Channel, String> {
     let channel = dial(address, settings, None).await;
-    let channel = channel.map_err(|error| chain(&error))?;
-    let response = ask(&channel).await.map_err(|error| chain(&error))?;
-    match tonic::Status::from_header_map(response.headers()) {
-        Some(status) => Err(format!("{:?}: {}", status.code(), status.message())),
-        None => Ok(channel),
-    }
+    let channel = channel.map_err(|error| refusal(&error).unwrap())?;
+    assert!(ask(&channel).await.unwrap().status().is_success());
+    Ok(channel)
 }
 
 #[tokio::test]
 async fn nodes_connect_if_they_share_a_secret_or_both_do_without() {
     let (none, old, both, new): (&[_], &[_], &[_], &[_]) = (&[], &[OLD], &[OLD, NEW], &[NEW]);
-    let required = "Unauthenticated: the origin requires the link secret";
+    let required = "the origin requires the link secret";
     // `Ok` has the number of links without a secret.
     for (client, server, expected) in [
         ((old, false), (old, false), Ok(0)),
@@ -69,7 +66,7 @@ async fn nodes_connect_if_they_share_a_secret_or_both_do_without() {
 }
 
 #[tokio::test]
-async fn only_an_optional_secret_falls_back_to_a_server_of_an_earlier_release() {
+async fn only_an_optional_secret_falls_back_to_a_server_that_does_not_greet() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
@@ -78,10 +75,7 @@ async fn only_an_optional_secret_falls_back_to_a_server_of_an_earlier_release() 
     tokio::spawn(router.serve_with_incoming(incoming));
     call(&address, &with(&[OLD], true).0).await.unwrap();
     let refused = call(&address, &with(&[OLD], false).0).await.unwrap_err();
-    assert!(
-        refused.contains("release without link secrets"),
-        "{refused}"
-    );
+    assert!(refused.contains("to 0.3.0 first"), "{refused}");
 }
 
 #[tokio::test]
@@ -173,7 +167,7 @@ async fn the_secret_is_also_required_inside_tls() {
     let tls = client(&authority, None, "origin");
     let channel = dial(&address, &settings, Some(&tls)).await.unwrap();
     assert_eq!(peer_seen(&channel).await, seen("true", "0"));
-    let channel = dial(&address, &Settings::default(), Some(&tls)).await;
+    let channel = connect_tls(&address, &Settings::default(), Some(&tls));
     let response = ask(&channel.unwrap()).await.unwrap();
     assert_eq!(response.headers()["grpc-status"], "16");
 }

@@ -1,0 +1,66 @@
+//! Code for mixed clusters is in modules named `compat`, and is deleted when its release is no longer supported.
+
+use node::link::{Release, Version};
+
+use super::{lines_of, name_of, root, sources};
+
+/// The last line of `tools/releases.txt`.
+fn previous_release() -> Version {
+    let lines = lines_of(&root().join("tools/releases.txt"));
+    let last = lines.iter().rfind(|line| !line.is_empty()).unwrap();
+    last.split(' ').next().unwrap().parse().unwrap()
+}
+
+/// Why a `compat` module with these lines must not stay as it is.
+fn fault(lines: &[impl AsRef<str>], previous: Version) -> Option<String> {
+    let named = lines.iter().find_map(|line| {
+        let rest = line.as_ref().strip_prefix("//! Last needed for release ")?;
+        rest.strip_suffix('.')?.parse::<Version>().ok()
+    });
+    match named {
+        None => Some("lacks the line `//! Last needed for release X.Y.Z.`".to_owned()),
+        Some(last) if last < previous => Some(format!(
+            "has expired: it is for {last}, and the previous release is {previous}"
+        )),
+        Some(_) => None,
+    }
+}
+
+#[test]
+fn compat_modules_name_a_release_that_is_still_supported() {
+    let (previous, mut wrong) = (previous_release(), Vec::new());
+    for path in sources() {
+        // This file has that name too.
+        if path.ends_with(file!()) {
+            continue;
+        }
+        let lines = lines_of(&path);
+        let is_compat = name_of(&path) == "compat.rs" || path.ends_with("compat/mod.rs");
+        if is_compat && let Some(fault) = fault(&lines, previous) {
+            wrong.push(format!("{} {fault}", path.display()));
+        }
+        if lines.iter().any(|line| line.contains("mod compat {")) {
+            wrong.push(format!("{}: give `compat` its own file", path.display()));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn a_compat_module_expires_with_the_next_release() {
+    let lines = ["//! Old names.", "//! Last needed for release 0.9.0."];
+    assert_eq!(fault(&lines, Version::new(0, 9, 0)), None);
+    let expired = fault(&lines, Version::new(0, 10, 0)).unwrap();
+    assert!(expired.starts_with("has expired"), "{expired}");
+    let unnamed = fault(&lines[..1], Version::new(0, 9, 0)).unwrap();
+    assert!(unnamed.starts_with("lacks"), "{unnamed}");
+}
+
+#[test]
+fn nodes_work_with_the_previous_release_and_no_older_one() {
+    assert_eq!(
+        Release::THIS.oldest,
+        previous_release(),
+        "change OLDEST in node/src/link/release.rs"
+    );
+}
