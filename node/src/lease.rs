@@ -10,17 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::task::Boxed;
 
-/// Why a request has no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoReply {
-    /// The cluster has origins of a release without leases.
-    Unsupported,
-    /// It may or may not be applied.
-    Failed,
-}
-
-/// Sends a request to the log.
-pub type Sender = Box<dyn Fn(Keep) -> Boxed<'static, Result<Reply, NoReply>> + Send + Sync>;
+/// Sends a request to the log. A request without a reply may or may not be applied.
+pub type Sender = Box<dyn Fn(Keep) -> Boxed<'static, Option<Reply>> + Send + Sync>;
 
 /// The leases of this process. Clones are the same.
 #[derive(Clone, Debug)]
@@ -48,8 +39,6 @@ pub struct Lease {
 pub enum Validity {
     /// It is not granted yet.
     Undecided,
-    /// The cluster has no leases yet. The job needs the arrangement of earlier releases.
-    Unsupported,
     /// It may be done until then.
     Until(Instant),
     /// The lease could not be confirmed in time. It may be confirmed later.
@@ -87,10 +76,9 @@ impl Leases {
                 };
                 if let (Some((seq, answer)), Some(shared)) = (answered, weak.upgrade()) {
                     match answer {
-                        Ok(reply) => shared.holder().handle_reply(seq, reply, now()),
-                        Err(NoReply::Unsupported) => shared.holder().handle_unsupported(),
-                        Err(NoReply::Failed) if seq == newest => shared.holder().handle_failed(),
-                        Err(NoReply::Failed) => {}
+                        Some(reply) => shared.holder().handle_reply(seq, reply, now()),
+                        None if seq == newest => shared.holder().handle_failed(),
+                        None => {}
                     }
                     shared.answered.send_replace(());
                 }
@@ -147,11 +135,8 @@ impl Lease {
             Standing::Held { until, .. } if now() < until => Validity::Until(until),
             Standing::Held { .. } => Validity::Suspended,
             Standing::Taken { node } => Validity::Lost(node),
-            Standing::Undecided | Standing::Unsupported if self.epoch.get().is_some() => {
-                Validity::Lost(String::new())
-            }
+            Standing::Undecided if self.epoch.get().is_some() => Validity::Lost(String::new()),
             Standing::Undecided => Validity::Undecided,
-            Standing::Unsupported => Validity::Unsupported,
         }
     }
 
@@ -165,10 +150,7 @@ impl Lease {
             }
             let ends = match validity {
                 Validity::Until(ends) => Some(ends),
-                Validity::Undecided
-                | Validity::Unsupported
-                | Validity::Suspended
-                | Validity::Lost(_) => None,
+                Validity::Undecided | Validity::Suspended | Validity::Lost(_) => None,
             };
             tokio::select! {
                 _ = answered.changed() => {}
@@ -189,7 +171,7 @@ impl Validity {
     /// Whether the job may be done.
     #[must_use]
     pub const fn is_usable(&self) -> bool {
-        matches!(self, Self::Until(_) | Self::Unsupported)
+        matches!(self, Self::Until(_))
     }
 
     /// Whether the job may be done, or never again.

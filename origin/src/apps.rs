@@ -177,7 +177,7 @@ impl Apps {
             library: Library::start(&settings, data),
             idle: IdleList::new(settings.idle_instances),
             room: SharedRoom::default(),
-            homes: Homes::new(raft.clone(), objects.clone()),
+            homes: Homes::new(raft.clone()),
             pipes: Pipes::default(),
             settings,
             raft,
@@ -278,11 +278,6 @@ impl Apps {
     fn instances(&self) -> MutexGuard<'_, HashMap<AppInstance, Inbox>> {
         let instances = self.0.instances.lock();
         instances.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether an instance runs here.
-    pub(crate) fn runs(&self, at: &AppInstance) -> bool {
-        self.instances().contains_key(at)
     }
 
     /// Passes a client to its instance, which begins if it does not run anywhere.

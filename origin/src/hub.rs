@@ -229,7 +229,7 @@ impl Hub {
     /// and so does the newest if it has no holder. Call [`Self::expire`] from time to time, for
     /// publishes whose links do not end them.
     pub fn ledger_changed(&self, key: &StreamKey, state: &StreamState, now: Instant) {
-        // Edges of earlier releases may have claimed the name under other splits of its path. The
+        // Logs from before 0.3.0 may have claims of the name under other splits of its path. The
         // newest publish counts.
         let key = &key.clone().canonical();
         let mut streams = lock(&self.streams);
@@ -273,7 +273,7 @@ impl Hub {
         now: Instant,
     ) {
         let mut claims: Vec<_> = claims.collect();
-        // Edges of earlier releases may hold one stream under several keys: the newest claim
+        // Logs from before 0.3.0 may have one stream under several keys: the newest claim
         // counts.
         claims.sort_by_key(|(_, state)| state.epoch);
         {

@@ -44,9 +44,6 @@ const HERE_PATIENCE: Duration = Duration::from_secs(1);
 /// How long the edge stays with an origin that is behind the cluster: all are while there is no leader.
 const BEHIND_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often origins of an earlier release are asked again. They may have been updated.
-const UNKNOWN_PAUSE: Duration = Duration::from_secs(10);
-
 /// Follows the decisions.
 pub(crate) struct Decisions {
     setup: LinkSetup,
@@ -116,17 +113,8 @@ impl Decisions {
         let mut client = AccessClient::new(setup.calls.timed(channel))
             .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let have = self.known.lock().await.changed.unwrap_or_default();
-        match client.watch(AccessWatch { have }).await {
-            Ok(states) => Ok((client, states.into_inner())),
-            Err(status) => {
-                if status.code() == Code::Unimplemented {
-                    // An origin of an earlier release has no keys.
-                    self.gate.learn_keys(Knowledge::Confirmed);
-                    tokio::time::sleep(UNKNOWN_PAUSE.min(RECONNECT.timeout / 2)).await;
-                }
-                Err(status.into())
-            }
-        }
+        let states = client.watch(AccessWatch { have }).await?;
+        Ok((client, states.into_inner()))
     }
 
     async fn follow(

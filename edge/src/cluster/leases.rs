@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use fabric::v1::LeaseMessage;
 use fabric::v1::leases_client::LeasesClient;
 use ledger::lease::{Keep, Reply};
-use node::lease::{Leases, NoReply};
+use node::lease::Leases;
 use node::link::Address;
 use node::resolve::Addresses;
 use tokio::sync::watch;
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::channels::Dialling;
@@ -45,21 +44,14 @@ pub(crate) fn start(
 }
 
 impl Sender {
-    async fn send(self: Arc<Self>, keep: Keep) -> Result<Reply, NoReply> {
-        let (address, channel) = self.choose().ok_or(NoReply::Failed)?;
+    async fn send(self: Arc<Self>, keep: Keep) -> Option<Reply> {
+        let (address, channel) = self.choose()?;
         let mut origin = LeasesClient::new(self.dialling.calls.timed(channel));
         let data = keep.encode();
-        match origin.keep(LeaseMessage { data }).await {
-            Ok(answer) => {
-                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-                state.last = Some((address, true));
-                Reply::decode(&answer.get_ref().data).map_err(|_| NoReply::Failed)
-            }
-            Err(why) if [Code::Unimplemented, Code::FailedPrecondition].contains(&why.code()) => {
-                Err(NoReply::Unsupported)
-            }
-            Err(_) => Err(NoReply::Failed),
-        }
+        let answer = origin.keep(LeaseMessage { data }).await.ok()?;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.last = Some((address, true));
+        Reply::decode(&answer.get_ref().data).ok()
     }
 
     fn choose(&self) -> Option<(Address, Channel)> {

@@ -308,6 +308,6 @@ const fn standing(validity: &Validity) -> Standing {
     match validity {
         Validity::Until(until) => Standing::Until(*until),
         Validity::Suspended => Standing::Suspended,
-        Validity::Undecided | Validity::Unsupported | Validity::Lost(_) => Standing::Absent,
+        Validity::Undecided | Validity::Lost(_) => Standing::Absent,
     }
 }

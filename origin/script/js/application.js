@@ -380,14 +380,6 @@
             const value = method.call.apply(method.owner, args);
             return typeof value === "symbol" ? undefined : value;
         },
-        // Commands that an edge of release e8653ef3 has answered itself.
-        command(number, name, args) {
-            const client = byNumber.get(number);
-            const method = client && api.mayCall("client", name) && api.method(client, name);
-            if (method) {
-                method.call.apply(method.owner, args);
-            }
-        },
         publish(number, name, query, type) {
             const client = byNumber.get(number);
             if (client !== undefined) {

@@ -39,15 +39,6 @@ pub enum Event {
         /// Its arguments.
         args: Vec<Value>,
     },
-    /// A client has sent a command that the server itself answers, such as `FCPublish`.
-    Command {
-        /// The client.
-        client: u64,
-        /// The command.
-        method: String,
-        /// Its arguments.
-        args: Vec<Value>,
-    },
     /// The response to a call of the script.
     Answer {
         /// The call.
@@ -267,7 +258,6 @@ impl Event {
             | Self::Connect { .. }
             | Self::Disconnect { .. }
             | Self::Call { .. }
-            | Self::Command { .. }
             | Self::Answer { .. }
             | Self::Publish { .. }
             | Self::Unpublish { .. }
@@ -314,11 +304,6 @@ impl Event {
                 "call",
                 vec![number(client), number(request), method.into(), list(args)],
             ),
-            Self::Command {
-                client,
-                method,
-                args,
-            } => ("command", vec![number(client), method.into(), list(args)]),
             Self::Answer {
                 call,
                 is_result,

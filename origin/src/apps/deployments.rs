@@ -1,7 +1,6 @@
 //! Versions of applications that operators have deployed.
 //!
-//! They are in shared objects that no client can reach. So the log takes them to every origin, also to those that join later,
-//! and origins of earlier releases keep them without knowing what they are.
+//! They are in shared objects that no client can reach. So the log takes them to every origin, also to those that join later.
 //!
 //! One object has a slot for each application, which names the version in force and the one before. The files of a version are
 //! one text, in parts, in objects of their own.

@@ -1,7 +1,5 @@
 //! Which origin runs an instance: the one that holds its lease.
 
-mod earlier;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +8,6 @@ use node::lease::{Lease, Leases, Validity};
 use tokio::task::JoinSet;
 use tracing::info;
 
-use super::objects::{Member, Objects};
 use super::{Inbox, ToInstance};
 use crate::raft::RaftHandle;
 
@@ -22,8 +19,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Decides who runs instances.
 pub(super) struct Homes {
-    raft: RaftHandle,
-    objects: Objects,
     pub(super) leases: Leases,
 }
 
@@ -40,21 +35,18 @@ pub(super) struct Tenure {
     pub(super) lease: Arc<Lease>,
     /// Tells an idle instance when it has lost the lease.
     _watch: JoinSet<()>,
-    _earlier: Option<Member>,
 }
 
 impl Homes {
     /// Must be called in a tokio runtime.
-    pub(super) fn new(raft: RaftHandle, objects: Objects) -> Self {
-        let log = raft.clone();
+    pub(super) fn new(raft: RaftHandle) -> Self {
+        let name = raft.name().to_owned();
         let send = move |keep| {
-            let log = log.clone();
-            node::task::boxed(async move { log.keep_leases(keep).await })
+            let raft = raft.clone();
+            node::task::boxed(async move { raft.keep_leases(keep).await })
         };
         Self {
-            leases: Leases::start(crate::chance(), raft.name().to_owned(), Box::new(send)),
-            raft,
-            objects,
+            leases: Leases::start(crate::chance(), name, Box::new(send)),
         }
     }
 
@@ -62,16 +54,9 @@ impl Homes {
     pub(super) async fn claim(&self, at: &AppInstance, inbox: Inbox) -> Result<Home, String> {
         let lease = Arc::new(self.leases.acquire(format!("app {at}")));
         let decided = tokio::time::timeout(LEASE_TIMEOUT, lease.until(Validity::is_decided)).await;
-        let _earlier = match decided.map_err(|_| "no majority of the origins answers")? {
-            Validity::Lost(origin) => return Ok(Home::At(origin)),
-            Validity::Unsupported => {
-                match earlier::claim(&self.raft, &self.objects, at, inbox.clone()).await? {
-                    Ok(member) => Some(member),
-                    Err(origin) => return Ok(Home::At(origin)),
-                }
-            }
-            Validity::Until(_) | Validity::Undecided | Validity::Suspended => None,
-        };
+        if let Validity::Lost(origin) = decided.map_err(|_| "no majority of the origins answers")? {
+            return Ok(Home::At(origin));
+        }
         let (mut _watch, watched, at) = (JoinSet::new(), lease.clone(), at.clone());
         _watch.spawn(node::task::boxed(async move {
             loop {
@@ -85,11 +70,7 @@ impl Homes {
                 info!(instance = %at, "an application continues");
             }
         }));
-        Ok(Home::Here(Tenure {
-            lease,
-            _watch,
-            _earlier,
-        }))
+        Ok(Home::Here(Tenure { lease, _watch }))
     }
 }
 

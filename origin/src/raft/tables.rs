@@ -1,21 +1,20 @@
 //! How the parts of an origin read and change replicated tables and leases.
 
 use std::collections::HashMap;
-use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use ledger::lease::{self, Keep, Observer, Reply};
 use ledger::tables::{self, Outcome, Path, Schema, Write};
 use ledger::{Command, Effect, Ledger};
 use member::Member;
-use model::NodeId;
-use node::lease::NoReply;
+use node::link::Mismatch;
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
-use tracing::info;
+use tracing::{info, warn};
 
+use super::Leadership;
 use super::handle::{Input, RaftHandle, shutting_down};
-use super::{Leadership, ask};
 
 /// How long the log may take for a read barrier or a write: longer than an election.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,11 +25,8 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// How often a request is tried while there is no leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often the leader asks whether all origins know tables.
+/// How often the leader tries to enable tables.
 const ENABLE_EVERY: Duration = Duration::from_secs(1);
-
-/// What origins must [know](ledger::command::KNOWN) before tables and leases are used.
-const KNOWS_TABLES: u32 = 2;
 
 /// What is asked of the log.
 #[derive(Clone, Debug)]
@@ -159,9 +155,7 @@ impl RaftHandle {
     ///
     /// After an error the write may still be applied.
     pub(crate) async fn write(&self, write: Write) -> Result<bool, Status> {
-        if self.tables().enabled().is_none() {
-            return Err(not_enabled());
-        }
+        self.until_enabled().await?;
         match self.ask_log(Question::Write(Some(write))).await? {
             Answer::Written(Outcome::Done) => Ok(true),
             Answer::Written(Outcome::Full) => Err(Status::resource_exhausted(
@@ -188,16 +182,25 @@ impl RaftHandle {
     }
 
     /// Renews and changes the leases of a holder.
-    pub(crate) async fn keep_leases(&self, keep: Keep) -> Result<Reply, NoReply> {
-        if self.tables().enabled().is_none() {
-            // This origin may only be behind.
-            self.barrier().await.map_err(|_| NoReply::Failed)?;
-            self.tables().enabled().ok_or(NoReply::Unsupported)?;
+    pub(crate) async fn keep_leases(&self, keep: Keep) -> Option<Reply> {
+        self.until_enabled().await.ok()?;
+        match self.ask_log(Question::Keep(keep)).await.ok()? {
+            Answer::Kept(reply) => reply,
+            Answer::Reached | Answer::Written(_) => None,
         }
-        match self.ask_log(Question::Keep(keep)).await {
-            Ok(Answer::Kept(Some(reply))) => Ok(reply),
-            Ok(_) | Err(_) => Err(NoReply::Failed),
-        }
+    }
+
+    /// Waits for tables and leases. A new cluster, or one with the data of 0.2.0 or older, [enables](enable) them as soon as
+    /// it has a leader.
+    pub(crate) async fn until_enabled(&self) -> Result<(), Status> {
+        let mut updates = self.updates();
+        let enabled = async {
+            while self.tables().enabled().is_none() {
+                updates.next().await;
+            }
+        };
+        let enabled = tokio::time::timeout(LOG_TIMEOUT, enabled).await;
+        enabled.map_err(|_| not_enabled())
     }
 
     /// Every question may be repeated: the first answer counts, and a second entry changes nothing.
@@ -224,53 +227,39 @@ impl RaftHandle {
         answer.unwrap_or_else(|_| Err(Status::unavailable("no majority of the origins answers")))
     }
 
-    /// Checks that all other members [know](ledger::command::KNOWN) a kind of entry. An earlier release would skip it.
-    pub(crate) async fn check_known(&self, known: u32, what: &str) -> Result<(), Status> {
-        let status = self.status(false).await?;
-        for member in status.members.iter().filter(|it| it.node != status.node) {
-            let node = NonZeroU64::new(member.node).map(NodeId);
-            let answer = match node.and_then(|node| self.addresses().find(node)) {
-                Some(address) => ask(&address, self).await,
-                None => None,
-            };
-            let name = &member.name;
-            match answer {
-                Some(answer) if answer.known >= known => {}
-                Some(_) => {
-                    let why = format!("{name} runs an earlier release: update it first");
-                    return Err(Status::failed_precondition(why));
-                }
-                None => {
-                    let why = format!("{name} does not answer: for {what}, all origins must run");
-                    return Err(Status::unavailable(why));
-                }
-            }
-        }
-        Ok(())
+    /// The name of another member that answers with an incompatible release, and the reason.
+    async fn incompatible_member(&self) -> Option<(String, Mismatch)> {
+        let members = self.addresses().members().into_iter();
+        let others = members.filter(|(_, name, _)| name != self.name());
+        let asked = others.map(async |(_, name, address)| {
+            Some((name, self.connector().mismatch(&address?).await?))
+        });
+        join_all(asked).await.into_iter().flatten().next()
     }
 }
 
 /// The error for what needs tables or leases before they are enabled.
 pub(crate) fn not_enabled() -> Status {
-    Status::failed_precondition("not all origins have run this release yet")
+    Status::failed_precondition("the cluster has not enabled its replicated tables yet")
 }
 
-/// Enables tables and leases when this origin leads and all members know them.
+/// Enables tables and leases when this origin leads.
+///
+/// A member of 0.2.0 or older holds that back while it runs: a leader of 0.3.0 would pass it the new entries, which it
+/// would skip. A member that is down does not, because applications and jobs need leases.
 pub(crate) async fn enable(raft: RaftHandle, mut lead: watch::Receiver<Leadership>) {
-    let mut logged = String::new();
+    let mut logged = None;
     while lead.wait_for(|lead| lead.here).await.is_ok() {
         if raft.tables().enabled().is_none() {
-            match raft.check_known(KNOWS_TABLES, "this").await {
-                Ok(()) => drop(raft.ask_log(Question::Write(None)).await),
-                Err(why) if why.message() != logged => {
-                    why.message().clone_into(&mut logged);
-                    info!(
-                        why = logged,
-                        "replicated tables and leases are not used yet"
-                    );
+            let blocker = raft.incompatible_member().await;
+            match &blocker {
+                None => drop(raft.ask_log(Question::Write(None)).await),
+                Some((origin, why)) if blocker != logged => {
+                    warn!(origin, %why, "replicated tables and leases are not enabled yet");
                 }
-                Err(_) => {}
+                Some(_) => {}
             }
+            logged = blocker;
         }
         if raft.tables().enabled().is_some() {
             return;

@@ -1,12 +1,11 @@
 //! Commands of operators and scripts about single streams: whether they are recorded, whoever publishes them.
 //!
-//! They are rows of a replicated table. Until the cluster has tables, each origin keeps them in a file, as earlier releases do.
+//! They are rows of a replicated table. Origins of 0.2.0 kept them in a file, which is moved into the table.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Mutex;
+use std::{fs, io};
 
 use bytes::Bytes;
 use fabric::convert;
@@ -87,10 +86,7 @@ impl Orders {
 
     /// Stores commands that are newer than the known ones.
     pub(super) async fn merge(&self, orders: &[(StreamKey, Order)]) -> Result<(), Status> {
-        if self.raft.tables().enabled().is_none() {
-            let filed = self.file(orders);
-            return filed.map_err(|error| Status::unavailable(error.to_string()));
-        }
+        self.raft.until_enabled().await?;
         self.raft.barrier().await?;
         for (key, order) in orders {
             let newest = |known: Option<Order>| known.max(Some(*order));
@@ -117,25 +113,6 @@ impl Orders {
         let _ = fs::remove_file(&self.path);
         Ok(())
     }
-
-    fn file(&self, orders: &[(StreamKey, Order)]) -> io::Result<()> {
-        let mut filed = lock(&self.filed);
-        let mut merged = filed.clone();
-        for (key, order) in orders {
-            let known = merged.entry(key.clone()).or_insert(*order);
-            *known = *order.max(known);
-        }
-        while merged.len() > ORDERS_MAX {
-            let oldest = merged.iter().min_by_key(|(_, order)| **order);
-            let oldest = oldest.map(|(key, _)| key.clone());
-            oldest.and_then(|key| merged.remove(&key));
-        }
-        if merged != *filed {
-            write(&self.path, &merged)?;
-            *filed = merged;
-        }
-        Ok(())
-    }
 }
 
 /// A line such as `1766538000123 on live/_definst_/a`. Names have no control characters.
@@ -150,20 +127,6 @@ fn read(line: &str) -> Option<(StreamKey, Order)> {
     let key = stream_named(path)?;
     let at_ms = at_ms.parse().ok()?;
     Some((key, Order { at_ms, is_on }))
-}
-
-fn write(path: &Path, orders: &BTreeMap<StreamKey, Order>) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    let unfinished = path.with_extension("part");
-    let mut file = File::create(&unfinished)?;
-    for (key, Order { at_ms, is_on }) in orders {
-        let word = if *is_on { "on" } else { "off" };
-        writeln!(file, "{at_ms} {word} {key}")?;
-    }
-    file.sync_all()?;
-    fs::rename(&unfinished, path)
 }
 
 /// Reads orders from a message.

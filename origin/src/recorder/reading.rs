@@ -61,7 +61,7 @@ enum Item {
 }
 
 impl Sink for Heard {
-    fn published(&mut self, _: u32, next: Position, _: Epoch, trace: Option<SpanPlace>) {
+    fn published(&mut self, _: u32, next: Position, trace: Option<SpanPlace>) {
         self.0.push(Item::Published(next.epoch, trace));
     }
 

@@ -165,7 +165,7 @@ impl Repair {
         let is_behind =
             |it: &&(&str, Option<StoreHealth>)| it.1.is_some_and(|it| it.checked != view);
         let unsettled = if let Some((name, _)) = all.iter().find(|it| it.1.is_none()) {
-            format!("{name} does not answer, or runs an earlier release")
+            format!("{name} does not answer")
         } else if let Some((name, _)) = all.iter().find(is_behind) {
             format!("{name} has not compared its recordings with the others yet")
         } else if missing > 0 {

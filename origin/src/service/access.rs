@@ -92,17 +92,6 @@ impl Service {
         is_published.then_some(()).ok_or_else(unknown)
     }
 
-    /// An origin of an earlier release would skip the entry. Once there is one, such an origin cannot read the state
-    /// and takes no part, so this is asked only before.
-    async fn check_releases(&self) -> Result<(), Status> {
-        if self.raft.access().borrow().changed().0 != 0 {
-            return Ok(());
-        }
-        self.raft.check_known(1, "the first key or ban").await
-    }
-}
-
-impl Service {
     async fn try_change(
         &self,
         came: &MetadataMap,
@@ -118,7 +107,6 @@ impl Service {
         if let Change::Ban { whom, .. } = &change {
             self.check_whom(whom).await?;
         }
-        self.check_releases().await?;
         let outcome = match self.raft.change(raft::Change::Access(change)).await {
             Ok(Changed::Access(outcome)) => outcome,
             Ok(_) => return Err(Status::internal("the answer belongs to another change")),

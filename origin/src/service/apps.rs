@@ -10,7 +10,7 @@ use fabric::v1::apps_server::{Apps as AppsService, AppsServer};
 use fabric::v1::to_app::Event;
 use fabric::v1::{
     self, AppDeployed, AppDeployment, AppList, AppReload, AppReloaded, AppsQuery, AppsReport,
-    EdgeAnswer, EdgeQuestion, FromApps, InstanceFound, PipeData, ToApp, ToApps,
+    EdgeAnswer, EdgeQuestion, FromApps, PipeData, ToApp, ToApps,
 };
 use model::{AppInstance, AppName, InstanceName, NameError, VhostName};
 use node::metrics::Metrics;
@@ -279,15 +279,5 @@ impl AppsService for Service {
         let app = app.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let version = self.apps.deploy(&app, &files).await?;
         Ok(Response::new(AppDeployed { version }))
-    }
-
-    async fn find(
-        &self,
-        request: Request<v1::AppInstance>,
-    ) -> Result<Response<InstanceFound>, Status> {
-        let at = instance(request.into_inner());
-        let at = at.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let here = self.apps.runs(&at);
-        Ok(Response::new(InstanceFound { here }))
     }
 }

@@ -26,7 +26,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use crate::hub::Hub;
 use crate::limits::{FILE_CALLS, PIECES_READ};
 use crate::raft::RaftHandle;
-use crate::recorder::{Age, Recorder, from_wire, to_wire};
+use crate::recorder::{Recorder, from_wire, to_wire};
 
 /// The recordings of this origin.
 #[derive(Clone)]
@@ -255,25 +255,7 @@ impl Recordings for Service {
         request: Request<RecordingQuery>,
     ) -> Result<Response<RecordingDeleted>, Status> {
         let key = key(request.into_inner().key)?;
-        if self.raft.running().is_err() || self.raft.tables().enabled().is_some() {
-            let pieces = self.recorder.repair().delete(&key).await?;
-            return Ok(Response::new(RecordingDeleted { pieces }));
-        }
-        let of = key.clone();
-        let here = self.with_files(move |recorder| {
-            let pieces = recorder.folder().pieces(&of)?;
-            recorder.folder().remove(&of, &pieces)
-        });
-        let mut pieces = here.await?;
-        if let Some(bucket) = self.recorder.bucket() {
-            let listed = bucket.list(&key, None, Age::Now).await;
-            if let Some(problem) = listed.problem {
-                return Err(Status::unavailable(problem.to_string()));
-            }
-            bucket.remove(&key, &listed.pieces).await.map_err(refusal)?;
-            pieces += listed.pieces.len() as u64;
-        }
-        tracing::info!(stream = %key, pieces, "recording deleted");
+        let pieces = self.recorder.repair().delete(&key).await?;
         Ok(Response::new(RecordingDeleted { pieces }))
     }
 
@@ -282,7 +264,6 @@ impl Recordings for Service {
         request: Request<RecordingOrders>,
     ) -> Result<Response<RecordingOrders>, Status> {
         let orders: Vec<_> = from_wire(request.into_inner()).collect();
-        // Before it has read its log, it cannot know whether there is a table for them.
         self.raft.running()?;
         self.recorder.order(&self.hub, &orders).await?;
         Ok(Response::new(to_wire(&self.recorder.orders())))

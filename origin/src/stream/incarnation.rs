@@ -18,8 +18,6 @@ pub(super) struct Incarnation {
     pub(super) epoch: Epoch,
     /// The epoch that the publisher holds in the log: a later one while it completes `epoch`.
     pub(super) granted: Epoch,
-    /// The epoch since which viewers see one stream.
-    pub(super) began: Epoch,
     /// Span context of the publish.
     pub(super) trace: Option<SpanPlace>,
     pub(super) backlog: Backlog,
@@ -55,7 +53,6 @@ impl Incarnation {
         Self {
             epoch: claimed.frame_epoch(),
             granted: claimed.epoch,
-            began: claimed.began,
             trace: claimed.trace,
             backlog,
             replay_end: claimed.next,

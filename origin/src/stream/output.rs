@@ -78,9 +78,9 @@ pub trait Output: Send + Sync {
 
 /// Receives the content of subscriptions, in order.
 pub trait Sink {
-    /// The stream is published, and `next` is the first frame that is not there yet. Viewers see one
-    /// stream since the epoch `began`. `trace` is the span context of the publish.
-    fn published(&mut self, id: u32, next: Position, began: Epoch, trace: Option<SpanPlace>);
+    /// The stream is published, and `next` is the first frame that is not there yet.
+    /// `trace` is the span context of the publish.
+    fn published(&mut self, id: u32, next: Position, trace: Option<SpanPlace>);
     /// The publish that was just announced is an earlier epoch, which the holder of `granted` completes.
     fn completes(&mut self, id: u32, granted: Epoch) {
         let _unused = (id, granted);

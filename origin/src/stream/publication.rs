@@ -29,9 +29,6 @@ pub struct Claimed {
     pub completes: Option<Epoch>,
     /// The number of the publisher's next frame. Its replay ends there.
     pub next: u64,
-    /// The epoch since which viewers see one stream: its own, unless it follows another publish
-    /// without a break.
-    pub began: Epoch,
     /// Span context of the publish.
     pub trace: Option<SpanPlace>,
     /// Its payloads are in a backlog of this process already.

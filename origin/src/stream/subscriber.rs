@@ -135,7 +135,7 @@ impl Subscriber {
                     if self.announced != announced {
                         let seq = incarnation.backlog.head().map_or(0, |head| head.seq + 1);
                         let next = Position { epoch, seq };
-                        sink.published(id, next, incarnation.began, incarnation.trace);
+                        sink.published(id, next, incarnation.trace);
                         if incarnation.granted != epoch {
                             sink.completes(id, incarnation.granted);
                         }

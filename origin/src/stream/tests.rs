@@ -35,7 +35,6 @@ fn claimed(life: EdgeLife, epoch: u64) -> Claimed {
         epoch,
         completes: None,
         next: 0,
-        began: epoch,
         trace: None,
         shares_payloads: false,
     }
@@ -83,13 +82,8 @@ fn usual(seq: u64, len: usize) -> Arrival {
 struct Log(Vec<String>);
 
 impl Sink for Log {
-    fn published(&mut self, _: u32, next: Position, began: Epoch, _: Option<SpanPlace>) {
-        let epoch = next.epoch;
-        self.0.push(if began == epoch {
-            format!("published:{}", epoch.0)
-        } else {
-            format!("published:{}<{}", epoch.0, began.0)
-        });
+    fn published(&mut self, _: u32, next: Position, _: Option<SpanPlace>) {
+        self.0.push(format!("published:{}", next.epoch.0));
     }
     fn source(&mut self, _: u32, state: State, _: Epoch, lost: bool) {
         let lost = if lost { ":lost" } else { "" };
@@ -612,7 +606,7 @@ fn dropping_a_backlog_does_not_affect_subscribers_at_its_end() {
 fn the_time_of_receipt_is_that_of_the_frames_batch() {
     struct Times(Vec<u64>);
     impl Sink for Times {
-        fn published(&mut self, _: u32, _: Position, _: Epoch, _: Option<SpanPlace>) {}
+        fn published(&mut self, _: u32, _: Position, _: Option<SpanPlace>) {}
         fn source(&mut self, _: u32, _: State, _: Epoch, _: bool) {}
         fn in_force(&mut self, _: u32, _: u64, _: &Frame) {}
         fn frame(&mut self, _: u32, _: &Sequenced, ingest_micros: u64) {
@@ -664,17 +658,4 @@ fn no_payload_keeps_its_batch_alive() {
         batch.as_ptr_range().contains(&kept.as_ptr())
     };
     assert_eq!([shared(0), shared(1), shared(2)], [false; 3]);
-}
-
-#[test]
-fn subscribers_learn_since_when_it_is_one_stream() {
-    let (mut stream, watcher) = (stream(), at(2, 1));
-    subscribe(&mut stream, watcher, PLENTY);
-    stream.publish(at(1, 1), claimed(life("a", 1), 7)).unwrap();
-    let follower = Claimed {
-        began: Epoch(7),
-        ..claimed(life("b", 1), 9)
-    };
-    stream.publish(at(3, 1), follower).unwrap();
-    assert_eq!(read(&mut stream, watcher), "published:7 published:9<7");
 }

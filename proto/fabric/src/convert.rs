@@ -274,8 +274,7 @@ impl TryFrom<v1::StreamKey> for StreamKey {
     }
 }
 
-/// The key of a `Publish` or `Subscribe`, in its canonical form: edges of earlier releases split the
-/// path in other places.
+/// The key of a `Publish` or `Subscribe`, in its canonical form.
 ///
 /// # Errors
 /// It is missing, or one of its names breaks its rule.

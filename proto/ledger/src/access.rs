@@ -127,7 +127,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Edges learn of changes from the state, not from effects: earlier releases know no such effect.
+    /// Edges learn of changes from the state, not from effects.
     #[must_use]
     #[allow(clippy::unused_self, reason = "every effect has this method")]
     pub(crate) const fn audience(&self) -> Audience<'_> {

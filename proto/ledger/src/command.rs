@@ -80,7 +80,7 @@ pub enum Request {
     /// Uses up the number and does nothing, unless the request that had the number is committed
     /// first. So an undecided request does not block the later ones of its session.
     Void,
-    /// Earlier releases could propose a home for an instance. Uses up the number and does
+    /// Old logs may have this proposal of a home for an instance. Uses up the number and does
     /// nothing.
     Home {
         /// The instance.

@@ -231,7 +231,6 @@ impl Link {
             epoch: Epoch(resume.epoch),
             completes: (publish.completes != 0).then_some(Epoch(publish.completes)),
             next: resume.next,
-            began: Epoch(publish.began),
             trace: None,
             shares_payloads: false,
         };
@@ -325,12 +324,11 @@ impl Messages {
 }
 
 impl Sink for Messages {
-    fn published(&mut self, id: u32, next: Position, began: Epoch, _: Option<SpanPlace>) {
+    fn published(&mut self, id: u32, next: Position, _: Option<SpanPlace>) {
         self.0.push(ToEdge::Source(v1::Source {
             id,
             state: source::State::Published.into(),
             epoch: next.epoch.0,
-            began: began.0,
             frames: next.seq,
             ..v1::Source::default()
         }));

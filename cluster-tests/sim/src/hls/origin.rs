@@ -109,7 +109,6 @@ impl Origin {
             epoch,
             completes,
             next: 0,
-            began: epoch,
             trace: None,
             shares_payloads: false,
         };
@@ -182,7 +181,7 @@ impl Output for Polled {
 struct Writer<'a>(&'a mut VecDeque<ToEdge>);
 
 impl Sink for Writer<'_> {
-    fn published(&mut self, id: u32, next: Position, _: Epoch, _: Option<SpanPlace>) {
+    fn published(&mut self, id: u32, next: Position, _: Option<SpanPlace>) {
         self.0.push_back(ToEdge::Published { id, next });
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use fabric::v1::EdgeAnswer;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 use tracing::debug;
 
 use super::Witness;
@@ -14,9 +13,6 @@ use super::pipe::Client;
 
 /// How long it takes to offer answers again.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// How long an origin of an earlier release is left alone. It is updated by a restart, which ends the link.
-const UNKNOWN_PAUSE: Duration = Duration::from_secs(600);
 
 /// Answers one question after the other, for as long as the link to the origin lives.
 pub(super) async fn attend(mut client: Client, edge: String, witness: &Witness) -> Infallible {
@@ -27,7 +23,6 @@ pub(super) async fn attend(mut client: Client, edge: String, witness: &Witness) 
             ..EdgeAnswer::default()
         };
         let _ = answers.send(hello).await;
-        let mut pause = PAUSE;
         match client.attend(ReceiverStream::new(outgoing)).await {
             Ok(questions) => {
                 let mut questions = questions.into_inner();
@@ -37,9 +32,8 @@ pub(super) async fn attend(mut client: Client, edge: String, witness: &Witness) 
                     }
                 }
             }
-            Err(status) if status.code() == Code::Unimplemented => pause = UNKNOWN_PAUSE,
             Err(status) => debug!(why = status.message(), "an origin takes no answers"),
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(PAUSE).await;
     }
 }

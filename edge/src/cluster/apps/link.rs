@@ -12,7 +12,7 @@ use node::link::{Address, Backoff, PerAddress, Reconnect};
 use node::resolve::Addresses;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 use tracing::{Level, warn};
 
 use super::Connector;
@@ -52,9 +52,6 @@ const RECONNECT: Reconnect = Reconnect {
     },
     timeout: Duration::from_secs(5),
 };
-
-/// How long an origin of an earlier release, which has no applications, is left alone.
-const UNKNOWN_PAUSE: Duration = Duration::from_secs(4);
 
 /// What happens at a link.
 pub(super) enum FromLink {
@@ -294,23 +291,13 @@ async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure
         events: Vec::new(),
     };
     out.send(hello).await?;
-    match client.serve(ReceiverStream::new(outgoing)).await {
-        Ok(response) => Ok(Connected {
-            id,
-            out,
-            incoming: response.into_inner(),
-            client,
-        }),
-        Err(status) => {
-            if status.code() == Code::Unimplemented {
-                let none = FromLink::Apps(id, Known::default());
-                shared.events.send(Event::Said(none)).await?;
-                shared.events.send(Event::Said(FromLink::Lost(id))).await?;
-                tokio::time::sleep(UNKNOWN_PAUSE).await;
-            }
-            Err(status.into())
-        }
-    }
+    let response = client.serve(ReceiverStream::new(outgoing)).await?;
+    Ok(Connected {
+        id,
+        out,
+        incoming: response.into_inner(),
+        client,
+    })
 }
 
 async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use model::StreamKey;
 use recording::limits::PIECE_MS_MAX;
 use recording::{Catalog, Piece, Timeline, packed};
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::debug;
 
 use super::{Client, Found, Library, PATIENCE};
@@ -133,8 +133,6 @@ impl Library {
                         until = until.min(Instant::now() + OTHERS_TIMEOUT);
                     }
                 }
-                // Origins of an earlier release have none.
-                Err(status) if status.code() == Code::Unimplemented => answers.unanswered -= 1,
                 Err(status) => {
                     debug!(stream = %key, why = status.message(), "an origin does not say what it has recorded");
                 }

@@ -186,13 +186,5 @@ async fn ask(setup: &LinkSetup, address: &Address) -> Result<NameCheck, Failure>
     let asked = PeersClient::new(setup.calls.timed(channel))
         .check_name(greeting)
         .await;
-    match asked {
-        Ok(answer) => Ok(answer.into_inner()),
-        // Origins of an earlier release do not support the check.
-        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(NameCheck {
-            taken: false,
-            known_millis: u64::MAX,
-        }),
-        Err(status) => Err(status.into()),
-    }
+    Ok(asked?.into_inner())
 }

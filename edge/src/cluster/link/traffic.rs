@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fabric::limits::BATCH_TRACES_MAX;
 use fabric::v1::{self, to_edge, to_origin};
 use futures_util::TryStreamExt as _;
-use model::{EdgeId, Epoch, OriginId, Position, RecordMode};
+use model::{EdgeId, Epoch, OriginId, Position};
 use node::failure::Failure;
 use node::moderation;
 use node::telemetry::frames::wall_micros;
@@ -183,9 +183,6 @@ fn control(
             let mut routes = lock(routes);
             routes.publications.insert(id, publication);
             routes.begin_request(id, phase);
-            // A restart or a takeover must not replace what is recorded so far.
-            let is_first = began == resume.0;
-            let mode = record.map(|mode| if is_first { mode } else { RecordMode::Append });
             to_origin::Body::Publish(v1::Publish {
                 id,
                 key: Some((&key).into()),
@@ -196,7 +193,6 @@ fn control(
                 traceparent,
                 began: began.0,
                 follows: follows.map_or_else(String::new, |place| place.text()),
-                record: fabric::convert::record(mode).into(),
                 completes: completes.unwrap_or_default().0,
                 requested: fabric::convert::record(record).into(),
             })

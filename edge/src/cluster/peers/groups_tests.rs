@@ -33,7 +33,7 @@ fn outputs(groups: &mut Groups) -> Vec<GroupOutput> {
 #[test]
 fn without_an_origin_that_knows_groups_the_members_of_the_edge_meet() {
     let (mut groups, counts, now) = groups();
-    // An earlier release.
+    // The origin has not offered its service yet.
     groups.add_directory(ORIGIN);
     groups.join(at(1, 3), GROUP, peer(1), now);
     groups.join(at(2, 3), GROUP, peer(2), now + Duration::from_millis(1));

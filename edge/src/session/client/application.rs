@@ -208,7 +208,6 @@ impl State {
                 request: request.map_or(0, |request| request.0 + 1),
                 method: method.to_owned(),
                 args: write(args),
-                answered: false,
                 traceparent: place.map_or_else(String::new, |place| place.text()),
             }),
         );

@@ -59,7 +59,6 @@ const OUT_QUEUE: usize = 64;
 
 const RECONNECT: Reconnect = Reconnect {
     link: "tunnels",
-    // Origins of earlier releases do not pass anything on.
     level: Level::DEBUG,
     backoff: Backoff {
         first: Duration::from_millis(50),

@@ -139,11 +139,6 @@ impl Running {
             amf::amf0::read_all(bytes).unwrap_or_default()
         };
         let event = match event {
-            to_app::Event::Call(call) if call.answered => Event::Command {
-                client,
-                args: values(&call.args),
-                method: call.method,
-            },
             to_app::Event::Call(call) => {
                 if !call.traceparent.is_empty() {
                     let parent = SpanPlace::parse(call.traceparent.as_bytes());

@@ -100,7 +100,6 @@ fn size(event: &Event) -> usize {
         | Event::Connect { .. }
         | Event::Disconnect { .. }
         | Event::Call { .. }
-        | Event::Command { .. }
         | Event::Publish { .. }
         | Event::Unpublish { .. } => 0,
     }

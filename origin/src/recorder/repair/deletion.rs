@@ -20,6 +20,7 @@ impl Repair {
     /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
     pub(crate) async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
         let setup = &self.0.setup;
+        setup.raft.until_enabled().await?;
         let before = catalog::read(&setup.raft, key).await?;
         let before = before.ok_or_else(not_enabled)?;
         if setup
@@ -89,9 +90,7 @@ impl Repair {
     /// Lists a segment of an import before it is stored. Its date alone would put it before a deletion.
     pub(crate) async fn import(&self, key: &StreamKey, piece: &Piece) -> Result<(), Status> {
         let raft = &self.0.setup.raft;
-        if raft.tables().enabled().is_none() {
-            return Ok(());
-        }
+        raft.until_enabled().await?;
         raft.barrier().await?;
         let import = &mut |row: &mut Row| row.catalog.import(piece, row.live);
         catalog::update(raft, key, import).await.map(drop)

@@ -167,7 +167,7 @@ impl Session {
         if self.publications.contains_key(&id) {
             return Err(LinkError::OutOfOrder(format!("Publish.id {id} is in use")));
         }
-        let (record, requested) = (publish.record(), publish.requested());
+        let requested = publish.requested();
         let key = match convert::key(publish.key, "Publish.key") {
             Ok(key) => key,
             Err(invalid) => {
@@ -204,13 +204,11 @@ impl Session {
                 .contains(&publish.completes)
                 .then_some(Epoch(publish.completes)),
             next,
-            began: Epoch(publish.began),
             trace: phase.place(),
             shares_payloads: self.is_direct,
         };
         let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
-        // Earlier releases send only `record`.
-        let record = convert::record_mode(requested).or(convert::record_mode(record));
+        let record = convert::record_mode(requested);
         match self.hub.publish(self.on_link(id), key, claimed) {
             Ok((stream, grant)) => {
                 span.in_scope(|| tracing::info!(next = grant.next, "granted"));

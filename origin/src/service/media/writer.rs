@@ -227,12 +227,11 @@ impl Assembly {
 }
 
 impl Sink for Assembly {
-    fn published(&mut self, id: u32, next: Position, began: Epoch, trace: Option<SpanPlace>) {
+    fn published(&mut self, id: u32, next: Position, trace: Option<SpanPlace>) {
         self.push_source(v1::Source {
             id,
             state: State::Published.into(),
             epoch: next.epoch.0,
-            began: began.0,
             traceparent: trace.map_or_else(String::new, |place| place.text()),
             lost: false,
             frames: next.seq,

@@ -92,7 +92,7 @@ impl Claims {
         self.floor
     }
 
-    /// The state of a stream. Edges of earlier releases claim a name wherever their client cut
+    /// The state of a stream. Edges before 0.3.0 claimed a name wherever their client cut
     /// the path, so one stream may have several keys in the log: the newest publish counts.
     pub(crate) fn state(&self, key: &StreamKey) -> StreamState {
         key.cuts()

@@ -52,7 +52,6 @@ struct Wanted {
 #[derive(Debug)]
 enum State {
     Asked,
-    Unsupported,
     /// `renewed` is that of the first answer: a later one shows that the other holder is alive.
     Taken {
         node: String,
@@ -67,8 +66,6 @@ enum State {
 pub enum Standing {
     /// It is not decided yet, or its holder may have failed.
     Undecided,
-    /// The cluster has origins of a release without leases.
-    Unsupported,
     /// Another holder has it, and has renewed it since it was requested here.
     Taken {
         /// The name of its node.
@@ -135,7 +132,6 @@ impl Holder {
             (Some(State::Taken { node, is_alive, .. }), _) if *is_alive => {
                 Standing::Taken { node: node.clone() }
             }
-            (Some(State::Unsupported), _) => Standing::Unsupported,
             (Some(State::Asked | State::Taken { .. } | State::Held(_)) | None, _) => {
                 Standing::Undecided
             }
@@ -224,20 +220,6 @@ impl Holder {
         }
     }
 
-    /// The origin that was asked says that the cluster has no leases yet.
-    pub fn handle_unsupported(&mut self) {
-        // An origin that is behind may not know what others have granted.
-        if self.confirmed.is_some() {
-            return;
-        }
-        let sent = self.sent.take().map(|(_, sent)| sent + RENEW_EVERY);
-        self.released.clear();
-        for wanted in self.wanted.values_mut() {
-            wanted.state = State::Unsupported;
-        }
-        self.due = sent.or(self.due).filter(|_| !self.wanted.is_empty());
-    }
-
     fn missing(&self) -> impl Iterator<Item = &String> {
         let wanted = self.wanted.iter();
         let missing = wanted.filter(|(_, it)| !matches!(it.state, State::Held(_)));
@@ -256,14 +238,6 @@ impl State {
     fn learn(&mut self, found: Found) {
         match (&mut *self, found) {
             (_, Found::Granted { epoch }) => *self = Self::Held(epoch),
-            // The job runs under the arrangement of earlier releases, and another node has the lease.
-            (Self::Unsupported, Found::Taken { node, renewed }) => {
-                *self = Self::Taken {
-                    node,
-                    renewed,
-                    is_alive: true,
-                };
-            }
             (_, Found::Full) => *self = Self::Asked,
             (
                 Self::Taken {

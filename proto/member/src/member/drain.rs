@@ -150,7 +150,7 @@ impl Member {
     pub(super) fn apply(&mut self, index: LogIndex, term: u64, command: &Command, bytes: usize) {
         let applied = self.ledger.apply(index, command);
         if self.ledger.tables().enabled() == Some(index) {
-            // An earlier release would skip these entries silently. It refuses a snapshot with tables.
+            // A program older than 0.3.0 would skip these entries silently. It refuses a snapshot with tables.
             self.since_saved.0 = self.setup.snapshot_entries.saturating_sub(1);
         }
         self.watchers.handle_applied(&self.ledger, &applied);
