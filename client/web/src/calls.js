@@ -2,6 +2,7 @@
 // `proto/session/src/client/calls.rs` is the same machine in Rust.
 
 import { Writer } from "./amf.js";
+import { causeOfDescription } from "./compat.js";
 import { StatusError } from "./connection.js";
 
 /**
@@ -20,12 +21,8 @@ import { StatusError } from "./connection.js";
  * @property {ReturnType<typeof setTimeout>} [timer] Ends its wait.
  */
 
-/** Why calls fail that have not reached the script, or have lost it. */
-const AWAY = "The application cannot be reached now.";
-const LOST = "The server of the application was lost. The call may have been carried out.";
-const STRANGER = "The application does not know this client.";
-const OVERLOADED = "The application is overloaded. Try again later.";
-const UNKNOWN = "It is not known whether the call has taken effect.";
+/** Causes of failures after which a numbered call is repeated. `proto/session/src/numbered/cause.rs` has all codes. */
+const REPEATABLE = ["unreachable", "lost", "unknown_client"];
 
 const FAILED = "NetConnection.Call.Failed";
 
@@ -47,7 +44,11 @@ const INSTANCES_MAX = 4;
 /** Whether a connection reaches the script, from worst to best. */
 const REACH = { away: 0, doubtful: 1, offered: 2 };
 
-const undecided = () => new StatusError({ code: "NetConnection.Call.Undecided", description: UNKNOWN });
+const undecided = () =>
+  new StatusError({ code: "NetConnection.Call.Undecided", description: "It is not known whether the call has taken effect." });
+
+/** The code of the cause of a failed call. @param {Error & {_cause?: string}} error */
+const causeOf = (error) => error._cause ?? causeOfDescription(error.message);
 
 /** Calls in both directions, which arrive once even if a connection is lost. */
 export class Calls {
@@ -191,8 +192,8 @@ export class Calls {
             this.#tell({ code: "NetConnection.Call.Missed", level: "warning", description });
           }
         },
-        ({ message }) => {
-          if (attempt === this.#attempt && message.startsWith("Method not found")) {
+        (error) => {
+          if (attempt === this.#attempt && causeOf(error) === "application") {
             this.#attached(best, null);
           } else if (attempt === this.#attempt) {
             this.#setAside(best);
@@ -260,12 +261,13 @@ export class Calls {
 
   /** @param {number} number @param {Call} call @param {NetConnection} connection @param {Error} error */
   #failed(number, call, connection, error) {
-    if (call.way !== connection && [AWAY, LOST, STRANGER].includes(error.message)) {
+    const cause = causeOf(error);
+    if (call.way !== connection && REPEATABLE.includes(cause)) {
       this.#setAside(connection);
       return;
     }
     // An overload says nothing about the earlier attempts.
-    const isUnknown = [LOST, UNKNOWN].includes(error.message) || (error.message === OVERLOADED && call.attempts > 1);
+    const isUnknown = cause === "lost" || cause === "undecided" || (cause === "overloaded" && call.attempts > 1);
     this.#settle(number, () => call.reject(isUnknown ? undecided() : error));
   }
 

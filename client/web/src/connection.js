@@ -11,6 +11,7 @@ import { Emitter } from "./emitter.js";
  * @property {string} code Such as `NetConnection.Connect.Success`.
  * @property {string} level
  * @property {string} [description]
+ * @property {string} [selvageCause] Why a call of a `MultiConnection` has failed, such as `overloaded`.
  */
 
 const FAILED = "NetConnection.Call.Failed";
@@ -40,6 +41,7 @@ export class StatusError extends Error {
     super(info?.description || info?.code || "the server gave no reason");
     this.name = "StatusError";
     this.code = info?.code ?? "";
+    this._cause = info?.selvageCause;
   }
 }
 

@@ -12,7 +12,7 @@ use model::{AppInstance, StreamKey};
 use super::back_end::Allowance;
 use super::grant::{Held, Slot};
 use super::{Caller, Cause, Connect, Gate, Grant, Play, Refusal, Request};
-use crate::cluster::apps::{Entering, Verdict, Visitor, script_code};
+use crate::cluster::apps::{Entering, Verdict, Visitor};
 use crate::observe::sessions::About;
 use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::runtime::timer::sleep_until;
@@ -286,9 +286,12 @@ impl Gate {
                 let (read, write) = (folders.read, folders.write);
                 Ok((ScriptAccess { at, read, write }, visitor))
             }
-            Ok(Verdict::Dismissed(why)) => Err(Refusal::new(Cause::Denied, script_code(&why), why)),
-            Ok(Verdict::Unreachable(why)) => {
-                Err(Refusal::new(Cause::Unavailable, script_code(&why), why))
+            Ok(Verdict::Dismissed(why)) => {
+                let cause = match why.cause == session::numbered::Cause::Unreachable {
+                    true => Cause::Unavailable,
+                    false => Cause::Denied,
+                };
+                Err(Refusal::new(cause, why.code(), why.description))
             }
             Err(_) => {
                 let why = "The application has neither accepted nor rejected this client.";

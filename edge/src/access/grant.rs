@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use super::back_end::Allowance;
 use super::places::{News, Place};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
-use crate::cluster::apps::{Visitor, script_code};
+use crate::cluster::apps::Visitor;
 use crate::observe::sessions::About;
 use crate::observe::trace::{Fault, RequestTrace};
 use crate::runtime::timer::sleep_until;
@@ -130,7 +130,7 @@ impl<A> Grant<A> {
             tokio::select! {
                 Some(why) = refused => Refusal::new(Cause::Denied, "webhook_denied", why),
                 Some(why) = displaced => Refusal::new(Cause::Quota, "quota", why),
-                Some(why) = dismissed => Refusal::new(Cause::Denied, script_code(&why), why),
+                Some(why) = dismissed => Refusal::new(Cause::Denied, why.code(), why.description),
             }
         })
     }

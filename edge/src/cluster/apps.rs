@@ -4,6 +4,7 @@
 //! [`table`] decides which origin that is. One task per edge drives it, with a link to each origin.
 
 mod attending;
+mod dismissal;
 mod link;
 mod operators;
 mod pipe;
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 
 use self::link::{FromLink, Links};
 use self::operators::Origins;
-pub(crate) use self::table::script_code;
+pub(crate) use self::dismissal::Dismissal;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
 pub(crate) use self::visitors::{Verdict, Visitor};
@@ -73,7 +74,7 @@ pub(crate) enum Wish {
     Grant(Folders),
     /// Rejects the client.
     Reject {
-        description: String,
+        dismissal: Dismissal,
         /// An AMF0 value for the client, or empty.
         application: Bytes,
         /// The address to connect to instead, or empty.
@@ -82,7 +83,7 @@ pub(crate) enum Wish {
     /// Media that it is sent at most, in bytes a second.
     Limit(u64),
     /// Closes its connection.
-    Close(String),
+    Close(Dismissal),
     /// Calls a method of the client. The response has this number, if it is not 0.
     Call {
         request: u64,

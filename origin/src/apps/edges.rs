@@ -6,6 +6,7 @@ use amf::Value;
 use bytes::Bytes;
 use fabric::v1::from_app::{Action, Closed, Moved, Rejected};
 use fabric::v1::{Answer, Call, FromApp};
+use session::numbered::Cause;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -117,15 +118,26 @@ impl ClientRef {
     }
 
     pub(crate) fn reject(&self, description: &str) {
+        self.reject_for(Cause::Application, description);
+    }
+
+    pub(crate) fn reject_for(&self, cause: Cause, description: &str) {
         self.send(Action::Rejected(Rejected {
             description: description.to_owned(),
+            cause: cause.code().to_owned(),
             ..Rejected::default()
         }));
     }
 
     pub(crate) fn close(&self, description: &str) {
-        let description = description.to_owned();
-        self.send(Action::Closed(Closed { description }));
+        self.close_for(Cause::Application, description);
+    }
+
+    pub(crate) fn close_for(&self, cause: Cause, description: &str) {
+        self.send(Action::Closed(Closed {
+            description: description.to_owned(),
+            cause: cause.code().to_owned(),
+        }));
     }
 
     /// The instance runs at another origin.
@@ -143,9 +155,9 @@ impl ClientRef {
     }
 
     /// Answers a call that nobody carries out.
-    pub(crate) fn fail(&self, call: &Call, why: &str) {
+    pub(crate) fn fail(&self, call: &Call, cause: Cause) {
         if call.request > 0 {
-            self.answer(call.request, false, write(&[why.into()]));
+            self.answer(call.request, false, cause.failure());
         }
     }
 }

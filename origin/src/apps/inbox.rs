@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use fabric::v1::to_app;
 use model::object::{ObjectEvent, ObjectUpdate};
 use script::Event;
-use session::numbered::OVERLOADED;
+use session::numbered::Cause;
 
 use super::edges::{ClientRef, write};
 use super::load::Load;
@@ -99,7 +99,7 @@ impl Inbox {
         let bytes = entered.about.len() + entered.args.len();
         let Some(_room) = self.rooms.arrivals.try_take(bytes) else {
             self.load.refuse();
-            client.reject(OVERLOADED);
+            client.reject_for(Cause::Overloaded, Cause::Overloaded.description());
             return true;
         };
         let (client, entered) = (client.clone(), entered.clone());
@@ -126,13 +126,14 @@ impl Inbox {
             self.load.refuse();
             if let to_app::Event::Answer(answer) = &mut event {
                 // The responder of the script must learn that its call is over.
-                (answer.result, answer.value) = (false, write(&[OVERLOADED.into()]));
+                let why = Cause::Overloaded.description();
+                (answer.result, answer.value) = (false, write(&[why.into()]));
             } else if let to_app::Event::Call(call) = &event {
-                client.fail(call, OVERLOADED);
+                client.fail(call, Cause::Overloaded);
                 return true;
             } else {
                 // The script must not miss a publisher.
-                client.close(OVERLOADED);
+                client.close_for(Cause::Overloaded, Cause::Overloaded.description());
                 return true;
             }
         }

@@ -152,7 +152,7 @@ impl Connection {
             Reply::Accept => stream.accept(request, false, cx),
             Reply::AcceptRecorded => stream.accept(request, true, cx),
             Reply::Refuse(refusal) => stream.refuse(request, refusal, now, cx),
-            Reply::Result(_) | Reply::Failed(_) => {}
+            Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..) => {}
         });
     }
 

@@ -314,6 +314,8 @@ pub enum Reply {
     Result(Value),
     /// Call: an error with this description.
     Failed(String),
+    /// Call: an error with this description, and a cause whose code clients with a session get.
+    FailedBy(crate::numbered::Cause, String),
 }
 
 /// Why a request was refused. Determines the status that the peer gets.

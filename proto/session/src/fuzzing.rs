@@ -175,7 +175,7 @@ impl Books {
             return;
         };
         let yes = match (question, reply) {
-            (Question::Call, Reply::Result(_) | Reply::Failed(_)) => false,
+            (Question::Call, Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..)) => false,
             (
                 Question::Connect | Question::Publish(_) | Question::Play(_),
                 Reply::Accept | Reply::Refuse(_),
@@ -188,7 +188,7 @@ impl Books {
             )
             | (
                 Question::Connect | Question::Publish(_) | Question::Play(_),
-                Reply::Result(_) | Reply::Failed(_),
+                Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..),
             ) => return,
         };
         self.asked.remove(&request);

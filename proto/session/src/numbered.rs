@@ -10,9 +10,15 @@
 //! | `selvage.attach(instance, received)` | client | this connection carries the script's calls, from the one after `received` on. The result is an [`Attached`] |
 //! | `METHOD(…, tag)` | both | a call with a [`Tag`] as its last argument; a repeated one is not carried out again |
 //! | `selvage.answer(instance, request, isResult, value, tag)` | client | the response to a call of the script |
+//! | `_error({…, selvageCause})` | edge | a call has failed; the [`Cause`] says whether it may be repeated |
+
+mod cause;
+pub mod compat;
 
 use amf::Value;
 use model::SessionId;
+
+pub use self::cause::Cause;
 
 /// The origin's call that offers a connection for numbered calls.
 pub const OFFER: &str = "selvage.offer";
@@ -22,22 +28,6 @@ pub const ATTACH: &str = "selvage.attach";
 
 /// The client's call that carries a response.
 pub const ANSWER: &str = "selvage.answer";
-
-/// Why an edge fails a call if no origin runs the application. Clients compare these texts, so they never change.
-pub const AWAY: &str = "The application cannot be reached now.";
-
-/// Why a call fails whose instance was lost.
-pub const LOST: &str =
-    "The server of the application was lost. The call may have been carried out.";
-
-/// Why an origin fails the call of a connection that its instance does not have.
-pub const STRANGER: &str = "The application does not know this client.";
-
-/// Why a call fails that has no room on its way to the script.
-pub const OVERLOADED: &str = "The application is overloaded. Try again later.";
-
-/// Why a call fails whose outcome the origin cannot tell.
-pub const UNKNOWN: &str = "It is not known whether the call has taken effect.";
 
 const SESSION: &str = "selvageSession";
 const ANNOUNCES: &str = "selvageCalls";

@@ -169,6 +169,13 @@ impl ServerSession {
             (Pending::Call(stream, transaction), Reply::Failed(description)) => {
                 self.call_failed(stream, Some(transaction), description);
             }
+            (Pending::Call(stream, transaction), Reply::FailedBy(cause, description)) => {
+                let mut status = Status::connection(Code::CallFailed).describe(description);
+                if self.objects.is_numbered {
+                    status = status.with(Cause::PROPERTY, cause.code());
+                }
+                self.out.error(stream, Some(transaction), Value::Null, status);
+            }
             (Pending::Publish(stream) | Pending::Play(stream), reply) => {
                 if let Phase::Connected(connection) = &mut self.phase {
                     let (out, requests) = (&mut self.out, &mut self.requests);
@@ -176,7 +183,7 @@ impl ServerSession {
                 }
             }
             // Excluded by `accepts_reply`.
-            (Pending::Connect, Reply::AcceptRecorded | Reply::Result(_) | Reply::Failed(_))
+            (Pending::Connect, Reply::AcceptRecorded | Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..))
             | (Pending::Call(..), Reply::Accept | Reply::AcceptRecorded | Reply::Refuse(_)) => {}
         }
         Ok(())
@@ -430,6 +437,6 @@ const fn accepts_reply(pending: Pending, reply: &Reply) -> bool {
             reply,
             Reply::Accept | Reply::AcceptRecorded | Reply::Refuse(_)
         ),
-        Pending::Call(..) => matches!(reply, Reply::Result(_) | Reply::Failed(_)),
+        Pending::Call(..) => matches!(reply, Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..)),
     }
 }

@@ -12,9 +12,9 @@ use fabric::v1::to_app::{Entered, Event, Left, Published};
 use fabric::v1::{FromApp, ToApp, from_app::Action};
 use model::AppInstance;
 use relay::route::preference;
-use session::numbered::{AWAY, LOST, OVERLOADED};
+use session::numbered::Cause;
 
-use super::{ClientEvent, Entering, Folders, Held, Request, Wish};
+use super::{ClientEvent, Dismissal, Entering, Folders, Held, Request, Wish};
 
 /// A link to an origin. A number is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -215,7 +215,7 @@ impl Table {
             self.tell(number, Wish::Forget);
         }
         for request in open {
-            self.fail(number, request, LOST);
+            self.fail(number, request, Cause::Lost);
         }
     }
 
@@ -225,7 +225,7 @@ impl Table {
         match request {
             Request::Enter(entering) => {
                 if self.excess + excess(&entering) > EXCESS_MAX {
-                    return self.reject(number, OVERLOADED);
+                    return self.reject(number, Cause::Overloaded);
                 }
                 self.excess += excess(&entering);
                 let at = entering.at.clone();
@@ -258,7 +258,7 @@ impl Table {
         match &event {
             Event::Call(call) if call.request > 0 => {
                 if home.is_none() {
-                    return self.fail(number, call.request, AWAY);
+                    return self.fail(number, call.request, Cause::Unreachable);
                 }
                 client.open.insert(call.request);
             }
@@ -295,13 +295,13 @@ impl Table {
     pub(super) fn handle_overload(&mut self, number: u64, request: u64) {
         let client = self.clients.get_mut(&number);
         if client.is_some_and(|client| client.open.remove(&request)) {
-            self.fail(number, request, OVERLOADED);
+            self.fail(number, request, Cause::Overloaded);
         }
     }
 
-    fn reject(&mut self, client: u64, why: &str) {
+    fn reject(&mut self, client: u64, cause: Cause) {
         let reject = Wish::Reject {
-            description: why.to_owned(),
+            dismissal: Dismissal::new(cause),
             application: Bytes::new(),
             redirect: String::new(),
         };
@@ -314,8 +314,8 @@ impl Table {
         self.outputs.push_back(Output::ToClient(event));
     }
 
-    fn fail(&mut self, client: u64, request: u64, why: &str) {
-        let value = amf::amf0::write_all(&[why.into()]).unwrap_or_default();
+    fn fail(&mut self, client: u64, request: u64, cause: Cause) {
+        let value = cause.failure();
         let answer = Wish::Answer {
             request,
             is_result: false,
@@ -378,7 +378,7 @@ impl Table {
                     forbids_objects: folders.forbids_objects,
                 }),
                 Action::Rejected(rejected) => Wish::Reject {
-                    description: rejected.description.clone(),
+                    dismissal: Dismissal::from_origin(&rejected.cause, &rejected.description),
                     application: rejected.application.clone(),
                     redirect: rejected.redirect.clone(),
                 },
@@ -389,7 +389,7 @@ impl Table {
                 // It is for no client.
                 Action::Pipe(_) => continue,
                 Action::Limit(limit) => Wish::Limit(*limit),
-                Action::Closed(closed) => Wish::Close(closed.description.clone()),
+                Action::Closed(closed) => Wish::Close(Dismissal::from_origin(&closed.cause, &closed.description)),
                 Action::Call(call) => Wish::Call {
                     request: call.request,
                     method: call.method.clone(),
@@ -458,18 +458,9 @@ impl Table {
         }
         for number in refused {
             if self.clients.get(&number).is_some_and(|it| !it.is_accepted) {
-                self.reject(number, AWAY);
+                self.reject(number, Cause::Unreachable);
             }
         }
-    }
-}
-
-/// The [code](access::gate::Refusal::code) of a rejection. Those of the edge itself arrive as if the script had sent them.
-pub(crate) fn script_code(description: &str) -> &'static str {
-    match description {
-        AWAY => "origin_unreachable",
-        OVERLOADED => "limit",
-        _ => "script_rejected",
     }
 }
 

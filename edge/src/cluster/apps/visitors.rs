@@ -6,10 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fabric::v1::{Answer, to_app};
-use session::numbered::AWAY;
 use tokio::sync::watch;
 
-use super::{Apps, ClientEvent, Entering, Folders, Request, Wish};
+use super::{Apps, ClientEvent, Dismissal, Entering, Folders, Request, Wish};
 
 /// The visitors of all applications. Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -33,9 +32,7 @@ pub(crate) struct Visitor {
 pub(crate) enum Verdict {
     Accepted(Folders),
     /// It is rejected or disconnected, for this reason.
-    Dismissed(String),
-    /// No origin runs the script.
-    Unreachable(String),
+    Dismissed(Dismissal),
 }
 
 /// The first number of a visitor, which no shard draws.
@@ -65,12 +62,7 @@ impl Visitors {
     pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
         let verdict = match event.wish {
             Wish::Accept(folders) => Verdict::Accepted(folders),
-            Wish::Reject { description, .. } if description == AWAY => {
-                Verdict::Unreachable(description)
-            }
-            Wish::Reject { description, .. } | Wish::Close(description) => {
-                Verdict::Dismissed(description)
-            }
+            Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => Verdict::Dismissed(dismissal),
             Wish::Call {
                 request: request @ 1..,
                 ..
@@ -117,9 +109,9 @@ impl Visitor {
     }
 
     /// Resolves when the script has disconnected the visitor, with the reason.
-    pub(crate) async fn dismissed(mut self) -> String {
+    pub(crate) async fn dismissed(mut self) -> Dismissal {
         loop {
-            if let Verdict::Dismissed(why) | Verdict::Unreachable(why) = self.verdict().await {
+            if let Verdict::Dismissed(why) = self.verdict().await {
                 return why;
             }
             let _ = self.verdict.changed().await;

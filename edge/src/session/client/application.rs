@@ -10,13 +10,14 @@ use bytes::Bytes;
 use fabric::v1::{Answer, Call, to_app};
 use model::{AppInstance, RecordMode, StreamKey};
 use rtmp::{Message, MessageKind};
+use session::numbered::Cause;
 use session::{Connect, Offer, Refusal, Reply, RequestId};
 use tracing::info;
 
 use super::Client;
 use super::state::State;
 use crate::access::AtScript;
-use crate::cluster::apps::{Entering, Folders, Request, Wish, script_code};
+use crate::cluster::apps::{Dismissal, Entering, Folders, Request, Wish};
 use crate::observe::metrics::Protocol;
 use crate::observe::trace::Fault;
 use crate::transport::Transport;
@@ -96,6 +97,17 @@ fn read(values: &[u8]) -> Vec<Value> {
 
 fn read_one(value: &[u8]) -> Value {
     read(value).into_iter().next().unwrap_or_default()
+}
+
+/// The reply for the value of a failed call: its description, and the code of its cause if the origin sends one.
+fn failure(value: &[u8]) -> Reply {
+    let values = read(value);
+    let text = |at: usize| values.get(at).and_then(Value::as_str);
+    let description = text(0).unwrap_or_default().to_owned();
+    match text(1) {
+        Some(code) => Reply::FailedBy(Cause::from_code(code), description),
+        None => Reply::Failed(description),
+    }
 }
 
 impl Client {
@@ -337,15 +349,15 @@ impl State {
                 }
             }
             Wish::Reject {
-                description,
+                dismissal,
                 application,
                 redirect,
             } => {
-                info!(client = own.number, peer = %own.peer, why = description, "rejected by the application");
+                info!(client = own.number, peer = %own.peer, why = dismissal.description, "rejected by the application");
                 let refusal = if redirect.is_empty() {
-                    self.report_rejection(&description);
+                    self.report_rejection(&dismissal);
                     Refusal::Rejected {
-                        description,
+                        description: dismissal.description,
                         application: read_one(&application),
                     }
                 } else {
@@ -363,8 +375,9 @@ impl State {
                 }
             }
             Wish::Limit(limit) => self.pace.set(limit, now),
-            Wish::Close(description) => {
-                self.report_rejection(&description);
+            Wish::Close(dismissal) => {
+                self.report_rejection(&dismissal);
+                let description = dismissal.description;
                 self.session.close(Refusal::Failed { description }, now);
             }
             Wish::Call {
@@ -399,11 +412,10 @@ impl State {
                 is_result,
                 value,
             } => {
-                let value = read_one(&value);
                 let reply = if is_result {
-                    Reply::Result(value)
+                    Reply::Result(read_one(&value))
                 } else {
-                    Reply::Failed(value.as_str().unwrap_or_default().to_owned())
+                    failure(&value)
                 };
                 let request = RequestId(request.saturating_sub(1));
                 let error = (!is_result).then_some("failed");
@@ -421,8 +433,8 @@ impl State {
     }
 
     /// Tells the client's traces that the script has turned it away.
-    fn report_rejection(&self, description: &str) {
-        let fault = Fault::new(script_code(description), description.to_owned());
+    fn report_rejection(&self, dismissal: &Dismissal) {
+        let fault = Fault::new(dismissal.code(), dismissal.description.clone());
         match &self.application {
             Application::Asked { pending, .. } => pending.reject(fault),
             Application::Member(_) => self.close_traces(&fault),

@@ -175,7 +175,8 @@ impl State {
         self.spans.unknown_call(name, now);
         if let Some(request) = request {
             let why = format!("Method not found ({name}).");
-            self.reply(request, Reply::Failed(why), now);
+            let cause = session::numbered::Cause::Application;
+            self.reply(request, Reply::FailedBy(cause, why), now);
         }
     }
 

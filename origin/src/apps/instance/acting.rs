@@ -6,6 +6,7 @@ use amf::Value;
 use bytes::Bytes;
 use fabric::v1::from_app::{Accepted, Action as ToClients, Inserted, Rejected};
 use script::{Action, Isolate};
+use session::numbered::Cause;
 use tracing::{error, info, warn};
 
 use super::{End, Running, priority};
@@ -176,6 +177,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: String::new(),
+ cause: Cause::Application.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }
@@ -189,6 +191,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: address,
+ cause: Cause::Application.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }
@@ -233,7 +236,10 @@ impl Running {
                 client,
                 request,
                 why,
-            } => self.answer((client, request), (false, write(&[why.into()])), host),
+            } => {
+                let failure = Cause::Application.described_failure(&why);
+                self.answer((client, request), (false, failure), host);
+            }
             Action::Write { object, changes } => host.write(object, changes),
             Action::Send {
                 object,

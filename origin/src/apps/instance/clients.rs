@@ -10,7 +10,7 @@ use fabric::v1::from_app::Action as ToClients;
 use fabric::v1::to_app;
 use node::telemetry::{Kind, Phase, SpanPlace};
 use script::{Event, Isolate};
-use session::numbered::{STRANGER, take_session};
+use session::numbered::{Cause, take_session};
 use session::roster::{ConnectionId, Departure, Incoming, Session};
 
 use super::Running;
@@ -130,7 +130,7 @@ impl Running {
     ) {
         let Some(client) = self.roster.number(id_of(connection)) else {
             if let to_app::Event::Call(call) = event {
-                connection.fail(&call, STRANGER);
+                connection.fail(&call, Cause::UnknownClient);
             }
             return;
         };

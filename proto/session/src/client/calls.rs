@@ -13,9 +13,7 @@ use amf::Value;
 
 use super::{Error, Status};
 use crate::limits::{ASKED_MAX, OPEN_CALLS_MAX};
-use crate::numbered::{
-    ANSWER, ATTACH, AWAY, Attached, LOST, OFFER, OVERLOADED, STRANGER, Tag, UNKNOWN, number,
-};
+use crate::numbered::{ANSWER, ATTACH, Attached, Cause, OFFER, Tag, number};
 
 /// The code of a call that may or may not have been carried out.
 pub const UNDECIDED: &str = "NetConnection.Call.Undecided";
@@ -262,12 +260,14 @@ impl Calls {
         let Some(call) = call.filter(|it| it.way == Some(request.way)) else {
             return;
         };
-        let why = response.as_ref().err().map(|it| it.description.as_str());
-        let response = match (why, carrier) {
-            (Some(AWAY | LOST | STRANGER), Some(carrier)) => return self.set_aside(carrier, now),
-            (Some(LOST | UNKNOWN), _) => Err(undecided()),
+        let cause = response.as_ref().err().and_then(|it| Cause::of(it));
+        let response = match (cause, carrier) {
+            (Some(Cause::Unreachable | Cause::Lost | Cause::UnknownClient), Some(carrier)) => {
+                return self.set_aside(carrier, now);
+            }
+            (Some(Cause::Lost | Cause::Undecided), _) => Err(undecided()),
             // This says nothing about the earlier attempts.
-            (Some(OVERLOADED), _) if call.attempts > 1 => Err(undecided()),
+            (Some(Cause::Overloaded), _) if call.attempts > 1 => Err(undecided()),
             _ => response,
         };
         self.calls.remove(&request.number);
@@ -311,7 +311,7 @@ impl Calls {
     fn attached(&mut self, carrier: usize, response: Result<Value, Box<Status>>, now: Instant) {
         let attached = match response {
             Ok(value) => Attached::of(&value),
-            Err(status) if status.description.starts_with("Method not found") => None,
+            Err(status) if Cause::of(&status) == Some(Cause::Application) => None,
             Err(_) => return self.set_aside(carrier, now),
         };
         let identity = attached.map(|it| (it.instance, it.client));
@@ -440,5 +440,5 @@ fn failed(why: &str) -> Box<Status> {
 }
 
 fn undecided() -> Box<Status> {
-    status(UNDECIDED, "error", UNKNOWN)
+    status(UNDECIDED, "error", Cause::Undecided.description())
 }

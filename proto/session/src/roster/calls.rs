@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::kept::Message;
 use super::{ConnectionId, Event, Output, Roster, encode};
 use crate::limits::ASKED_MAX;
-use crate::numbered::{ANSWER, ATTACH, Attached, LOST, OFFER, STRANGER, Tag, UNKNOWN, whole};
+use crate::numbered::{ANSWER, ATTACH, Attached, Cause, OFFER, Tag, whole};
 
 /// Above the numbers that edges give to calls, and exact in a script.
 const FIRST_CALL: u64 = 3 << 51;
@@ -198,7 +198,7 @@ impl<G: Default> Roster<G> {
     ) -> Option<Incoming> {
         let caller = (connection, request);
         let Some(number) = self.number(connection) else {
-            self.fail(caller, STRANGER);
+            self.fail(caller, Cause::UnknownClient);
             return None;
         };
         let is_numbered = self.numbered(number).is_some();
@@ -249,26 +249,26 @@ impl<G: Default> Roster<G> {
     fn is_new(&mut self, number: u64, caller: (ConnectionId, u64), tag: Tag) -> bool {
         let is_ours = (tag.instance, tag.client) == (self.instance, number);
         let Some(numbered) = self.numbered(number).filter(|_| is_ours) else {
-            self.fail(caller, LOST);
+            self.fail(caller, Cause::Lost);
             return false;
         };
         numbered.first = numbered.first.max(tag.first);
         numbered.outcomes = numbered.outcomes.split_off(&numbered.first);
         match numbered.outcomes.get(&tag.number).copied() {
             None if tag.number >= numbered.first => return true,
-            None => self.fail(caller, UNKNOWN),
+            None => self.fail(caller, Cause::Undecided),
             Some(Outcome::Open(call)) => {
                 let open = self.get(number).and_then(|it| it.open.get_mut(&call));
                 // The edge of the earlier attempt counts it as open until it has a response.
                 if let Some(before) = open.map(|it| std::mem::replace(&mut it.caller, caller)) {
-                    self.fail(before, LOST);
+                    self.fail(before, Cause::Lost);
                 }
             }
             Some(Outcome::Done(kept)) => match self.kept.get(kept).cloned() {
                 Some(Message::Response { is_result, value }) => {
                     self.reply(caller, is_result, value);
                 }
-                Some(Message::Call { .. }) | None => self.fail(caller, UNKNOWN),
+                Some(Message::Call { .. }) | None => self.fail(caller, Cause::Undecided),
             },
         }
         false
@@ -278,7 +278,7 @@ impl<G: Default> Roster<G> {
         let (instance, last) = (self.instance, self.kept.last());
         let dropped = self.kept.dropped_broadcast;
         let Some(numbered) = self.numbered(client).filter(|it| it.is_accepted()) else {
-            return self.fail(caller, LOST);
+            return self.fail(caller, Cause::Lost);
         };
         if let Some(before) = numbered.route.replace(caller.0) {
             numbered.carried.insert(before, last);
@@ -349,7 +349,7 @@ impl<G: Default> Roster<G> {
             .pop_front_if(|it| it.write <= answered || it.until <= now)
         {
             if held.write > answered {
-                (held.is_result, held.value) = (false, encode(&[UNKNOWN.into()]));
+                (held.is_result, held.value) = (false, Cause::Undecided.failure());
             }
             if let Some(numbered) = self.numbered(held.client) {
                 numbered.held -= 1;
@@ -429,8 +429,8 @@ impl<G: Default> Roster<G> {
         }
     }
 
-    fn fail(&mut self, caller: (ConnectionId, u64), why: &str) {
-        self.reply(caller, false, encode(&[why.into()]));
+    fn fail(&mut self, caller: (ConnectionId, u64), cause: Cause) {
+        self.reply(caller, false, cause.failure());
     }
 
     fn reply(&mut self, (to, request): (ConnectionId, u64), is_result: bool, value: Bytes) {

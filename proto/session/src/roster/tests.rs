@@ -12,7 +12,7 @@ use super::{
 };
 use crate::client::Status;
 use crate::client::calls::{self, Calls, MISSED, RESTARTED, Request, UNDECIDED};
-use crate::numbered::{ANSWER, Tag, number, whole};
+use crate::numbered::{ANSWER, Cause, Tag, number, whole};
 
 /// A connection. Its queues have what is under way.
 #[derive(Default)]
@@ -173,9 +173,11 @@ impl Lab {
                 value,
                 ..
             }) => {
-                let value = amf::amf0::read_all(&value).unwrap().remove(0);
+                let mut values = amf::amf0::read_all(&value).unwrap();
+                let value = values.remove(0);
+                // The client gets the code alone, so it cannot decide by the description.
                 let status = Status {
-                    description: value.as_str().unwrap_or_default().to_owned(),
+                    info: Value::object(values.pop().map(|code| (Cause::PROPERTY, code))),
                     ..Status::default()
                 };
                 let response = if is_result {
@@ -412,4 +414,43 @@ fn a_client_cannot_answer_for_another() {
         None
     );
     assert!(lab.roster.handle_call((1, 1), 0, ANSWER, args).is_some());
+}
+
+/// Fails the first attempt of a call with this status. Returns the code of its result, or `None` if it is repeated.
+fn fail_call(cause: Option<Cause>, description: &str) -> Option<String> {
+    let mut lab = Lab::new();
+    lab.call();
+    lab.drain();
+    let wire = lab.wires.get_mut(&0).unwrap();
+    wire.up.clear();
+    let status = Status {
+        code: "failed".to_owned(),
+        description: description.to_owned(),
+        info: Value::object(cause.map(|it| (Cause::PROPERTY, Value::from(it.code())))),
+        ..Status::default()
+    };
+    let request = *wire.requests.last().unwrap();
+    lab.calls.handle_response(request, Err(Box::new(status)), lab.now);
+    lab.wait(Duration::from_secs(1));
+    let (_, result) = lab.settled.pop().unwrap();
+    assert_eq!(lab.executed.len(), usize::from(result.is_ok()));
+    result.err()
+}
+
+#[test]
+fn the_code_decides_about_a_repetition_and_the_sentence_only_without_one() {
+    for (cause, expected) in [
+        (Cause::Unreachable, None),
+        (Cause::Lost, None),
+        (Cause::UnknownClient, None),
+        (Cause::Overloaded, Some("failed")),
+        (Cause::Undecided, Some(UNDECIDED)),
+    ] {
+        let sentence = cause.description();
+        assert_eq!(fail_call(Some(cause), "Other words.").as_deref(), expected);
+        assert_eq!(fail_call(None, sentence).as_deref(), expected);
+        // A script may fail with the same sentence, as when it passes on the failure of another server.
+        let of_script = fail_call(Some(Cause::Application), sentence);
+        assert_eq!(of_script.as_deref(), Some("failed"));
+    }
 }

@@ -28,7 +28,7 @@ pub(super) struct Objects {
     encoding: ObjectEncoding,
     read: Prefixes,
     write: Prefixes,
-    is_numbered: bool,
+    pub(super) is_numbered: bool,
     subscriptions: BTreeMap<ObjectName, Subscription>,
 }
 
