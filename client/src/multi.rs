@@ -35,6 +35,7 @@ mod event;
 mod history;
 mod limits;
 mod machine;
+mod messages;
 mod mirror;
 mod publish;
 mod server;
@@ -245,6 +246,20 @@ impl MultiConnection {
     pub async fn so_data(&self, name: &str) -> Result<Data, Error> {
         let name = ObjectName::new(name)?;
         self.with_driver(move |driver| driver.data(&name)).await
+    }
+
+    /// Since when the primary delivers the messages of a shared object; `None` while it does not. After a failover, messages
+    /// that were sent before this time may be missing.
+    ///
+    /// # Errors
+    /// An object that is not set up.
+    pub async fn so_subscribed_since(
+        &self,
+        name: &str,
+    ) -> Result<Option<std::time::Instant>, Error> {
+        let name = ObjectName::new(name)?;
+        self.with_driver(move |driver| driver.subscribed_since(&name))
+            .await
     }
 
     /// Calls a method of a shared object at all its users, including this client. Waits until the

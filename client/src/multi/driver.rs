@@ -235,6 +235,13 @@ impl Driver {
         Ok(reported.map_or_else(Data::default, |(version, slots)| sync::data(version, slots)))
     }
 
+    pub(super) fn subscribed_since(
+        &mut self,
+        object: &ObjectName,
+    ) -> Result<Option<Instant>, Error> {
+        Ok(self.machine(object)?.subscribed_since(object))
+    }
+
     pub(super) fn nc(&self, server: usize) -> Result<NetConnection, Error> {
         let server = self.servers.get(server).ok_or(Error::NoServer(server))?;
         server.nc.clone().ok_or(Error::Disconnected)
@@ -282,9 +289,9 @@ impl Driver {
                 machine.received(server, false, at);
                 machine.resumed(server, answer, now);
             }
-            ServerEvent::Update(update) => {
+            ServerEvent::Update(update, positions) => {
                 machine.received(server, false, at);
-                machine.update(server, &update, now);
+                machine.update(server, &update, &positions, now);
             }
             ServerEvent::Status(status) => {
                 machine.received(server, false, at);

@@ -9,7 +9,8 @@ use session::limits::OBJECT_VALUE_BYTES_MAX;
 
 use super::limits::{BATCH_SLOTS_MAX, REQUEST_BYTES_MAX};
 use super::machine::{Step, StepCode, Ticket};
-use super::mirror::{self, Mirror};
+use super::messages::Messages;
+use super::mirror::Mirror;
 
 /// What was reported of an object, and what is still to be requested.
 #[derive(Debug)]
@@ -23,11 +24,7 @@ pub(super) struct History {
     pub(super) behind: bool,
     /// Results that arrived meanwhile.
     held: Vec<Verdict>,
-    sends: VecDeque<Bytes>,
-    /// How many messages were reported.
-    pub(super) messages: u64,
-    /// Reported messages that the primary will deliver again.
-    awaited: VecDeque<Bytes>,
+    pub(super) messages: Messages,
     /// Changes to be requested; the last of each slot.
     pub(super) dirty: Vec<Dirty>,
     /// Messages to be sent.
@@ -79,7 +76,7 @@ pub(super) struct Verdict {
 }
 
 impl History {
-    pub(super) const fn new(kind: ObjectKind) -> Self {
+    pub(super) fn new(kind: ObjectKind) -> Self {
         Self {
             kind,
             reported: BTreeMap::new(),
@@ -87,9 +84,7 @@ impl History {
             begun: false,
             behind: true,
             held: Vec::new(),
-            sends: VecDeque::new(),
-            messages: 0,
-            awaited: VecDeque::new(),
+            messages: Messages::default(),
             dirty: Vec::new(),
             queue: VecDeque::new(),
         }
@@ -98,34 +93,7 @@ impl History {
     /// Switches to another primary. Returns the messages that the last one did not deliver.
     pub(super) fn switch(&mut self, to: &Mirror) -> Vec<Bytes> {
         self.behind = true;
-        // A subscription does not deliver messages from before it began.
-        let since = usize::try_from(self.messages - to.passed).unwrap_or(usize::MAX);
-        let over = self.sends.len().saturating_sub(since);
-        let reported = self.sends.iter().skip(over).cloned().collect();
-        let joint = mirror::align(&reported, &to.sends);
-        self.awaited = joint.awaited;
-        for payload in &joint.missed {
-            self.keep(payload);
-        }
-        joint.missed
-    }
-
-    /// Whether a message from the primary is to be reported.
-    pub(super) fn is_news(&mut self, payload: &Bytes) -> bool {
-        // A message that is not awaited was missed, or the awaited ones do not arrive. In both
-        // cases it is better reported late than never.
-        if let Some(at) = self.awaited.iter().position(|awaited| awaited == payload) {
-            self.awaited.drain(..=at);
-            return false;
-        }
-        self.keep(payload);
-        true
-    }
-
-    /// Records a message that is reported.
-    pub(super) fn keep(&mut self, payload: &Bytes) {
-        self.messages += 1;
-        mirror::keep(&mut self.sends, payload.clone());
+        self.messages.switch(to)
     }
 
     /// Reports the differences between the primary's copy and what was reported: of the named

@@ -26,8 +26,8 @@ pub(super) const REQUEST_BYTES_MAX: usize = 240 << 10;
 const _: () =
     assert!(REQUEST_BYTES_MAX + 16 * BATCH_SLOTS_MAX < session::limits::OBJECT_ASK_BYTES_MAX);
 
-/// Recent messages of an object that are remembered for each server, to find out after its loss
-/// which ones were reported: enough for a busy room until the loss is noticed ([`SILENCE_MAX`]).
+/// Messages of an object that are kept for the loss of the primary: those that it has not delivered yet, and
+/// the latest ones of each server. Enough for a busy room until the loss is noticed ([`SILENCE_MAX`]).
 pub(super) const SENDS_KEPT_MAX: usize = 512;
 
 /// The same limit in bytes.

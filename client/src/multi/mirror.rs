@@ -1,10 +1,12 @@
 //! One server's copy of an object, exact at its version.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
 
 use bytes::Bytes;
 use model::object::{MARK, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{SlotName, SlotOp, SlotValue, Version};
+use session::object::Position;
 
 use super::limits::{SENDS_KEPT_BYTES, SENDS_KEPT_MAX};
 
@@ -23,6 +25,10 @@ pub(super) struct Mirror {
     pub(super) sends: VecDeque<Bytes>,
     /// How many messages had been reported before the subscription: it does not deliver those.
     pub(super) passed: u64,
+    /// The newest position that the server has named.
+    pub(super) position: Option<Position>,
+    /// When the subscription was accepted.
+    pub(super) since: Option<Instant>,
 }
 
 /// The effects of an update on a mirror.
@@ -35,7 +41,25 @@ pub(super) struct Folded {
     /// The slots in it, in order.
     pub(super) named: Vec<SlotName>,
     /// The messages in it.
-    pub(super) sends: Vec<Bytes>,
+    pub(super) sends: Vec<Delivery>,
+    /// The confirmations of our messages in it.
+    pub(super) receipts: Vec<Receipt>,
+    /// The subscription is accepted, by this update or an earlier one.
+    pub(super) live: bool,
+}
+
+/// A message to all subscribers, as one server delivers it.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    pub(super) payload: Bytes,
+    pub(super) position: Option<Position>,
+}
+
+/// A server's confirmation that our message with this number was delivered, at this position or before it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Receipt {
+    pub(super) seq: u64,
+    pub(super) position: Option<Position>,
 }
 
 impl Mirror {
@@ -51,7 +75,14 @@ impl Mirror {
 
     /// Applies an update. `own` are our changes without a result: the server confirms a slot, not
     /// its value.
-    pub(super) fn fold(&mut self, update: &ObjectUpdate, own: &[SlotOp]) -> Folded {
+    pub(super) fn fold(
+        &mut self,
+        update: &ObjectUpdate,
+        positions: &[Position],
+        own: &[SlotOp],
+    ) -> Folded {
+        self.position = positions.last().copied().or(self.position);
+        let mut positions = positions.iter().copied();
         // Messages and statuses may have any version, also with the mark.
         let spoken = update.events.iter().any(|event| {
             !is_mark(event)
@@ -101,15 +132,21 @@ impl Mirror {
                 }
                 ObjectEvent::Send(payload) => {
                     keep(&mut self.sends, payload.clone());
-                    folded.sends.push(payload.clone());
+                    let (payload, position) = (payload.clone(), positions.next());
+                    folded.sends.push(Delivery { payload, position });
+                }
+                &ObjectEvent::Sent { seq } => {
+                    let position = positions.next();
+                    folded.receipts.push(Receipt { seq, position });
                 }
                 ObjectEvent::Status(ObjectStatus::CreationFailed) => self.has_failed = !self.live,
-                ObjectEvent::Sent { .. } | ObjectEvent::Status(_) => {}
+                ObjectEvent::Status(_) => {}
             }
         }
         if spoken {
             self.version = update.version;
         }
+        folded.live = self.live;
         folded
     }
 }
@@ -144,108 +181,9 @@ fn removes(ops: &[SlotOp], of: &SlotName) -> bool {
     })
 }
 
-/// How one server's messages continue another's.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Alignment {
-    /// Messages from the new server that the old one had not delivered.
-    pub(super) missed: Vec<Bytes>,
-    /// Messages from the old server that the new one will still deliver.
-    pub(super) awaited: VecDeque<Bytes>,
-}
-
-/// Aligns the messages in `reported`, delivered by one server, with those `given` by another. Both
-/// are the latest parts of one sequence without numbers: they are aligned at their longest overlap.
-/// Without an overlap, everything in `given` is new; if `given` is empty, everything in `reported`
-/// will be repeated.
-pub(super) fn align(reported: &VecDeque<Bytes>, given: &VecDeque<Bytes>) -> Alignment {
-    // `given[i]` is aligned with `reported[i + reported.len() - shift]`, or beyond its end.
-    let agreement = |shift: usize| {
-        let (skip_told, skip_given) = offsets(reported.len(), shift);
-        let mut pairs = reported
-            .iter()
-            .skip(skip_told)
-            .zip(given.iter().skip(skip_given));
-        let length = pairs.len();
-        (length > 0 && pairs.all(|(a, b)| a == b)).then_some(length)
-    };
-    let best = (1..reported.len() + given.len())
-        .filter_map(|shift| agreement(shift).map(|length| (length, shift)))
-        // Of equal overlaps the one with the fewest new messages.
-        .max();
-    let Some((_, shift)) = best else {
-        let awaited = if given.is_empty() {
-            reported
-        } else {
-            &VecDeque::new()
-        };
-        return Alignment {
-            missed: given.iter().cloned().collect(),
-            awaited: awaited.clone(),
-        };
-    };
-    let (skip_told, skip_given) = offsets(reported.len(), shift);
-    let over_told = reported.len() - skip_told;
-    let over_given = given.len() - skip_given;
-    Alignment {
-        missed: given.iter().skip(skip_given + over_told).cloned().collect(),
-        awaited: reported
-            .iter()
-            .skip(skip_told + over_given)
-            .cloned()
-            .collect(),
-    }
-}
-
-/// Where the overlap begins in each, if `given` begins `shift` messages before the end of
-/// `reported`.
-const fn offsets(reported: usize, shift: usize) -> (usize, usize) {
-    if shift <= reported {
-        (reported - shift, 0)
-    } else {
-        (0, shift - reported)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn row(text: &str) -> VecDeque<Bytes> {
-        text.chars()
-            .map(|c| Bytes::from(c.to_string().into_bytes()))
-            .collect()
-    }
-
-    fn text<'a>(row: impl IntoIterator<Item = &'a Bytes>) -> String {
-        row.into_iter()
-            .map(|b| String::from_utf8(b.to_vec()).unwrap())
-            .collect()
-    }
-
-    fn joined(reported: &str, given: &str) -> (String, String) {
-        let joint = align(&row(reported), &row(given));
-        (text(&joint.missed), text(&joint.awaited))
-    }
-
-    fn is(missed: &str, awaited: &str) -> (String, String) {
-        (missed.to_owned(), awaited.to_owned())
-    }
-
-    #[test]
-    fn messages_of_two_servers_are_aligned_at_their_longest_overlap() {
-        assert_eq!(joined("abcd", "abcd"), is("", ""));
-        assert_eq!(joined("abcd", "bcdef"), is("ef", ""));
-        assert_eq!(joined("abcd", "ab"), is("", "cd"));
-        assert_eq!(joined("cd", "abcdef"), is("ef", ""));
-        assert_eq!(joined("abcdef", "cd"), is("", "ef"));
-        assert_eq!(joined("", "ab"), is("ab", ""));
-        assert_eq!(joined("ab", ""), is("", "ab"));
-        assert_eq!(joined("", ""), is("", ""));
-        assert_eq!(joined("ab", "xy"), is("xy", ""));
-        // The same message repeated.
-        assert_eq!(joined("aaa", "aaa"), is("", ""));
-        assert_eq!(joined("baa", "baaa"), is("a", ""));
-    }
 
     fn update(version: u32, events: Vec<ObjectEvent>) -> ObjectUpdate {
         ObjectUpdate {
@@ -272,15 +210,15 @@ mod tests {
             value: value("ours"),
         }];
         let success = || vec![ObjectEvent::Success { slot: slot("a") }];
-        mirror.fold(&update(1, success()), &own);
+        mirror.fold(&update(1, success()), &[], &own);
         assert_eq!(mirror.slots[&slot("a")], value("ours"));
         let (slot_a, theirs) = (slot("a"), value("theirs"));
         let change = vec![ObjectEvent::Change {
             slot: slot_a,
             value: theirs,
         }];
-        mirror.fold(&update(2, change), &[]);
-        mirror.fold(&update(2, success()), &own);
+        mirror.fold(&update(2, change), &[], &[]);
+        mirror.fold(&update(2, success()), &[], &own);
         assert_eq!(mirror.slots[&slot("a")], value("theirs"));
     }
 
@@ -289,10 +227,10 @@ mod tests {
         let mut mirror = Mirror::default();
         let (slot, value) = (slot("a"), value("v"));
         let change = ObjectEvent::Change { slot, value };
-        mirror.fold(&update(7, vec![ObjectEvent::UseSuccess, change]), &[]);
+        mirror.fold(&update(7, vec![ObjectEvent::UseSuccess, change]), &[], &[]);
         let mut next = mirror.handed_on();
         assert_eq!((next.live, next.slots.len()), (false, 1));
-        next.fold(&update(1, vec![ObjectEvent::UseSuccess]), &[]);
+        next.fold(&update(1, vec![ObjectEvent::UseSuccess]), &[], &[]);
         assert!(next.reborn && next.live && next.slots.is_empty());
     }
 }

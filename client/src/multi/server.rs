@@ -12,7 +12,7 @@ use model::{ObjectKind, ObjectName, SlotOp, Version};
 use session::RequestId;
 use session::client::Status;
 use session::client::calls::Request;
-use session::object::{ObjectMessage, WireEvent, from_message};
+use session::object::{ObjectMessage, Position, WireEvent, from_message};
 use tokio::sync::mpsc;
 
 use crate::limits::EVENTS_MAX;
@@ -56,7 +56,7 @@ pub(super) enum ServerEvent {
     Down(String),
     Pong,
     Resumed(Result<(), String>),
-    Update(Box<ObjectUpdate>),
+    Update(Box<ObjectUpdate>, Vec<Position>),
     Status(Box<Status>),
     Response(Request, Result<Value, Box<Status>>),
     Call {
@@ -142,7 +142,8 @@ async fn drive(
             biased;
             Some(message) = updates.recv() => {
                 if let Some(update) = from_message(&message) {
-                    reporter.say(ServerEvent::Update(Box::new(update))).await;
+                    let positions = Position::all_in(&message).collect();
+                    reporter.say(ServerEvent::Update(Box::new(update), positions)).await;
                 }
             }
             event = events.next() => match event {

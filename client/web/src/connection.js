@@ -217,6 +217,11 @@ export class NetConnection extends Emitter {
     return undefined;
   }
 
+  /** Whether a refusal is for a request that was repeated only for its number. @param {string} _name @param {boolean} _isBare */
+  _refusesFiller(_name, _isBare) {
+    return false;
+  }
+
   /** Whether a request waits to be repeated. @param {import("./chunks.js").Message | null} _message */
   _isHeld(_message) {
     return false;

@@ -190,6 +190,11 @@ export class MultiConnection extends Emitter {
     return message;
   }
 
+  /** @param {string} name @param {boolean} isBare */
+  _refusesFiller(name, isBare) {
+    return this.#requests.refusesFiller(name, isBare);
+  }
+
   /** @param {Message | null} message */
   _isHeld(message) {
     return this.#requests.isHeld(message);

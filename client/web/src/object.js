@@ -388,7 +388,9 @@ export class SharedObject extends Emitter {
     }
     const statuses = events.filter(({ type }) => type === WIRE.status).map(({ data }) => new Reader(data).text());
     const status = statuses.find((code) => code !== SENT) ?? "";
-    if (status && events.some((event) => removes(event, NO_SLOT))) {
+    const isEarlyRefusal = !this.ready && [UNDECIDED, UNAVAILABLE, NO_WRITE_ACCESS].includes(status);
+    const isOfFiller = isEarlyRefusal && this.#connection?._refusesFiller(this.#name, events.length === 1);
+    if (isOfFiller || (status && events.some((event) => removes(event, NO_SLOT)))) {
       // It only refuses a request without effect.
       return;
     }
@@ -396,14 +398,14 @@ export class SharedObject extends Emitter {
     const isHeld = this.#connection?._isHeld(this.#batch);
     this.#repeated = isHeld ? this.#batch : this.#repeated;
     // The refusal of a repetition says nothing about the first attempt.
-    const reason = status === NO_WRITE_ACCESS && this.#repeated === this.#batch ? UNDECIDED : status;
+    const reason = (status === NO_WRITE_ACCESS || status === FAILED) && this.#repeated === this.#batch ? UNDECIDED : status;
     const wasReady = this.ready;
     const known = !wasReady && this.#version > 0 ? new Map(this.#slots) : null;
     /** @type {Change[]} */
     let changes = [];
     this.#settleUpdate(events, reason, changes);
     const hasMark = events.some((event) => removes(event, MARK));
-    // An earlier release of the edge refuses a value that is too large with its slot, but without the mark.
+    // An edge of release 0.2.0 refuses a value that is too large with its slot, but without the mark.
     const isAnswer = hasMark || (status === NO_WRITE_ACCESS && events.length > 1);
     this.#awaitsMark &&= isHeld || !isAnswer;
     if (!isHeld && (hasMark ? status && !wasReady : refused === this.#batch && events.length === 1)) {
@@ -432,12 +434,14 @@ export class SharedObject extends Emitter {
    * Tells the connection of a refusal. Returns the request, if only its place in the order identifies it.
    * @param {string} status
    * @param {boolean} isAlone The refusal of a message has nothing else. That of a write has its mark, and the values of its
-   *   slots once the edge has sent the object. An earlier release of the edge has no mark before that.
+   *   slots once the edge has sent the object. An edge of release 0.2.0 has no mark before that.
    */
   #noteRefusal(status, isAlone) {
     if (status === UNDECIDED || status === UNAVAILABLE) {
       const message = this.#connection?._refused(this.#name, status === UNDECIDED);
-      if (status === UNAVAILABLE) {
+      // It gets no confirmation any more. If it stayed, it would take the delivery of a later, equal message, which would then be
+      // reported again with its confirmation.
+      if (!this.#connection?._isHeld(message ?? null)) {
         this.#unheard = this.#unheard.filter((ours) => ours.message !== message);
       }
       return message;

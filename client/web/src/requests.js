@@ -26,6 +26,8 @@ export class Requests {
    * @type {(Request & {isAnswered: boolean, isHeld?: boolean})[]}
    */
   #list = [];
+  /** Requests that were repeated only for their numbers, and that the edge may still refuse. @type {{name: string, number: number}[]} */
+  #fillers = [];
 
   /** Whether requests wait to be repeated. New ones wait with them. */
   get isHolding() {
@@ -55,6 +57,20 @@ export class Requests {
       this.answered(request.message);
     }
     return request?.message;
+  }
+
+  /**
+   * Whether a refusal is for a request that was repeated only for its number. Until an edge has accepted the subscription, such a
+   * refusal names no slot, and only the order of the requests tells it from the refusal of a later one.
+   * @param {string} name
+   * @param {boolean} isBare Whether the message has nothing but the status. Otherwise it is for a later request.
+   */
+  refusesFiller(name, isBare) {
+    const pending = this.#list.findIndex((one) => one.name === name && !one.isAnswered && !one.isHeld);
+    const earlier = this.#fillers.filter((one) => one.name === name && (pending < 0 || one.number < this.first + pending));
+    const ended = isBare ? earlier.slice(0, 1) : earlier;
+    this.#fillers = this.#fillers.filter((one) => !ended.includes(one));
+    return isBare && ended.length > 0;
   }
 
   /** @param {Request} request */
@@ -88,6 +104,7 @@ export class Requests {
       this.#list.push({ name: object, message: nothing(object), isAnswered: true });
     }
     this.#list.forEach((request) => (request.isHeld = false));
+    this.#fillers = this.#list.flatMap(({ name, isAnswered }, index) => (isAnswered ? [{ name, number: this.first + index }] : []));
     return this.#list.map(({ name, message, isAnswered }) => (isAnswered ? nothing(name) : message));
   }
 

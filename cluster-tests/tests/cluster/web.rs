@@ -7,5 +7,6 @@ mod freeze;
 mod library;
 mod pages;
 mod player;
+mod scripted;
 mod uncarried;
 mod watch;

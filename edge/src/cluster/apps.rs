@@ -24,9 +24,9 @@ use tokio::io::DuplexStream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::Instant;
 
+pub(crate) use self::dismissal::Dismissal;
 use self::link::{FromLink, Links};
 use self::operators::Origins;
-pub(crate) use self::dismissal::Dismissal;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
 pub(crate) use self::visitors::{Verdict, Visitor};

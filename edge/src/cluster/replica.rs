@@ -28,10 +28,10 @@ use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace, is_traced};
 use relay::PublicationId;
 use relay::placement::ToLog;
-use session::object::ObjectRequest;
+use session::object::{ObjectRequest, Position};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use self::attach::{Attach, AttachEvent};
 use crate::cluster::link::LinkSetup;
@@ -151,6 +151,8 @@ pub(crate) enum ClientEvent {
         to: Recipients,
         /// The update.
         update: Arc<ObjectUpdate>,
+        /// Its position among the object's messages.
+        position: Position,
         /// Counts the clients, if the change is traced.
         span: Option<Arc<DeliverySpan>>,
     },
@@ -174,7 +176,7 @@ pub(crate) enum ClientEvent {
         /// Its result.
         result: CallResult,
     },
-    /// Too many requests of this client wait: it must reconnect.
+    /// The numbers of this client's requests cannot be continued: it must reconnect.
     Dismiss(SubscriberId),
 }
 
@@ -231,6 +233,8 @@ pub(crate) struct Task {
     ready: Vec<Bytes>,
     /// The span of the change that is being delivered.
     span: Option<Arc<DeliverySpan>>,
+    /// The cluster has counted this edge as lost, and it has not opened all its objects again.
+    is_lost: bool,
 }
 
 impl Task {
@@ -249,6 +253,7 @@ impl Task {
             receivers,
             ready: Vec::new(),
             span: None,
+            is_lost: false,
         }
     }
 
@@ -351,10 +356,24 @@ impl Task {
         let message = ToEdge::decode(message).map_err(|error| error.to_string())?;
         let span = delivery_span(&message);
         let life = self.replica.life().incarnation;
+        let is_state = matches!(message, ToEdge::Attached { .. });
+        let before = self.replica.followed_up_to().filter(|index| index.0 > 0);
         let handled = self.replica.handle_message(message, now);
         if self.replica.life().incarnation != life {
+            self.is_lost = true;
             warn!(
                 "the cluster counted this edge as lost: its clients lose their locks, and miss the messages of shared objects until it has registered again"
+            );
+        } else if self.is_lost && !self.replica.is_registering() {
+            self.is_lost = false;
+            info!("this edge has registered again, and gets the messages of all shared objects");
+        } else if is_state
+            && let Some((before, after)) = before.zip(self.replica.followed_up_to())
+            && after > before
+        {
+            info!(
+                entries = after.0 - before.0,
+                "the origin has sent the state of shared objects instead of the entries that this edge has missed: its clients miss the messages in those"
             );
         }
         if span.is_some() {
@@ -375,7 +394,19 @@ impl Task {
         while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::ToOrigin(message) => self.ready.push(message.encode()),
-                Output::Update { to, update, .. } => self.update(to, &update),
+                Output::Update {
+                    to,
+                    update,
+                    position,
+                    ..
+                } => {
+                    let position = Position {
+                        log: position.log.0,
+                        index: position.index.0,
+                        ordinal: position.ordinal,
+                    };
+                    self.update(to, &update, position);
+                }
                 Output::Limited {
                     subscriber,
                     key,
@@ -437,10 +468,15 @@ impl Task {
     }
 
     /// Sends an update to each shard that has recipients.
-    fn update(&self, to: Recipients, update: &Arc<ObjectUpdate>) {
+    fn update(&self, to: Recipients, update: &Arc<ObjectUpdate>, position: Position) {
         let send = |shard, to| {
             let (update, span) = (update.clone(), self.span.clone());
-            let updated = ClientEvent::Updated { to, update, span };
+            let updated = ClientEvent::Updated {
+                to,
+                update,
+                position,
+                span,
+            };
             self.receivers.clients.send(shard, updated);
         };
         match &to {

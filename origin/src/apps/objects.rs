@@ -323,7 +323,9 @@ impl Task {
         while let Some(output) = self.replica.poll_output() {
             match output {
                 Output::ToOrigin(message) => self.ready.push(message.encode()),
-                Output::Update { to, key, update } => {
+                Output::Update {
+                    to, key, update, ..
+                } => {
                     let is_answer = matches!(to, Recipients::One(_));
                     for id in to.iter() {
                         let (key, update) = (key.clone(), update.clone());

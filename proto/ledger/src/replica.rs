@@ -33,7 +33,8 @@
 //! Only that call makes a connection use the client's own session, which is taken from the
 //! connection that had it: a client may have several connections at one edge, but only one of them
 //! uses the session. Earlier requests of a connection are numbered in a temporary session that ends
-//! with it.
+//! with it. A connection that has lost the session is closed at its next request, which could not have
+//! the number that its client has given it.
 //!
 //! # What may be lost
 //!
@@ -64,8 +65,8 @@ mod subscriptions;
 mod timers;
 
 pub use interface::{
-    Access, CallId, CallResult, ClaimOutcome, Misbehaviour, Output, Recipients, Setup, Subscriber,
-    SubscriberId,
+    Access, CallId, CallResult, ClaimOutcome, Misbehaviour, Output, Position, Recipients, Setup,
+    Subscriber, SubscriberId,
 };
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -106,6 +107,8 @@ pub struct Replica {
     log: LogName,
     /// The newest entry of it whose effects were seen.
     seen: LogIndex,
+    /// How many messages of each object that entry has had so far.
+    messages: BTreeMap<ObjectKey, u32>,
     /// The edge's own session.
     own: SessionId,
     /// Sessions that began in this life, without that one.
@@ -154,6 +157,8 @@ struct Client {
     keys: BTreeSet<ObjectKey>,
     /// The limit that it was notified of last.
     limited: Option<&'static str>,
+    /// Another connection has taken its session, and it has not resumed since.
+    is_evicted: bool,
 }
 
 impl Replica {
@@ -176,6 +181,7 @@ impl Replica {
             leader: None,
             log: LogName::default(),
             seen: LogIndex(0),
+            messages: BTreeMap::new(),
             own,
             begun: 0,
             sessions: BTreeMap::new(),
@@ -216,6 +222,26 @@ impl Replica {
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.link == Link::Attached && self.leader.is_some()
+    }
+
+    /// The newest entry whose effects the edge has seen, if it holds any object.
+    #[must_use]
+    pub fn followed_up_to(&self) -> Option<LogIndex> {
+        (!self.objects.is_empty()).then_some(self.seen)
+    }
+
+    /// Whether the edge has begun a life, and does not get the messages of all its objects yet.
+    #[must_use]
+    pub fn is_registering(&self) -> bool {
+        let reopens = |pending: &session::Pending| {
+            use crate::object::Request::Open;
+            matches!(
+                &pending.content,
+                session::Content::Edge(Request::Object(Open { have: Some(_), .. }))
+            )
+        };
+        let own = self.sessions.get(&self.own);
+        !self.registered || own.is_some_and(|own| own.requests.iter().any(reopens))
     }
 
     /// The version that is held of an object.
@@ -354,6 +380,11 @@ impl Replica {
         self.outputs.push_back(Output::Update {
             to,
             key: key.clone(),
+            position: Position {
+                log: self.log,
+                index: self.seen,
+                ordinal: self.messages.get(key).copied().unwrap_or(0),
+            },
             update: Arc::new(ObjectUpdate {
                 name: key.name.clone(),
                 kind,

@@ -31,18 +31,27 @@ pub const ANSWER: &str = "selvage.answer";
 
 const SESSION: &str = "selvageSession";
 const ANNOUNCES: &str = "selvageCalls";
+const POSITIONS: &str = "selvagePositions";
 const NUMBER: &str = "selvageCall";
 
 /// Numbers up to this one are exact in AMF.
 pub const EXACT: u64 = 1 << 53;
 
-/// The first argument of `connect` of a client that knows numbered calls.
+/// The first argument of `connect` of a client that knows numbered calls and [positions](crate::object::Position).
 #[must_use]
 pub fn announcement(session: SessionId) -> Value {
     Value::object([
         (SESSION, Value::from(session.to_string())),
         (ANNOUNCES, true.into()),
+        (POSITIONS, true.into()),
     ])
+}
+
+/// Whether a client with these arguments of `connect` asks for the positions of messages.
+#[must_use]
+pub fn asks_for_positions(args: &[Value]) -> bool {
+    let asks = args.first().and_then(|first| first.get(POSITIONS));
+    asks.and_then(Value::as_bool) == Some(true)
 }
 
 /// Takes the session out of the arguments of `connect`, if there is one. Returns whether its client knows numbered calls.

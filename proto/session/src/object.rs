@@ -15,6 +15,7 @@
 pub(crate) mod access;
 pub(crate) mod ask;
 pub mod collapse;
+mod position;
 pub mod status;
 mod update;
 mod value;
@@ -24,7 +25,8 @@ use model::object::ObjectAsk;
 use model::{ObjectKind, ObjectName, Version};
 
 pub use collapse::{Collapse, Pressure};
-pub use update::{body, from_message};
+pub use position::Position;
+pub use update::{body, body_with_positions, from_message, is_positioned};
 pub use value::{decode as decode_value, encode as encode_value};
 pub use wire::{Bounds, ObjectMessage, WireEvent};
 

@@ -14,6 +14,7 @@ use crate::connection::Connection;
 use crate::error::{Error, Limit, Misuse};
 use crate::event::{CloseReason, Event, Notice, Output, Refusal, Reply, RequestId};
 use crate::limits::{ASKED_MAX, COMMAND_BYTES_MAX};
+use crate::numbered::Cause;
 use crate::refusal;
 use crate::requests::{Pending, Requests};
 use crate::status::{Code, Status};
@@ -174,7 +175,8 @@ impl ServerSession {
                 if self.objects.is_numbered {
                     status = status.with(Cause::PROPERTY, cause.code());
                 }
-                self.out.error(stream, Some(transaction), Value::Null, status);
+                self.out
+                    .error(stream, Some(transaction), Value::Null, status);
             }
             (Pending::Publish(stream) | Pending::Play(stream), reply) => {
                 if let Phase::Connected(connection) = &mut self.phase {
@@ -183,7 +185,10 @@ impl ServerSession {
                 }
             }
             // Excluded by `accepts_reply`.
-            (Pending::Connect, Reply::AcceptRecorded | Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..))
+            (
+                Pending::Connect,
+                Reply::AcceptRecorded | Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..),
+            )
             | (Pending::Call(..), Reply::Accept | Reply::AcceptRecorded | Reply::Refuse(_)) => {}
         }
         Ok(())
@@ -437,6 +442,9 @@ const fn accepts_reply(pending: Pending, reply: &Reply) -> bool {
             reply,
             Reply::Accept | Reply::AcceptRecorded | Reply::Refuse(_)
         ),
-        Pending::Call(..) => matches!(reply, Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..)),
+        Pending::Call(..) => matches!(
+            reply,
+            Reply::Result(_) | Reply::Failed(_) | Reply::FailedBy(..)
+        ),
     }
 }

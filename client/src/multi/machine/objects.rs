@@ -6,13 +6,14 @@ use std::time::Instant;
 use bytes::Bytes;
 use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
 use model::{ObjectKind, ObjectName, SlotName, SlotValue, Version};
+use session::object::Position;
 
 use super::requests::is_of_nothing;
 use super::server::Server;
 use super::{Full, Machine, Notice, Output, Settled, Ticket};
 use crate::multi::history::{Dirty, Expected, History, Queued};
 use crate::multi::limits::{SETTLE_PATIENCE, WAITING_MAX};
-use crate::multi::mirror::{Folded, Mirror};
+use crate::multi::mirror::{Delivery, Folded, Mirror, Receipt};
 
 impl Machine {
     /// The program subscribes to an object.
@@ -108,8 +109,19 @@ impl Machine {
         Some((history.version, &history.reported))
     }
 
-    /// A server sent an update of an object.
-    pub(in crate::multi) fn update(&mut self, server: usize, update: &ObjectUpdate, now: Instant) {
+    /// When the primary accepted the subscription to an object.
+    pub(in crate::multi) fn subscribed_since(&self, object: &ObjectName) -> Option<Instant> {
+        self.servers.get(self.primary?)?.mirrors.get(object)?.since
+    }
+
+    /// A server sent an update of an object, with the positions of its messages if it names them.
+    pub(in crate::multi) fn update(
+        &mut self,
+        server: usize,
+        update: &ObjectUpdate,
+        positions: &[Position],
+        now: Instant,
+    ) {
         let is_primary = self.primary == Some(server);
         let own = if is_primary {
             self.requests.open_write(&update.name)
@@ -123,7 +135,8 @@ impl Machine {
         else {
             return;
         };
-        let folded = mirror.fold(update, own);
+        let folded = mirror.fold(update, positions, own);
+        mirror.since = mirror.since.or(mirror.live.then_some(now));
         for event in &update.events {
             if let ObjectEvent::Status(status) = event
                 && !is_of_nothing(update)
@@ -138,13 +151,17 @@ impl Machine {
         }
         if is_primary {
             self.follow(&update.name, Some((update, &folded)), now);
-            for event in &update.events {
-                if let ObjectEvent::Sent { seq } = event {
-                    self.sent(&update.name, *seq);
-                }
+            for receipt in &folded.receipts {
+                self.sent(&update.name, *receipt);
             }
             self.subscribe_again(server, &update.name);
             self.flush(now);
+        } else if let Some(history) = self.objects.get_mut(&update.name) {
+            let sends = folded.sends.iter();
+            let news = sends.flat_map(|it| history.messages.handle_standby(it));
+            for payload in news.collect::<Vec<_>>() {
+                self.notify_send(&update.name, payload);
+            }
         }
     }
 
@@ -173,7 +190,7 @@ impl Machine {
             .filter(|mirror| mirror.live)
             .or_else(|| self.last.get(object));
         let mut mirror = known.map(Mirror::handed_on).unwrap_or_default();
-        mirror.passed = history.messages;
+        mirror.passed = history.messages.count();
         self.output.push_back(Output::Ask {
             server,
             object: object.clone(),
@@ -225,10 +242,8 @@ impl Machine {
         let cleared = update.is_some_and(|(_, folded)| folded.cleared);
         let steps = history.follow(mirror, named, cleared, verdicts, &open);
         let mut sends = Vec::new();
-        for payload in update.iter().flat_map(|(_, folded)| &folded.sends) {
-            if history.is_news(payload) {
-                sends.push(payload.clone());
-            }
+        for delivery in update.iter().flat_map(|(_, folded)| &folded.sends) {
+            sends.extend(history.messages.handle_primary(delivery));
         }
         if let Some(steps) = steps {
             let version = history.version;
@@ -247,11 +262,19 @@ impl Machine {
     }
 
     /// The primary confirms that our message was delivered.
-    fn sent(&mut self, object: &ObjectName, seq: u64) {
+    fn sent(&mut self, object: &ObjectName, receipt: Receipt) {
+        let Receipt { seq, position } = receipt;
+        // If the primary has skipped the message, another server may have it.
+        let history = self.objects.get_mut(object).zip(position);
+        let skipped = history.map(|(history, position)| history.messages.pass(position));
+        for payload in skipped.unwrap_or_default() {
+            self.notify_send(object, payload);
+        }
         let (ticket, unheard) = self.requests.sent(seq);
         if let Some(payload) = unheard {
             if let Some(history) = self.objects.get_mut(object) {
-                history.keep(&payload);
+                let payload = payload.clone();
+                history.messages.record(&Delivery { payload, position });
             }
             self.notify(Notice::Send {
                 object: object.clone(),

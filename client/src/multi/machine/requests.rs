@@ -54,6 +54,8 @@ pub(super) struct Request {
     merged: Option<Instant>,
     /// An equal message was delivered, perhaps from another client.
     delivered: bool,
+    /// It was repeated only for its number, and the primary may still refuse that repetition.
+    is_filler: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -119,6 +121,7 @@ impl Requests {
         }
         for row in &mut self.rows {
             row.sent = Some(now);
+            row.is_filler = !row.is_open();
         }
         (self.rows.iter().cloned().collect(), delivered)
     }
@@ -220,6 +223,7 @@ impl Requests {
             again: false,
             merged: None,
             delivered: false,
+            is_filler: false,
         });
         self.next += 1;
     }

@@ -2,6 +2,7 @@
 
 mod lab;
 mod outcomes;
+mod positions;
 
 use std::time::Duration;
 

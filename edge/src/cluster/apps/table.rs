@@ -389,7 +389,9 @@ impl Table {
                 // It is for no client.
                 Action::Pipe(_) => continue,
                 Action::Limit(limit) => Wish::Limit(*limit),
-                Action::Closed(closed) => Wish::Close(Dismissal::from_origin(&closed.cause, &closed.description)),
+                Action::Closed(closed) => {
+                    Wish::Close(Dismissal::from_origin(&closed.cause, &closed.description))
+                }
                 Action::Call(call) => Wish::Call {
                     request: call.request,
                     method: call.method.clone(),

@@ -62,7 +62,9 @@ impl Visitors {
     pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
         let verdict = match event.wish {
             Wish::Accept(folders) => Verdict::Accepted(folders),
-            Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => Verdict::Dismissed(dismissal),
+            Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => {
+                Verdict::Dismissed(dismissal)
+            }
             Wish::Call {
                 request: request @ 1..,
                 ..

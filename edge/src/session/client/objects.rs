@@ -36,6 +36,8 @@ pub(super) struct Objects {
     session: SessionId,
     /// The client chose its session ID, and continues the session after a reconnect.
     is_durable: bool,
+    /// The client has asked for the positions of messages.
+    wants_positions: bool,
     /// Its application lets no client use shared objects.
     pub(super) is_forbidden: bool,
     /// Whether it was told why it cannot write.
@@ -74,6 +76,7 @@ impl Objects {
             policy: Policy::default(),
             session,
             is_durable: false,
+            wants_positions: false,
             is_forbidden: false,
             is_told: false,
             is_known: false,
@@ -219,6 +222,7 @@ impl State {
             Conflict::Optimistic => Policy::Optimistic,
         };
         if let Some(session) = connect.session {
+            self.objects.wants_positions = session::numbered::asks_for_positions(&connect.args);
             self.objects.session = session;
             self.objects.is_durable = true;
             self.session.number_object_requests();
@@ -409,8 +413,10 @@ impl State {
         while self.transport.queued() < OBJECTS_HIGH_WATER
             && let Some((_, mut behind)) = self.objects.behind.pop_first()
         {
+            let mut positions = behind.take_positions().into_iter();
             for update in behind.take() {
-                self.session.handle_object(&update, Instant::now());
+                self.session
+                    .handle_object_at(&update, &mut positions, Instant::now());
                 self.write_messages();
             }
         }

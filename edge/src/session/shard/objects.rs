@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ledger::replica::Recipients;
 use model::object::ObjectUpdate;
+use session::object::Position;
 
 use super::Shard;
 use crate::cluster::replica::ClientEvent;
@@ -16,7 +17,12 @@ use crate::session::client::{Client, EncodedUpdate};
 impl Shard {
     pub(super) fn handle_object(&self, event: ClientEvent) {
         match event {
-            ClientEvent::Updated { to, update, span } => self.update(&to, update, span),
+            ClientEvent::Updated {
+                to,
+                update,
+                position,
+                span,
+            } => self.update(&to, update, position, span),
             ClientEvent::Limited {
                 client,
                 name,
@@ -45,12 +51,18 @@ impl Shard {
     }
 
     /// Passes an update to the recipients on this shard. It is encoded once for all of them.
-    fn update(&self, to: &Recipients, update: Arc<ObjectUpdate>, span: Option<Arc<DeliverySpan>>) {
+    fn update(
+        &self,
+        to: &Recipients,
+        update: Arc<ObjectUpdate>,
+        position: Position,
+        span: Option<Arc<DeliverySpan>>,
+    ) {
         let (mut count, mut bytes) = (0, 0);
         match to {
             Recipients::One(one) => {
                 if let Some(client) = self.client(one.0) {
-                    client.handle_response(&update);
+                    client.handle_response(&update, position);
                     flush_later(client, &self.answered);
                     count = 1;
                 }
@@ -68,7 +80,7 @@ impl Shard {
                     .filter(|one| Some(**one) != *except);
                 for one in own {
                     if let Some(client) = self.client(one.0) {
-                        client.handle_update(&encoded);
+                        client.handle_update(&encoded, position);
                         flush_later(client, &self.updated);
                         count += 1;
                     }

@@ -177,7 +177,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: String::new(),
- cause: Cause::Application.code().to_owned(),
+                    cause: Cause::Application.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }
@@ -191,7 +191,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: address,
- cause: Cause::Application.code().to_owned(),
+                    cause: Cause::Application.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }

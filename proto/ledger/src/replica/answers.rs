@@ -41,6 +41,9 @@ impl Replica {
             }
             return Ok(());
         }
+        if self.precedes_subscription(id, seq) {
+            return Ok(());
+        }
         let Some(session) = self.sessions.get_mut(&id) else {
             return Ok(());
         };
@@ -100,6 +103,18 @@ impl Replica {
         self.answer_those_behind(id, now)
     }
 
+    /// Whether a request still waits for its client's subscription. An answer with its number is then for an earlier
+    /// connection of the client, and could not name the slots. The ledger repeats the answer when the request is proposed.
+    fn precedes_subscription(&self, id: SessionId, seq: u64) -> bool {
+        let Some(session) = self.sessions.get(&id) else {
+            return false;
+        };
+        let unsent = session.get(seq).filter(|pending| !pending.handed);
+        let object = unsent.and_then(|pending| self.objects.get(pending.content.object()?));
+        let waiting = object.zip(session.subscriber);
+        waiting.is_some_and(|(object, who)| object.awaits(who) && object.sent_to(who).is_none())
+    }
+
     /// Passes on answers that came before earlier ones.
     pub(super) fn answer_those_behind(
         &mut self,
@@ -121,7 +136,7 @@ impl Replica {
         answer: Answer,
         now: Instant,
     ) -> Result<(), Misbehaviour> {
-        if answer == Answer::Done {
+        if answer == Answer::Done && !self.precedes_subscription(id, seq) {
             if let Some((Some(who), Content::Send { key, .. })) = self.take(id, seq, now) {
                 self.notify_sent(who, (id, seq), &key);
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use model::object::{ObjectEvent, ObjectStatus};
-use model::{Epoch, ObjectKey, SessionId, StreamKey, Version};
+use model::{Epoch, ObjectKey, SessionId, SlotOp, StreamKey, Version};
 
 use super::interface::{Misbehaviour, Output, Recipients, SubscriberId};
 use super::object::{Change, Transition};
@@ -24,6 +24,7 @@ impl Replica {
             return Ok(());
         }
         self.seen = applied.index;
+        self.messages.clear();
         let life = self.life.clone();
         if applied.effects.iter().any(
             |effect| matches!(effect, Effect::Edge(edge::Effect::Lost { edge }) if *edge == life),
@@ -75,6 +76,9 @@ impl Replica {
                     by,
                     change,
                 }) => {
+                    if matches!(change, ObjectChange::Send { .. }) {
+                        *self.messages.entry(key.clone()).or_default() += 1;
+                    }
                     let answer = by.and_then(|by| {
                         let answer = match answers.remove(&by) {
                             None if self.is_sending(by, &key, &change) => Some(Answer::Done),
@@ -153,7 +157,7 @@ impl Replica {
                     held.apply(version, cleared, &slots);
                     let requester = answer
                         .as_ref()
-                        .and_then(|((session, seq), _)| self.writer(*session, *seq));
+                        .and_then(|((session, seq), _)| self.writer(*session, *seq, &slots));
                     self.notify_changes(key, before, cleared, slots, requester);
                 }
                 match answer {
@@ -187,11 +191,20 @@ impl Replica {
             })
     }
 
-    /// The subscriber that waits for the answer to a write.
-    fn writer(&self, session: SessionId, seq: u64) -> Option<SubscriberId> {
+    /// The subscriber that learns these changes from the answer to its write. A client that has given a write up repeats its
+    /// number with other content, and gets the changes like another's.
+    fn writer(&self, session: SessionId, seq: u64, changes: &[Change]) -> Option<SubscriberId> {
         let session = self.sessions.get(&session)?;
-        match session.get(seq)?.content {
-            Content::Write { .. } => session.requester(seq),
+        let is_cause = |op: &SlotOp| match op {
+            SlotOp::Set { slot, .. } | SlotOp::Remove { slot } => {
+                changes.first().is_some_and(|(changed, _)| changed == slot)
+            }
+            SlotOp::Clear => true,
+        };
+        match &session.get(seq)?.content {
+            Content::Write { ops, .. } => {
+                session.requester(seq).filter(|_| ops.iter().any(is_cause))
+            }
             Content::Send { .. }
             | Content::Lock { .. }
             | Content::Unlock { .. }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::object::ObjectUpdate;
-use model::{EdgeId, Epoch, ObjectKey, SessionId, StreamKey};
+use model::{EdgeId, Epoch, LogIndex, ObjectKey, SessionId, StreamKey};
 
 use crate::effect::StreamState;
+use crate::name::LogName;
 use crate::wire::ToOrigin;
 
 /// The configuration of a replica.
@@ -97,6 +98,8 @@ pub enum Output {
         key: ObjectKey,
         /// The update.
         update: Arc<ObjectUpdate>,
+        /// How far the edge has got with the object's messages. If the update is a message, this is its position.
+        position: Position,
     },
     /// A client's request about an object is refused because of a limit. The client also gets the
     /// [status](model::object::ObjectStatus::CreationFailed), which does not say which.
@@ -131,7 +134,7 @@ pub enum Output {
         publication: u64,
     },
     /// Close this client's connection: it numbers its requests itself, and has reached the limit of pending
-    /// ones. The last request got no answer, and further ones are ignored.
+    /// ones or has lost its session to another connection. The last request got no answer, and further ones are ignored.
     /// Still call [`handle_left`](super::Replica::handle_left).
     Dismiss(SubscriberId),
     /// The state of a followed stream.
@@ -143,6 +146,17 @@ pub enum Output {
     },
     /// Attach to another origin if there is one. The current attachment continues until then.
     Reattach,
+}
+
+/// A position in the sequence of an object's messages. It is the same at all edges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The Raft log.
+    pub log: LogName,
+    /// Its entry.
+    pub index: LogIndex,
+    /// Counts the object's messages in that entry.
+    pub ordinal: u32,
 }
 
 /// The subscribers of an update.

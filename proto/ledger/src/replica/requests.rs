@@ -128,6 +128,7 @@ impl Replica {
         }
         self.evict(session);
         let member = self.subscribers.entry(subscriber).or_default();
+        member.is_evicted = false;
         self.departed.remove(&session);
         self.timers.cancel(&Timer::Departed(session));
         if let Some(before) = member.session.replace(session) {
@@ -194,6 +195,7 @@ impl Replica {
         };
         if let Some(member) = self.subscribers.get_mut(&who) {
             member.session = None;
+            member.is_evicted = true;
         }
         // The other connection may repeat the requests, under their numbers.
         for pending in old.requests {
@@ -257,6 +259,10 @@ impl Replica {
         let Some(member) = self.subscribers.get(&who) else {
             return;
         };
+        if member.is_evicted {
+            // In a temporary session the request would be applied, and once more when the client repeats it.
+            return self.dismiss(who, now);
+        }
         let subscribed = content
             .object()
             .is_some_and(|key| member.keys.contains(key));
@@ -279,10 +285,7 @@ impl Replica {
             if session.durable {
                 // The client numbers it, whatever the answer.
                 if session.requests.len() >= limits::NUMBERS_MAX {
-                    self.handle_left(who, now);
-                    self.dismissed.insert(who);
-                    self.outputs.push_back(Output::Dismiss(who));
-                    return;
+                    return self.dismiss(who, now);
                 }
                 session.push(Content::Void { lock: None }, None, Bytes::new());
             }
@@ -317,6 +320,12 @@ impl Replica {
         };
         session.push(content, Some(due), trace);
         self.timers.start(Timer::Due(id), due);
+    }
+
+    fn dismiss(&mut self, who: SubscriberId, now: Instant) {
+        self.handle_left(who, now);
+        self.dismissed.insert(who);
+        self.outputs.push_back(Output::Dismiss(who));
     }
 
     /// A session for a client that has none.

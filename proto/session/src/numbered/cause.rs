@@ -106,9 +106,18 @@ mod tests {
                 "lost",
                 "The server of the application was lost. The call may have been carried out.",
             ),
-            ("unknown_client", "The application does not know this client."),
-            ("overloaded", "The application is overloaded. Try again later."),
-            ("undecided", "It is not known whether the call has taken effect."),
+            (
+                "unknown_client",
+                "The application does not know this client.",
+            ),
+            (
+                "overloaded",
+                "The application is overloaded. Try again later.",
+            ),
+            (
+                "undecided",
+                "It is not known whether the call has taken effect.",
+            ),
         ];
         for (code, sentence) in released {
             let cause = Cause::from_code(code);

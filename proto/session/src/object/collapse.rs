@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use model::object::{ObjectEvent, ObjectUpdate};
 use model::{ObjectKind, ObjectName, SlotName, Version};
 
+use super::{Position, is_positioned};
 use crate::limits::COLLAPSE_BYTES_MAX;
 
 /// How full the buffer is.
@@ -53,6 +54,8 @@ pub struct Collapse {
     slots: BTreeMap<SlotName, Places>,
     clear: Option<u64>,
     incomplete: bool,
+    /// Of the buffered events that have one, in order. Those events are never merged or dropped.
+    positions: Vec<Position>,
 }
 
 #[derive(Clone, Debug)]
@@ -100,6 +103,7 @@ impl Collapse {
             slots: BTreeMap::new(),
             clear: None,
             incomplete: false,
+            positions: Vec::new(),
         }
     }
 
@@ -168,6 +172,17 @@ impl Collapse {
         }
         self.end_update();
         self.pressure()
+    }
+
+    /// Records the position of an update that is pushed, for a subscriber that has asked for positions.
+    pub fn note_position(&mut self, update: &ObjectUpdate, position: Position) {
+        let events = update.events.iter().filter(|event| is_positioned(event));
+        self.positions.extend(events.map(|_| position));
+    }
+
+    /// Takes the positions that belong to the updates of [`Self::take`].
+    pub fn take_positions(&mut self) -> Vec<Position> {
+        std::mem::take(&mut self.positions)
     }
 
     /// Takes everything.

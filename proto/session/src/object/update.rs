@@ -5,7 +5,7 @@ use model::object::{ObjectEvent, ObjectUpdate};
 use model::{ObjectName, Version};
 
 use super::wire::{self, ObjectMessage, WireEvent, Writer};
-use super::{status, value};
+use super::{Position, position, status, value};
 use crate::encoding::ObjectEncoding;
 
 /// Encodes the body of a message of type 19 (`Amf0`) or 16 (`Amf3`). It is the same for all
@@ -14,6 +14,22 @@ use crate::encoding::ObjectEncoding;
 /// For `Amf0`, AMF3 in values and messages is converted to AMF0.
 #[must_use]
 pub fn body(update: &ObjectUpdate, encoding: ObjectEncoding) -> Bytes {
+    body_with_positions(update, encoding, std::iter::empty())
+}
+
+/// Whether the event has a [`Position`].
+#[must_use]
+pub const fn is_positioned(event: &ObjectEvent) -> bool {
+    matches!(event, ObjectEvent::Send(_) | ObjectEvent::Sent { .. })
+}
+
+/// Like [`body`], for a client that has asked for positions. Takes one position for each event that [has one](is_positioned).
+#[must_use]
+pub fn body_with_positions(
+    update: &ObjectUpdate,
+    encoding: ObjectEncoding,
+    mut positions: impl Iterator<Item = Position>,
+) -> Bytes {
     let flags = wire::flags(update.kind);
     let mut out = Writer::new(encoding, update.name.as_str(), update.version.0, flags);
     let readable = |bytes: &Bytes| match encoding {
@@ -21,6 +37,11 @@ pub fn body(update: &ObjectUpdate, encoding: ObjectEncoding) -> Bytes {
         ObjectEncoding::Amf3 => bytes.clone(),
     };
     for event in &update.events {
+        if is_positioned(event)
+            && let Some(position) = positions.next()
+        {
+            out.status(position::CODE, &position.to_string());
+        }
         match event {
             ObjectEvent::UseSuccess => out.empty(11),
             ObjectEvent::Clear => out.empty(8),

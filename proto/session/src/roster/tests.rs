@@ -430,7 +430,8 @@ fn fail_call(cause: Option<Cause>, description: &str) -> Option<String> {
         ..Status::default()
     };
     let request = *wire.requests.last().unwrap();
-    lab.calls.handle_response(request, Err(Box::new(status)), lab.now);
+    lab.calls
+        .handle_response(request, Err(Box::new(status)), lab.now);
     lab.wait(Duration::from_secs(1));
     let (_, result) = lab.settled.pop().unwrap();
     assert_eq!(lab.executed.len(), usize::from(result.is_ok()));

@@ -18,7 +18,7 @@ use crate::limits::{
 use crate::object::access::Prefixes;
 use crate::object::ask::Asks;
 use crate::object::wire::{self, Bounds, ObjectMessage, WireEvent};
-use crate::object::{ObjectAccess, ObjectRequest, body, status};
+use crate::object::{ObjectAccess, ObjectRequest, Position, body, body_with_positions, status};
 use crate::status::Level;
 
 /// State of a client's shared objects.
@@ -79,12 +79,23 @@ impl ServerSession {
 
     /// Sends an update of an object to the client.
     pub fn handle_object(&mut self, update: &ObjectUpdate, now: Instant) {
+        self.handle_object_at(update, std::iter::empty(), now);
+    }
+
+    /// Sends an update with the positions of its messages, see [`body_with_positions`].
+    pub fn handle_object_at(
+        &mut self,
+        update: &ObjectUpdate,
+        positions: impl Iterator<Item = Position>,
+        now: Instant,
+    ) {
         if !self.is_connected() {
             return;
         }
         self.objects.update_subscriptions(update);
         let encoding = self.objects.encoding;
-        self.handle_object_body(body(update, encoding), encoding, now);
+        let body = body_with_positions(update, encoding, positions);
+        self.handle_object_body(body, encoding, now);
     }
 
     /// Sends an update that [`body`] has encoded once for all subscribers with this encoding.

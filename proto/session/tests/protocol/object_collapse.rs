@@ -346,3 +346,49 @@ fn every_overflow_is_followed_by_the_whole_object() {
         })
         .unwrap();
 }
+
+#[test]
+fn messages_keep_their_positions_while_slots_are_merged() {
+    use selvage_session::ObjectEncoding::Amf0;
+    use selvage_session::object::{
+        Bounds, ObjectMessage, Position, body_with_positions, from_message,
+    };
+
+    let at = |index| Position {
+        log: u64::MAX,
+        index,
+        ordinal: 1,
+    };
+    let message = ObjectEvent::Send(Bytes::from_static(b"\x02\x00\x01m"));
+    let receipt = ObjectEvent::Sent { seq: 9 };
+    let events = [
+        change("a", 0),
+        message.clone(),
+        change("a", 1),
+        receipt,
+        message,
+    ];
+    let mut collapse = Collapse::default();
+    for (index, event) in (1..).zip(events) {
+        let is_answer = matches!(event, ObjectEvent::Sent { .. });
+        let update = ObjectUpdate {
+            name: ObjectName::new("o").unwrap(),
+            kind: ObjectKind::Temporary,
+            version: Version(1),
+            events: vec![event],
+        };
+        collapse.note_position(&update, at(index));
+        match is_answer {
+            true => collapse.push_answer(update),
+            false => collapse.push(update),
+        };
+    }
+    let mut positions = collapse.take_positions().into_iter();
+    let read = collapse.take().into_iter().map(|update| {
+        let body = body_with_positions(&update, Amf0, &mut positions);
+        let message = ObjectMessage::decode(&body, Amf0, Bounds::UPDATES).unwrap();
+        assert_eq!(from_message(&message), Some(update));
+        Position::all_in(&message).collect::<Vec<_>>()
+    });
+    assert_eq!(read.collect::<Vec<_>>(), [[at(2)], [at(4)], [at(5)]]);
+}

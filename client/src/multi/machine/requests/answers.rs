@@ -7,7 +7,7 @@ use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectName, SlotName, SlotValue};
 use session::limits::OBJECT_VALUE_BYTES_MAX;
 
-use super::outcomes::Reading;
+use super::outcomes::{Reading, refusal_in};
 use super::{Answered, Ask, Request, Requests, Settled, State, Ticket, is_of_nothing, slot_of};
 use crate::multi::history::Verdict;
 use crate::multi::limits::MERGED_PATIENCE;
@@ -26,6 +26,9 @@ impl Requests {
         folded: &Folded,
         now: Instant,
     ) -> Answered {
+        if !folded.live && self.refuses_filler(update) {
+            return Answered::default();
+        }
         let Reading::Answer(status) = self.read_status(update, now) else {
             return Answered::default();
         };
@@ -88,6 +91,25 @@ impl Requests {
         }
     }
 
+    /// Whether the update refuses a request that was repeated only for its number. Until an edge has accepted the subscription,
+    /// such a refusal names no slot, and only the order of the requests tells it from the refusal of a later one.
+    fn refuses_filler(&mut self, update: &ObjectUpdate) -> bool {
+        if refusal_in(update).is_none() {
+            return false;
+        }
+        let is_bare = update.events.len() == 1;
+        let of_object = self.rows.iter_mut().filter(|row| row.object == update.name);
+        let earlier = of_object.take_while(|row| !(row.is_open() && row.sent.is_some()));
+        for row in earlier.filter(|row| row.is_filler) {
+            // A refusal with the mark is for a later request, so this one gets no refusal any more.
+            row.is_filler = false;
+            if is_bare {
+                return true;
+            }
+        }
+        false
+    }
+
     fn has_open_send(&self, object: &ObjectName) -> bool {
         let mut open = self.rows.iter().filter(|row| row.is_open());
         open.any(|row| row.object == *object && matches!(row.ask, Ask::Send(_)))
@@ -106,7 +128,7 @@ impl Requests {
         let Some(row) = refused else {
             return Answered::default();
         };
-        let settled = Settled::refused(status);
+        let settled = row.refused(status);
         let tickets = std::mem::take(&mut row.tickets);
         let settled = tickets
             .into_iter()
@@ -200,7 +222,8 @@ impl Requests {
     }
 
     /// The message with this number was delivered. Returns its ticket, and the message itself if it
-    /// did not reach this client, because it was delivered before the subscription.
+    /// did not reach this client, because it was delivered before the subscription. Deliveries are
+    /// only tracked until a request has its result.
     pub(in crate::multi::machine) fn sent(&mut self, seq: u64) -> (Option<Ticket>, Option<Bytes>) {
         let Some(row) = self.rows.iter_mut().find(|row| row.seq == seq) else {
             return (None, None);
@@ -208,7 +231,7 @@ impl Requests {
         let Ask::Send(payload) = &row.ask else {
             return (None, None);
         };
-        let undelivered = (!row.delivered && row.state != State::Void).then(|| payload.clone());
+        let undelivered = (!row.delivered && row.is_open()).then(|| payload.clone());
         row.delivered = true;
         let ticket = match row.state {
             State::Open => row.end(),
@@ -316,7 +339,7 @@ fn verdicts(
         });
         let how = match (accepted, status) {
             (true, _) => Settled::Success(update.version),
-            (false, Some(status)) => Settled::refused(status),
+            (false, Some(status)) => row.refused(status),
             (false, None) => Settled::Reject(answer.now.cloned()),
         };
         let tickets = row.tickets.iter();
@@ -327,15 +350,20 @@ fn verdicts(
     (verdicts, settled)
 }
 
-impl Settled {
-    const fn refused(status: ObjectStatus) -> Self {
+impl Request {
+    /// The result of a refusal.
+    const fn refused(&self, status: ObjectStatus) -> Settled {
         match status {
-            ObjectStatus::Undecided => Self::Undecided,
+            ObjectStatus::Undecided => Settled::Undecided,
+            // An edge refuses a repetition by its own rules and limits, which says nothing about the first attempt.
+            ObjectStatus::NoWriteAccess | ObjectStatus::CreationFailed if self.again => {
+                Settled::Undecided
+            }
             ObjectStatus::BadPersistence
             | ObjectStatus::NoReadAccess
             | ObjectStatus::NoWriteAccess
             | ObjectStatus::CreationFailed
-            | ObjectStatus::Unavailable => Self::Refused(status),
+            | ObjectStatus::Unavailable => Settled::Refused(status),
         }
     }
 }

@@ -43,10 +43,6 @@ impl Requests {
                 self.repeat_at.get_or_insert(now + REPEAT_PAUSE);
                 Reading::Repeat
             }
-            // The edge refuses the repetition, which says nothing about the first attempt.
-            (Some(row), Some(ObjectStatus::NoWriteAccess)) if row.again => {
-                Reading::Answer(Some(ObjectStatus::Undecided))
-            }
             (_, status) => Reading::Answer(status),
         }
     }
@@ -81,7 +77,7 @@ impl Requests {
 }
 
 /// The status with which an update refuses a request.
-fn refusal_in(update: &ObjectUpdate) -> Option<ObjectStatus> {
+pub(super) fn refusal_in(update: &ObjectUpdate) -> Option<ObjectStatus> {
     update.events.iter().find_map(|event| match event {
         ObjectEvent::Status(
             status @ (ObjectStatus::NoWriteAccess

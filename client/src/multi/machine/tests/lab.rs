@@ -413,7 +413,7 @@ impl Lab {
     /// The client reads one update of an edge.
     pub(super) fn deliver(&mut self, server: usize) {
         if let Some(updates) = self.edges[server].updates.pop_front() {
-            self.machine.update(server, &updates, self.now);
+            self.machine.update(server, &updates, &[], self.now);
             self.drain();
         }
     }

@@ -73,13 +73,40 @@ fn the_answer_to_a_repetition_says_whether_a_write_was_not_applied() {
 
 #[test]
 fn the_refusal_of_a_repetition_says_nothing_about_the_first_attempt() {
-    let mut lab = Lab::running(1);
-    let ticket = lab.set("a", "x");
-    lab.read(0);
-    lab.lose(0);
-    lab.up(0);
-    refuse_write(&mut lab, ObjectStatus::NoWriteAccess);
-    assert_eq!(lab.settled[&ticket], Settled::Undecided);
+    for status in [ObjectStatus::NoWriteAccess, ObjectStatus::CreationFailed] {
+        let mut lab = Lab::running(1);
+        let ticket = lab.set("a", "x");
+        lab.read(0);
+        lab.lose(0);
+        lab.up(0);
+        let mark = ObjectEvent::Remove { slot: slot(MARK) };
+        lab.edges[0].updates = [update(1, vec![ObjectEvent::Status(status), mark])].into();
+        lab.deliver(0);
+        assert_eq!(lab.settled[&ticket], Settled::Undecided);
+    }
+}
+
+#[test]
+fn the_refusal_of_a_used_up_number_is_not_taken_for_that_of_the_next_request() {
+    for is_write in [true, false] {
+        let mut lab = Lab::running(1);
+        lab.set("a", "x");
+        refuse_write(&mut lab, ObjectStatus::Undecided);
+        let ticket = match is_write {
+            true => lab.set("b", "y"),
+            false => lab.send("tick"),
+        };
+        lab.lose(0);
+        lab.up(0);
+        // The edge has used up the first number, and says so before it accepts the subscription.
+        let unavailable = vec![ObjectEvent::Status(ObjectStatus::Unavailable)];
+        lab.edges[0].updates = [update(1, unavailable)].into();
+        lab.deliver(0);
+        lab.settle_all();
+        let settled = &lab.settled[&ticket];
+        assert!(matches!(settled, Settled::Success(_)), "{settled:?}");
+        lab.judge();
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use ledger::replica::{CallId, CallResult};
 use model::ObjectName;
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use session::event::ObjectEncoding;
+use session::object::{Collapse, Position, is_positioned};
 use session::{Reply, RequestId};
 
 use super::NO_RESPONSE;
@@ -34,7 +35,7 @@ impl Client {
     }
 
     /// Handles the response to a request of this client.
-    pub(crate) fn handle_response(self: &Rc<Self>, update: &ObjectUpdate) {
+    pub(crate) fn handle_response(self: &Rc<Self>, update: &ObjectUpdate, position: Position) {
         self.update_objects(|state| {
             state.objects.end_request(&self.context.metrics);
             state.spans.handle_response(update);
@@ -45,26 +46,27 @@ impl Client {
                 state.objects.opening.remove(&update.name);
             }
             if state.is_behind(&update.name) {
-                let behind = state.objects.behind.entry(update.name.clone());
-                let pressure = behind.or_default().push_answer(update.clone());
+                let pressure = state
+                    .buffer_for(update, position)
+                    .push_answer(update.clone());
                 state.relieve(self, update, pressure);
             } else {
-                state.session.handle_object(update, Instant::now());
-                state.write_messages();
+                state.send_update(update, position);
             }
         });
     }
 
     /// Handles an update for all subscribers.
-    pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate) {
+    pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate, position: Position) {
         let update = &encoded.update;
         self.update_objects(|state| {
             state.objects.end_broadcasts(update);
             state.spans.handle_update(update);
             if state.is_behind(&update.name) {
-                let behind = state.objects.behind.entry(update.name.clone());
-                let pressure = behind.or_default().push((**update).clone());
+                let pressure = state.buffer_for(update, position).push((**update).clone());
                 state.relieve(self, update, pressure);
+            } else if state.objects.wants_positions && update.events.iter().any(is_positioned) {
+                state.send_update(update, position);
             } else {
                 let encoding = state.session.object_encoding();
                 let body = encoded.body(encoding);
@@ -96,10 +98,10 @@ impl Client {
         self.update(|state, _| state.session.explain_object(name, status, why));
     }
 
-    /// The replica cannot keep more requests of the client, which must reconnect and announce its next
+    /// The replica cannot number more requests of the client, which must reconnect and announce its next
     /// request number.
     pub(crate) fn dismiss(&self) {
-        let why = "too many requests of the client wait";
+        let why = "too many requests of the client wait, or another connection has its session";
         self.state.borrow_mut().end(Ending::Broken(why.into()));
         self.wake.notify_one();
     }
@@ -135,6 +137,26 @@ impl Client {
             state.spans.end_call(request, error);
             state.reply(request, reply, now);
         });
+    }
+}
+
+impl State {
+    /// Encodes an update for this client alone, and sends it.
+    fn send_update(&mut self, update: &ObjectUpdate, position: Position) {
+        let position = self.objects.wants_positions.then_some(position);
+        let positions = std::iter::from_fn(|| position);
+        self.session
+            .handle_object_at(update, positions, Instant::now());
+        self.write_messages();
+    }
+
+    /// The buffer that the update must be pushed to. It has the update's position.
+    fn buffer_for(&mut self, update: &ObjectUpdate, position: Position) -> &mut Collapse {
+        let buffer = self.objects.behind.entry(update.name.clone()).or_default();
+        if self.objects.wants_positions {
+            buffer.note_position(update, position);
+        }
+        buffer
     }
 }
 

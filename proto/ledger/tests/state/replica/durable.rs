@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::SessionId;
-use model::object::ObjectAsk;
-use selvage_ledger::replica::{Output, SubscriberId, limits};
+use model::object::{ObjectAsk, ObjectEvent};
+use selvage_ledger::replica::{Access, CallId, Output, SubscriberId, limits};
 use selvage_ledger::{Command, Proposal, Request, edge, object};
 
-use crate::replica::lab::{Lab, Who, key, send, set, write};
+use crate::replica::lab::{Lab, Who, key, remove, send, set, write};
 
 /// A connection of a client that has a session of its own.
 fn connection(edge: usize, id: u64) -> Who {
@@ -338,4 +338,111 @@ fn the_session_of_a_client_that_does_not_reconnect_ends() {
     leave(&mut lab, other);
     lab.pass(limits::DEPARTED_KEPT * 2);
     assert_eq!(ends(&lab), 1);
+}
+
+#[test]
+fn a_late_resumption_of_an_abandoned_connection_does_not_double_a_message() {
+    let mut lab = Lab::attached(7, 1, 2);
+    let (abandoned, current, next) = (connection(0, 1), connection(0, 2), connection(1, 3));
+    resume(&mut lab, current, 1);
+    lab.ask(current, 0, vec![ObjectAsk::Use]);
+    lab.run();
+    // The network has delayed this call.
+    resume(&mut lab, abandoned, 1);
+    lab.ask(current, 1, send("once"));
+    lab.run();
+    let dismissed = lab.rest(0);
+    // The client has no confirmation, and repeats the message under its number.
+    resume(&mut lab, next, 1);
+    lab.ask(next, 0, vec![ObjectAsk::Use]);
+    lab.ask(next, 0, send("once"));
+    lab.run();
+    assert_eq!(lab.sends.len(), 1);
+    assert_eq!(dismissed, [Output::Dismiss(current.id)]);
+}
+
+/// A connection has proposed a write and was lost. The next one has resumed at the same edge, and the answer to the write is
+/// under way to the edge.
+fn reconnected_before_the_answer() -> (Lab, Who) {
+    let mut lab = Lab::attached(7, 1, 1);
+    let (early, late) = (connection(0, 1), connection(0, 2));
+    resume(&mut lab, early, 1);
+    lab.ask(early, 0, vec![ObjectAsk::Use]);
+    lab.run();
+    lab.origins[0].keeps_up = false;
+    lab.ask(early, 1, write(vec![set("a", "1")]));
+    leave(&mut lab, early);
+    lab.origins[0].keeps_up = true;
+    resume(&mut lab, late, 1);
+    (lab, late)
+}
+
+#[test]
+fn an_answer_that_precedes_the_subscription_of_the_next_connection_is_given_after_it() {
+    let (mut lab, late) = reconnected_before_the_answer();
+    lab.ask(late, 1, vec![ObjectAsk::Use]);
+    lab.ask(late, 1, write(vec![set("a", "1")]));
+    lab.run();
+    assert_eq!(lab.told(late), ["v2 use clear a=1", "v2 ok:a"]);
+}
+
+#[test]
+fn a_client_that_repeats_only_the_number_of_a_write_gets_its_change() {
+    let mut lab = Lab::attached(7, 1, 1);
+    let who = connection(0, 1);
+    resume(&mut lab, who, 1);
+    lab.ask(who, 0, vec![ObjectAsk::Use]);
+    lab.run();
+    lab.origins[0].keeps_up = false;
+    lab.ask(who, 1, write(vec![set("a", "1")]));
+    lab.run();
+    resume(&mut lab, who, 1);
+    lab.ask(who, 1, write(vec![remove("void")]));
+    lab.told(who);
+    lab.origins[0].keeps_up = true;
+    lab.run();
+    assert_eq!(lab.told(who), ["v2 a=1", "v2 -void"]);
+}
+
+#[test]
+fn messages_have_the_same_distinct_positions_at_all_edges() {
+    let mut lab = Lab::attached(7, 1, 2);
+    let (holder, sender) = (Who::new(0, 1), Who::new(1, 2));
+    for who in [holder, sender] {
+        lab.ask(who, 0, vec![ObjectAsk::Use]);
+    }
+    lab.ask(sender, 0, send("tick"));
+    lab.run();
+    let (by, now) = (holder.subscriber(), lab.now);
+    let replica = &mut lab.edges[0].replica;
+    replica.handle_lock(
+        by,
+        key("chat"),
+        Access::FULL,
+        60_000,
+        CallId(1),
+        Bytes::new(),
+        now,
+    );
+    lab.run();
+    // The entry that releases the lock delivers both.
+    lab.ask(sender, 0, send("tick"));
+    lab.ask(sender, 0, send("tick"));
+    lab.run();
+    let replica = &mut lab.edges[0].replica;
+    replica.handle_unlock(by, key("chat"), CallId(2), Bytes::new(), now);
+    lab.run();
+    let [one, other] = [0, 1].map(|edge| {
+        let told = lab.edges[edge].told.iter();
+        let positions = told.filter_map(|output| match output {
+            Output::Update {
+                update, position, ..
+            } => matches!(update.events[..], [ObjectEvent::Send(_)]).then_some(*position),
+            _ => None,
+        });
+        positions.collect::<Vec<_>>()
+    });
+    assert_eq!(one, other);
+    assert_eq!(Vec::from_iter(one.iter().map(|it| it.ordinal)), [1, 1, 2]);
+    assert!(one[0].index < one[1].index && one[1].index == one[2].index);
 }
