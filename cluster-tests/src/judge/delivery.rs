@@ -2,27 +2,67 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::account::Account;
+use super::account::{Account, Request};
 use super::history::{Answer, Ask, Event, History, Object, Record};
 use super::verdict::{Verdict, Violation};
 
+/// The requests that sent messages, by object and text.
+type Sent<'a> = BTreeMap<(&'a Object, &'a str), &'a Request>;
+
+/// What one connection has received of one object.
+#[derive(Default)]
+struct Heard<'a> {
+    /// The messages, each with the time of its arrival.
+    messages: Vec<(&'a str, u64)>,
+    /// The gaps that concern the connection.
+    windows: Vec<Window>,
+}
+
+/// A gap as a span of time. A message may be in the gap if its request was under way in that span.
+struct Window {
+    /// When the last message before the gap was sent. A request that was answered earlier precedes the gap.
+    from: u64,
+    until: u64,
+}
+
+impl Heard<'_> {
+    fn may_miss(&self, request: &Request) -> bool {
+        let overlaps = |it: &Window| request.returned > it.from && request.called < it.until;
+        self.windows.iter().any(overlaps)
+    }
+
+    fn ids(&self) -> impl Iterator<Item = &str> {
+        self.messages.iter().map(|(id, _)| *id)
+    }
+}
+
 /// Checks the messages to all subscribers.
 pub(super) fn judge(history: &History, account: &Account, verdict: &mut Verdict) {
-    let mut heard: BTreeMap<(&Object, u32), Vec<&str>> = BTreeMap::new();
+    let mut heard: BTreeMap<(&Object, u32), Heard<'_>> = BTreeMap::new();
+    for request in account.requests.values() {
+        heard
+            .entry((&request.object, request.connection))
+            .or_default();
+    }
     let mut closed = BTreeSet::new();
     for record in &history.records {
         match record {
             Record::Seen {
+                at,
                 connection,
                 object,
                 events,
                 ..
             } => {
                 let ids = events.iter().filter_map(|event| match event {
-                    Event::Send { id } => Some(id.as_str()),
+                    Event::Send { id } => Some((id.as_str(), *at)),
                     Event::Clear | Event::Set { .. } | Event::Remove { .. } => None,
                 });
-                heard.entry((object, *connection)).or_default().extend(ids);
+                heard
+                    .entry((object, *connection))
+                    .or_default()
+                    .messages
+                    .extend(ids);
             }
             Record::Close { connection, .. } => {
                 closed.insert(*connection);
@@ -31,20 +71,25 @@ pub(super) fn judge(history: &History, account: &Account, verdict: &mut Verdict)
         }
     }
     let sent = sent(account);
-    for ((object, connection), ids) in &heard {
-        judge_one(*connection, object, ids, &sent, verdict);
+    for (&(object, connection), heard) in &mut heard {
+        for gap in history.gaps.of(connection) {
+            let before = heard.messages.iter().filter(|(_, at)| *at < gap.from);
+            let called = before.filter_map(|(id, _)| Some(sent.get(&(object, *id))?.called));
+            let (from, until) = (called.max().unwrap_or(0), gap.until);
+            heard.windows.push(Window { from, until });
+        }
+        judge_one(connection, object, heard, &sent, verdict);
     }
-    judge_order(&heard, verdict);
+    judge_order(&heard, &sent, verdict);
     judge_loss(account, &heard, &closed, verdict);
 }
 
-/// The results of messages, by object and text.
-fn sent(account: &Account) -> BTreeMap<(&Object, &str), &Answer> {
+fn sent(account: &Account) -> Sent<'_> {
     let sends = account.requests.values().filter_map(|request| {
         let Ask::Send { id } = &request.what else {
             return None;
         };
-        Some(((&request.object, id.as_str()), &request.answer))
+        Some(((&request.object, id.as_str()), request))
     });
     sends.collect()
 }
@@ -52,18 +97,18 @@ fn sent(account: &Account) -> BTreeMap<(&Object, &str), &Answer> {
 fn judge_one(
     connection: u32,
     object: &Object,
-    ids: &[&str],
-    sent: &BTreeMap<(&Object, &str), &Answer>,
+    heard: &Heard<'_>,
+    sent: &Sent<'_>,
     verdict: &mut Verdict,
 ) {
     let mut known = BTreeSet::new();
-    for id in ids {
-        let text = (*id).to_owned();
+    for id in heard.ids() {
+        let text = id.to_owned();
         if !known.insert(id) {
             let id = text.clone();
             verdict.found(Violation::SendTwice { connection, id });
         }
-        match sent.get(&(object, *id)) {
+        match sent.get(&(object, id)).map(|request| &request.answer) {
             None => verdict.found(Violation::SendFromNowhere {
                 connection,
                 id: text,
@@ -78,16 +123,28 @@ fn judge_one(
 }
 
 /// Checks that all connections agree on one order: the relation "follows" has no cycle.
-fn judge_order(heard: &BTreeMap<(&Object, u32), Vec<&str>>, verdict: &mut Verdict) {
+fn judge_order(
+    heard: &BTreeMap<(&Object, u32), Heard<'_>>,
+    sent: &Sent<'_>,
+    verdict: &mut Verdict,
+) {
     let objects: BTreeSet<&Object> = heard.keys().map(|(object, _)| *object).collect();
     for object in objects {
         let mut next: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let mut before: BTreeMap<&str, usize> = BTreeMap::new();
         let lists = heard.iter().filter(|((of, _), _)| *of == object);
-        for (_, ids) in lists {
+        for ((_, connection), heard) in lists {
+            // A sender gets its own message from a gap as the answer, after the gap.
+            let is_answer = |id: &str| {
+                let request = sent.get(&(object, id));
+                request.is_some_and(|it| it.connection == *connection && heard.may_miss(it))
+            };
             // Only the first delivery counts here; repetitions are another violation.
             let mut known = BTreeSet::new();
-            let ids: Vec<&str> = ids.iter().copied().filter(|id| known.insert(*id)).collect();
+            let ids: Vec<&str> = heard
+                .ids()
+                .filter(|id| known.insert(*id) && !is_answer(id))
+                .collect();
             for id in &ids {
                 before.entry(id).or_default();
             }
@@ -122,10 +179,10 @@ fn judge_order(heard: &BTreeMap<(&Object, u32), Vec<&str>>, verdict: &mut Verdic
     }
 }
 
-/// Checks that a client received what was sent between its subscription and its end.
+/// Checks that a client received what was sent between its subscription and its end, except in its gaps.
 fn judge_loss(
     account: &Account,
-    heard: &BTreeMap<(&Object, u32), Vec<&str>>,
+    heard: &BTreeMap<(&Object, u32), Heard<'_>>,
     closed: &BTreeSet<u32>,
     verdict: &mut Verdict,
 ) {
@@ -148,9 +205,8 @@ fn judge_loss(
         if closed.contains(connection) || left.contains(&(*object, *connection)) {
             continue;
         }
-        let none = Vec::new();
-        let ids = heard.get(&(*object, *connection)).unwrap_or(&none);
-        let ids: BTreeSet<&str> = ids.iter().copied().collect();
+        let heard = &heard[&(*object, *connection)];
+        let ids: BTreeSet<&str> = heard.ids().collect();
         for request in account.requests.values() {
             let Ask::Send { id } = &request.what else {
                 continue;
@@ -158,7 +214,12 @@ fn judge_loss(
             let must = request.object == **object
                 && request.answer == Answer::Done
                 && request.called > *since;
-            if must && !ids.contains(id.as_str()) {
+            if !must || ids.contains(id.as_str()) {
+                continue;
+            }
+            if heard.may_miss(request) {
+                verdict.missed_in_gaps += 1;
+            } else {
                 verdict.found(Violation::SendLost {
                     connection: *connection,
                     id: id.clone(),

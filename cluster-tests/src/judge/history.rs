@@ -5,9 +5,11 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
+
+use super::gaps::{Gap, Gaps, Site, Visit};
 
 /// An object with comparable versions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -240,6 +242,8 @@ pub struct History {
     pub seed: u64,
     /// The records.
     pub records: Vec<Record>,
+    /// Where and when messages may be missing.
+    pub gaps: Gaps,
 }
 
 /// The first line of a file.
@@ -247,6 +251,8 @@ pub struct History {
 struct Header {
     title: String,
     seed: u64,
+    #[serde(default)]
+    gaps: Gaps,
 }
 
 impl History {
@@ -257,6 +263,7 @@ impl History {
             title: title.to_owned(),
             seed,
             records: Vec::new(),
+            gaps: Gaps::default(),
         }
     }
 
@@ -265,7 +272,7 @@ impl History {
         self.records.push(record);
     }
 
-    /// Writes the history to a file: a line of JSON for title and seed, and one per record.
+    /// Writes the history to a file: a line of JSON for title, seed and gaps, and one per record.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -274,6 +281,7 @@ impl History {
         let header = Header {
             title: self.title.clone(),
             seed: self.seed,
+            gaps: self.gaps.clone(),
         };
         serde_json::to_writer(&mut file, &header)?;
         for record in &self.records {
@@ -297,6 +305,7 @@ impl History {
         let first = lines.next().ok_or_else(|| wrong(1, &"it is empty"))??;
         let header: Header = serde_json::from_str(&first).map_err(|error| wrong(1, &error))?;
         let mut history = Self::new(&header.title, header.seed);
+        history.gaps = header.gaps;
         for (number, line) in lines.enumerate() {
             let record = serde_json::from_str(&line?).map_err(|error| wrong(number + 2, &error))?;
             history.push(record);
@@ -309,6 +318,7 @@ impl History {
 #[derive(Debug, Clone)]
 pub struct Recorder {
     started: Instant,
+    started_wall: SystemTime,
     state: Arc<Mutex<State>>,
 }
 
@@ -325,6 +335,7 @@ impl Recorder {
     pub fn new(title: &str, seed: u64) -> Self {
         Self {
             started: Instant::now(),
+            started_wall: SystemTime::now(),
             state: Arc::new(Mutex::new(State {
                 history: History::new(title, seed),
                 connections: 0,
@@ -357,14 +368,24 @@ impl Recorder {
         self.state().history.clone()
     }
 
+    /// The wall time at which the history began.
+    #[must_use]
+    pub const fn began(&self) -> SystemTime {
+        self.started_wall
+    }
+
     /// Taken while the state is locked, so that times are in the order of the records.
     fn now(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        nanos(self.started.elapsed())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Records what happens on one connection.
@@ -408,6 +429,29 @@ impl Connection {
             version,
             events,
         });
+    }
+
+    /// Records that the connection gets its messages from this edge from now on. Returns the time.
+    pub fn visit(&self, edge: impl ToString) -> u64 {
+        let mut state = self.recorder.state();
+        let at = self.recorder.now();
+        let (connection, edge) = (self.number, edge.to_string());
+        state.history.gaps.visits.push(Visit {
+            at,
+            connection,
+            edge,
+        });
+        at
+    }
+
+    /// Records a failover at the time `from`, to an edge that accepted the subscription at `subscribed`.
+    pub fn fail_over(&self, from: u64, subscribed: Instant) {
+        let gap = Gap {
+            site: Site::Connection(self.number),
+            from,
+            until: nanos(subscribed.saturating_duration_since(self.recorder.started)),
+        };
+        self.recorder.state().history.gaps.list.push(gap);
     }
 
     /// Records the end of the connection.

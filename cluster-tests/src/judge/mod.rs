@@ -13,7 +13,7 @@
 //! * a result that precedes another request has no greater version;
 //! * each slot is a linearizable register with conditional writes (a search, [`Model`]s in
 //!   `register`), and each lock a mutex;
-//! * messages to all subscribers have one order, and each arrives once.
+//! * messages to all subscribers have one order, and each arrives once; only those in [`gaps`] may be missing.
 //!
 //! Values must be unique within a slot for a strict check: if two requests write the same value,
 //! either of them explains it.
@@ -30,6 +30,7 @@
 
 mod account;
 mod delivery;
+pub mod gaps;
 pub mod history;
 mod lock;
 pub mod playlist;

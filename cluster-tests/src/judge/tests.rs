@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 
+mod gaps;
+
 /// A history with a clock that ticks with each record.
 struct Story {
     history: History,

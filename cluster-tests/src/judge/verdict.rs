@@ -16,6 +16,8 @@ pub struct Verdict {
     pub asks: usize,
     /// The number of searches.
     pub searches: usize,
+    /// How often a client has missed a message in one of its gaps.
+    pub missed_in_gaps: usize,
     /// The duration.
     pub took: Duration,
 }

@@ -1,13 +1,15 @@
 //! A client that is connected to several edges at once, and records its requests and messages.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use amf::Value;
 use client::{
-    MultiConnection, MultiEvent, MultiEvents, MultiOptions, Need, SetupStatus, SoOutcome, SyncEvent,
+    MultiConnection, MultiEvent, MultiEvents, MultiOptions, Need, ServerState, SetupStatus,
+    SoOutcome, SyncEvent,
 };
 use tokio::time::timeout;
 
@@ -32,6 +34,8 @@ pub struct Facade {
 #[derive(Debug, Default)]
 struct Desk {
     setup: Option<SetupStatus>,
+    /// The edge in use.
+    primary: Option<SocketAddr>,
     seats: BTreeMap<String, Seat>,
 }
 
@@ -52,6 +56,8 @@ struct Seat {
     version: u32,
     /// Two versions in the wrong order, if there were any.
     back: Option<(u32, u32)>,
+    /// The times of failovers whose gaps are not recorded yet.
+    failovers: Vec<u64>,
 }
 
 impl Facade {
@@ -69,7 +75,7 @@ impl Facade {
         let desk: Arc<Mutex<Desk>> = Arc::default();
         let mc = loop {
             let (mc, events) = MultiConnection::with(options.clone());
-            tokio::spawn(listen(events, Arc::clone(&desk)));
+            tokio::spawn(listen(events, shared.edges.clone(), Arc::clone(&desk)));
             let urls: Vec<String> = shared
                 .edges
                 .iter()
@@ -101,8 +107,9 @@ impl Facade {
                 began: 0,
                 version: 0,
                 back: None,
+                failovers: Vec::new(),
             };
-            lock(&desk).seats.insert(name.clone(), seat);
+            lock(&desk).add(name, seat);
             if let Err(error) = mc.shared_object_setup(name, true).await {
                 shared.complain(format!("facade {client} cannot use {name}: {error}"));
             }
@@ -112,8 +119,32 @@ impl Facade {
             let dice = Dice::new(dice.roll(), u64::try_from(place).unwrap_or_default());
             this.live(&shared, client, name, dice)
         });
-        join_all(lives.collect()).await;
+        let recording = async {
+            loop {
+                this.record_failovers().await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = join_all(lives.collect()) => {}
+            () = recording => {}
+        }
         this
+    }
+
+    /// Records for each failover since when the next edge delivers messages, if it does by now.
+    pub async fn record_failovers(&self) {
+        for name in &self.objects {
+            let count = lock(&self.desk).seats[name].failovers.len();
+            if count > 0
+                && let Ok(Some(since)) = self.mc.so_subscribed_since(name).await
+                && let Some(seat) = lock(&self.desk).seats.get_mut(name)
+            {
+                for at in seat.failovers.drain(..count) {
+                    seat.pen.fail_over(at, since);
+                }
+            }
+        }
     }
 
     async fn live(&self, shared: &Shared, client: usize, name: &str, mut dice: Dice) {
@@ -236,7 +267,16 @@ fn other(outcome: &SoOutcome) -> Answer {
     }
 }
 
-async fn listen(mut events: MultiEvents, desk: Arc<Mutex<Desk>>) {
+impl Desk {
+    fn add(&mut self, name: &str, seat: Seat) {
+        if let Some(edge) = self.primary {
+            seat.pen.visit(edge);
+        }
+        self.seats.insert(name.to_owned(), seat);
+    }
+}
+
+async fn listen(mut events: MultiEvents, edges: Vec<SocketAddr>, desk: Arc<Mutex<Desk>>) {
     while let Some(event) = events.next().await {
         let mut desk = lock(&desk);
         match event {
@@ -254,6 +294,15 @@ async fn listen(mut events: MultiEvents, desk: Arc<Mutex<Desk>>) {
                 {
                     let event = Event::Send { id: id.to_owned() };
                     seat.pen.seen(&seat.object, seat.began, vec![event]);
+                }
+            }
+            MultiEvent::Server {
+                server,
+                state: ServerState::Primary,
+            } => {
+                desk.primary = Some(edges[server]);
+                for seat in desk.seats.values_mut() {
+                    seat.failovers.push(seat.pen.visit(edges[server]));
                 }
             }
             MultiEvent::Server { .. }

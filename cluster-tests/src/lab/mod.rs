@@ -15,6 +15,7 @@ pub mod feed;
 pub mod field;
 pub mod fixture;
 pub mod front;
+pub mod gaps;
 pub mod http;
 pub mod instances;
 pub mod jaeger;

@@ -168,6 +168,7 @@ impl Member {
             incarnation: 0,
         };
         let pen = recorder.open(client, resumes);
+        pen.visit(edge);
         let ask = pen.ask(&object, Ask::Use);
         let used = match SharedObject::connect(&nc, name, kind).await {
             Ok(used) => used,

@@ -14,11 +14,10 @@
 //! * all origins have the same digest;
 //! * no process ended without being killed (on a full disk it may).
 //!
-//! Messages to all subscribers arrive once and in one order. In runs in which origins never save
-//! snapshots, none is lost to a client that stays connected. In the others, an origin that restarted
-//! from a snapshot does not have earlier messages, so an edge that attaches to it receives only the
-//! state. So does an edge that the cluster has counted as lost. The number of messages lost in these
-//! ways is printed.
+//! Messages to all subscribers arrive once and in one order. A client that stays connected may miss
+//! only those that `docs/guarantees.md` names: while its own edge was counted as lost or got the state
+//! instead of the entries, as that edge's log says, and before the next edge of a facade had its
+//! subscription. Their number is printed.
 //!
 //! A failure names the seed, the faults, and the file with the history, which `cargo run -p
 //! selvage-cluster-tests --bin judge -- FILE` checks again. The output of all processes is in the same
@@ -36,11 +35,6 @@
 //! * `SELVAGE_LINEAR_SEED`: the first seed. It determines the faults, the clients' requests and the
 //!   random behaviour of the network.
 //! * `SELVAGE_LINEAR_RUNS`: the number of runs for each size of cluster.
-//! * `SELVAGE_LINEAR_FACADES=strict`: refusals and messages at facades are checked strictly, which
-//!   still fails: a facade must guess which message of an edge answers a request, and is sometimes
-//!   wrong right after a failover. By default, its refusals count as undecided, and repeated messages
-//!   are counted and printed. Writes that it reports as applied must have been applied in any case, its
-//!   versions never go back, and it ends with the same state as all others.
 //!
 //! Needs the permissions for a netlab (see the documentation of `selvage-netlab`), and fails without
 //! them.
@@ -49,18 +43,15 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::judge::{
-    self, Answer, Ask, History, Record, Recorder, Verdict, Violation,
-};
-use selvage_cluster_tests::lab::crowd::{Crowd, FACADES_FROM, Remaining, Size, object_name};
-use selvage_cluster_tests::lab::field::{Field, Post, Word};
+use selvage_cluster_tests::judge::{self, History, Recorder, Verdict};
+use selvage_cluster_tests::lab::crowd::{Crowd, Remaining, Size, object_name};
+use selvage_cluster_tests::lab::field::{Field, Word};
 use selvage_cluster_tests::lab::objects::{Member, with_exact_versions};
-use selvage_cluster_tests::lab::{Cadence, SOON, until_async, until_costly};
+use selvage_cluster_tests::lab::{Cadence, SOON, gaps, until_async, until_costly};
 use selvage_cluster_tests::nemesis::{Nemesis, Tempo};
 use selvage_cluster_tests::target::target_dir;
 
@@ -110,44 +101,6 @@ struct Run {
     nemesis: Nemesis,
     field: Field,
     saved_often: bool,
-}
-
-/// Marks refusals that facades received as undecided, unless facades are checked strictly.
-/// Returns their connections.
-fn doubt_facades(mut history: History) -> (History, BTreeSet<u32>) {
-    if std::env::var("SELVAGE_LINEAR_FACADES").is_ok_and(|how| how == "strict") {
-        return (history, BTreeSet::new());
-    }
-    let mut facades = BTreeSet::new();
-    let mut asks = BTreeSet::new();
-    for record in &mut history.records {
-        match record {
-            Record::Open {
-                connection, client, ..
-            } if (FACADES_FROM..READERS_FROM).contains(client) => {
-                facades.insert(*connection);
-            }
-            Record::Ask {
-                connection,
-                ask,
-                what: Ask::Write { .. },
-                ..
-            } if facades.contains(connection) => {
-                asks.insert(*ask);
-            }
-            Record::Answer { ask, answer, .. }
-                if *answer == Answer::Unavailable && asks.contains(ask) =>
-            {
-                *answer = Answer::Undecided;
-            }
-            Record::Open { .. }
-            | Record::Close { .. }
-            | Record::Ask { .. }
-            | Record::Answer { .. }
-            | Record::Seen { .. } => {}
-        }
-    }
-    (history, facades)
 }
 
 /// True for one of the two clusters of each seed, in turn.
@@ -208,7 +161,7 @@ impl Run {
         }
         self.nemesis.calm(&mut self.field);
         let calm = Instant::now();
-        let ready = tokio::task::block_in_place(|| self.field.until_ready());
+        let ready = tokio::task::block_in_place(|| self.until_ready());
         if let Err(who) = ready {
             self.fail(&format!("not all are ready when everything is well: {who}"));
         }
@@ -226,32 +179,10 @@ impl Run {
         let word = self.until_digests_agree();
         let level = calm.elapsed();
 
-        let history = with_exact_versions(self.recorder.history());
-        let (history, facades) = doubt_facades(history);
-        let mut verdict = judge::judge(&history);
-        if !facades.is_empty() {
-            let all = verdict.violations.len();
-            verdict.violations.retain(|found| {
-                !matches!(found, Violation::SendTwice { connection, .. }
-                    if facades.contains(connection))
-            });
-            let twice = all - verdict.violations.len();
-            println!(
-                "{}: {twice} messages were told twice to a facade",
-                self.title
-            );
+        for facade in &remaining.facades {
+            facade.record_failovers().await;
         }
-        let was_lost = |edge: &Post| edge.said().contains("counted this edge as lost");
-        if self.saved_often || self.field.edges.iter().any(was_lost) {
-            let all = verdict.violations.len();
-            let lost = |found: &Violation| matches!(found, Violation::SendLost { .. });
-            verdict.violations.retain(|found| !lost(found));
-            let lost = all - verdict.violations.len();
-            println!(
-                "{}: {lost} messages were not told to one client each",
-                self.title
-            );
-        }
+        let verdict = judge::judge(&self.history());
         self.tell(&crowd, &verdict, &word, [ended, level]);
         if !verdict.holds() {
             self.fail(&format!("the history does not hold: {verdict}"));
@@ -266,6 +197,28 @@ impl Run {
             facade.leave().await;
         }
         verdict.asks
+    }
+
+    /// Waits until all nodes are ready. An origin whose disk was full may still be about to end, and is started again.
+    fn until_ready(&mut self) -> Result<(), String> {
+        for _ in 0..self.field.origins.len() {
+            match self.field.until_ready() {
+                Err(how) if how.contains("the disk is full") => self.nemesis.calm(&mut self.field),
+                ready => return ready,
+            }
+        }
+        self.field.until_ready()
+    }
+
+    /// The history so far, with the gaps that the edges have logged.
+    fn history(&self) -> History {
+        let mut history = with_exact_versions(self.recorder.history());
+        for edge in &self.field.edges {
+            let (name, began) = (edge.addr.to_string(), self.recorder.began());
+            let gaps = gaps::of_edge(&name, &edge.said(), began, self.saved_often);
+            history.gaps.list.extend(gaps);
+        }
+        history
     }
 
     /// New clients read every object at every edge.
@@ -389,7 +342,8 @@ impl Run {
             times[0],
             times[1],
         );
-        println!("judged: {verdict}");
+        let missed = verdict.missed_in_gaps;
+        println!("{missed} deliveries fell into gaps; judged: {verdict}");
     }
 
     /// Stores everything that helps to find the cause, including the origins' data, and fails.
@@ -397,7 +351,7 @@ impl Run {
         let name = format!("{}-{}", self.title, self.seed);
         let folder: PathBuf = target_dir().join("judge");
         let path = folder.join(format!("{name}.jsonl"));
-        let history = with_exact_versions(self.recorder.history());
+        let history = self.history();
         let kept = std::fs::create_dir_all(&folder).and_then(|()| history.write(&path));
         self.field.keep(&folder.join(&name));
         panic!(
