@@ -5,6 +5,9 @@
 //!
 //! Only a plain `GET` is answered. With the first request of another kind, hyper gets the connection and all unanswered bytes. So
 //! hyper alone decides about bodies, upgrades and errors.
+//!
+//! This path saves 18 % of the CPU time of a playlist request: 22 µs instead of 27 through hyper (`tools/bench-hls`, one core of
+//! an AMD EPYC). See "Fast paths" in docs/benchmarks.md.
 
 mod request;
 mod response;

@@ -1,7 +1,8 @@
 //! A way from a response to its socket that leaves out hyper.
 //!
-//! Hyper takes longer for a picture than the system takes to send it. So a stream for many clients is written directly:
-//! hyper sends the head of the response and waits for a body, which writes to the socket until it ends.
+//! For HTTP-FLV, hyper sends the head of the response and waits for a body, which writes to the socket until it ends. That saves
+//! 17 % of the CPU time: 0.025 s per player and minute instead of 0.030 (`selvage bench http --players 300`, two cores of an
+//! AMD EPYC). See "Fast paths" in docs/benchmarks.md.
 
 use std::io;
 use std::sync::Arc;
@@ -56,7 +57,8 @@ impl Bypass {
         }
     }
 
-    /// See [`Shared::expect`].
+    /// See [`Shared::expect`]. `sendfile` saves 30 % of the CPU time of a segment request: 151 µs instead of 215
+    /// (`tools/bench-hls`, one core of an AMD EPYC).
     pub(crate) fn expect(&self, bytes: Bytes, pages: Pages) {
         self.socket.expect(bytes, pages);
     }
