@@ -28,7 +28,7 @@ use self::back_end::BackEnd;
 pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;
 pub(crate) use self::loading::{READ_EVERY, read_whole};
-pub(crate) use self::places::{Places, Turn};
+pub(crate) use self::places::Places;
 use self::tokens::Tokens;
 use crate::cluster::apps::Apps;
 use crate::config::Access;
@@ -149,7 +149,7 @@ impl Gate {
         }
     }
 
-    /// Slots of quotas, and leases of jobs.
+    /// Slots of quotas.
     pub(crate) fn places(&self) -> &Places {
         &self.0.places
     }

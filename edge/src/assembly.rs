@@ -38,8 +38,9 @@ use crate::egress::{Readers, Recordings};
 use crate::http::{
     self, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
 };
+use crate::jobs::Context;
+use crate::jobs::exchange::{self, Exchanges};
 use crate::jobs::worker::{Running, Worker};
-use crate::jobs::{Context, groups};
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use crate::session::shard::ToShard;
 use crate::transport::accept::Acceptor;
@@ -318,9 +319,13 @@ impl Edge {
             ..EdgeSite::default()
         };
         let tunnels = self.web.tunnels.clone();
-        let pass = groups::make_pass();
-        let exchanges_shown = groups::Exchanges::default();
-        exchanges_shown.watch(&self.metrics);
+        let pass = exchange::make_pass();
+        // A configuration with exchanges has RTMFP.
+        let exchanges = self
+            .rtmfp_addr
+            .map(|server| Exchanges::new(self.exchanges, server, &pass));
+        let exchanges = exchanges.unwrap_or_default();
+        exchanges.watch(&self.metrics);
         let (streams, settings) = (self.streams.0.for_jobs(), self.config.jobs.clone());
         let readers = Readers::new(&streams, self.config.play.join_age);
         let (running, failures) = (Running::default(), Context::failures(&self.metrics));
@@ -348,18 +353,9 @@ impl Edge {
             streams: self.streams,
             apps: self.apps,
             rtmfp: rtmfp.map_or_else(Vec::new, |(sockets, _)| sockets),
-            pass: pass.clone(),
-            door: self.rtmfp_addr.map(groups::reachable),
-        })?;
-        let members = self.rtmfp_addr.map(|server| groups::Setup {
-            server,
             pass,
-            places: gate.places().clone(),
-            leases: leases.clone(),
-            readers: readers.clone(),
-            ingests: parts.ingests.clone(),
-            shown: exchanges_shown.clone(),
-        });
+            door: self.rtmfp_addr.map(exchange::reachable),
+        })?;
         let context = Context {
             settings,
             streams,
@@ -367,10 +363,11 @@ impl Edge {
             ingests: parts.ingests.clone(),
             leases: leases.clone(),
             gate: gate.clone(),
+            exchanges: exchanges.clone(),
             failures,
         };
         let worker = Worker::new(name, self.rules, context, running.clone());
-        let status = parts.status.clone().with_jobs(exchanges_shown, running);
+        let status = parts.status.clone().with_jobs(exchanges, running);
         self.operators.start(status);
         let stop = Drain::new();
         let mut servers = JoinSet::new();
@@ -425,15 +422,9 @@ impl Edge {
                 );
             }
         }
-        let members = members.map(|setup| groups::run(self.exchanges, setup, drain.clone()));
-        let members = members.map(tokio::spawn);
         self.health.started();
 
         drain.draining().await;
-        if let Some(members) = members {
-            // They are clients of this edge.
-            let _ = members.await;
-        }
         leases.until_released().await;
         info!(clients = parts.permits.held(), "draining");
         listeners.shutdown().await;

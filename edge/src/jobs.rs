@@ -1,11 +1,11 @@
 //! Work that one edge does for the whole cluster: pushes, pulls, renditions, and exchanges with RTMFP groups.
 //!
-//! The decisions about the first three are in the crate `jobs`. [`worker`] reports to the origins and starts a task for each job
-//! that it is offered; [`job`] runs its attempts under the lease.
+//! The decisions are in the crate `jobs`. [`worker`] reports to the origins and starts a task for each job that it is
+//! offered; [`job`] runs its attempts under the lease.
 
 mod align;
+pub(crate) mod exchange;
 mod ffmpeg;
-pub(crate) mod groups;
 mod job;
 mod pull;
 mod push;

@@ -1,5 +1,6 @@
 //! RTMFP groups.
 
+mod jobs;
 mod members;
 pub(crate) mod multicast;
 mod streams;

@@ -56,14 +56,6 @@ pub(crate) struct Place {
     events: mpsc::UnboundedReceiver<StreamEvent>,
 }
 
-/// The right to do something that one edge does at a time. The next one has it when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Turn {
-    place: Place,
-    /// Whether another edge has done it until now.
-    pub(crate) follows: bool,
-}
-
 /// A claim in the log, withdrawn when it is dropped.
 #[derive(Debug)]
 struct Claim {
@@ -132,41 +124,10 @@ impl Places {
         }
     }
 
-    /// Waits for the turn at something that one edge does at a time. All that ask for it with the same token stand by
-    /// until those before them are gone. `None` if one with another token has it, or too many wait.
-    pub(crate) async fn turn(&self, what: &str, token: Bytes) -> Option<Turn> {
-        let (sender, mut events) = mpsc::unbounded_channel();
-        let claim = self.claim_as((what, 0), token, sender)?;
-        loop {
-            let StreamEvent::Claim { outcome, .. } = events.recv().await? else {
-                continue;
-            };
-            match outcome {
-                ClaimOutcome::Granted { takeover, .. } => {
-                    return Some(Turn {
-                        place: Place { claim, events },
-                        follows: takeover,
-                    });
-                }
-                ClaimOutcome::Refused | ClaimOutcome::Ended { .. } => return None,
-                ClaimOutcome::Standby | ClaimOutcome::Lost => {}
-            }
-        }
-    }
-
     fn claim(
         &self,
         what: &str,
         number: u32,
-        events: mpsc::UnboundedSender<StreamEvent>,
-    ) -> Option<Claim> {
-        self.claim_as((what, number), Bytes::new(), events)
-    }
-
-    fn claim_as(
-        &self,
-        (what, number): (&str, u32),
-        token: Bytes,
         events: mpsc::UnboundedSender<StreamEvent>,
     ) -> Option<Claim> {
         let at = AppInstance {
@@ -180,7 +141,7 @@ impl Places {
         self.0.send(ToLog::Claim {
             publication: id,
             key: StreamKey { at, name },
-            token,
+            token: Bytes::new(),
             above: Epoch::default(),
         });
         let places = self.clone();
@@ -238,20 +199,6 @@ impl Place {
     /// The client is alive, and keeps the place.
     pub(crate) fn affirm(&self) {
         self.claim.places.0.send(ToLog::Affirm(self.claim.id));
-    }
-}
-
-impl Turn {
-    /// Waits until another edge may have the turn.
-    pub(crate) async fn lost(&mut self) {
-        while let Some(event) = self.place.events.recv().await {
-            match event {
-                StreamEvent::Challenged { .. } => self.place.affirm(),
-                // Also if the log has only lost it: another edge may be faster.
-                StreamEvent::Claim { .. } => return,
-                StreamEvent::State { .. } => {}
-            }
-        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::cluster::peers::{self, GroupCounts};
 use crate::cluster::streams::Reachable;
 use crate::http::Web;
 use crate::ingest::Ingests;
-use crate::jobs::groups::Exchanges;
+use crate::jobs::exchange::Exchanges;
 use crate::jobs::worker::Running;
 use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
 use crate::observe::metrics::{EdgeMetrics, Totals};

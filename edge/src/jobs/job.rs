@@ -1,6 +1,7 @@
 //! One job at its worker: its lease, its attempts, and what operators see of it.
 
-use std::future::poll_fn;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +9,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use jobs::via::Via;
-use jobs::wire::{Failure, JobId, State, Status};
+use jobs::wire::{Failure, Offer, Role, State, Status};
 use jobs::{Kind, Rule, Runner, Standing, Step};
 use model::{StreamKey, VhostName};
 use node::lease::{Lease, Leases, Validity};
@@ -18,6 +19,7 @@ use node::telemetry::{self, Phase};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
+use super::exchange::Exchanges;
 use crate::access::Gate;
 use crate::cluster::streams;
 use crate::config::Jobs;
@@ -33,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) ingests: Ingests,
     pub(crate) leases: Leases,
     pub(crate) gate: Gate,
+    pub(crate) exchanges: Exchanges,
     /// See [`Self::failures`].
     pub(crate) failures: Counters,
 }
@@ -45,6 +48,7 @@ pub(super) struct Job {
     progress: Mutex<Progress>,
     bytes: AtomicU64,
     restarted: Notify,
+    role_changed: Notify,
 }
 
 struct Progress {
@@ -59,7 +63,25 @@ struct Progress {
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
 pub(super) type Attempt<'a> = Boxed<'a, Result<(), Failure>>;
 
-/// The longest pause between attempts, and the same while viewers or an encoder wait for this edge.
+/// What a job does with its lease, and without it.
+pub(super) trait Work<'a>: Send {
+    /// Begins an attempt. `resumes` is [`Runner::resumes`].
+    fn attempt(&mut self, resumes: bool) -> Attempt<'a>;
+
+    /// Prepares the next attempt while there is none. The future is dropped whenever the lease or the role changes.
+    fn wait(&mut self, _role: Role) -> Boxed<'_, Infallible> {
+        Box::pin(pending())
+    }
+}
+
+/// Attempts that need no preparation.
+impl<'a, F: FnMut() -> Attempt<'a> + Send> Work<'a> for F {
+    fn attempt(&mut self, _resumes: bool) -> Attempt<'a> {
+        self()
+    }
+}
+
+/// The longest pause between attempts, and the same while viewers, members or an encoder wait for this edge.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const AWAITED_PAUSE_MAX: Duration = Duration::from_secs(4);
 
@@ -68,15 +90,16 @@ impl Context {
     pub(crate) fn failures(metrics: &Metrics) -> Counters {
         metrics.counters(
             "selvage_job_failures_total",
-            "Failed attempts of pushes, pulls and transcodes, by the name of their rule.",
+            "Failed attempts of pushes, pulls, transcodes and exchanges with groups, by the name of their rule.",
             &["kind", "name", "error"],
         )
     }
 }
 
 impl Job {
-    /// `None` if the ID names no stream.
-    pub(super) fn new(id: JobId, rule: Rule, via: Via, context: Arc<Context>) -> Option<Self> {
+    /// `None` if the offer names no stream.
+    pub(super) fn new(offer: Offer, rule: Rule, context: Arc<Context>) -> Option<Self> {
+        let Offer { id, role, via, .. } = offer;
         Some(Self {
             stream: StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?,
             rule,
@@ -84,6 +107,7 @@ impl Job {
             progress: Mutex::new(Progress {
                 status: Status {
                     id,
+                    role,
                     since: node::clock::since_1970().as_secs(),
                     ..Status::default()
                 },
@@ -93,64 +117,100 @@ impl Job {
             }),
             bytes: AtomicU64::new(0),
             restarted: Notify::new(),
+            role_changed: Notify::new(),
         })
     }
 
     /// Runs attempts for ever, whenever this edge has the lease.
-    pub(super) async fn run_with(&self, begin: fn(&Self) -> Attempt<'_>) {
+    pub(super) async fn run<'a>(&'a self, work: &mut dyn Work<'a>) {
         let about = &self.rule.about;
-        let is_awaited = about.on_demand || self.rule.endpoints.iter().any(|it| it.is_listener());
-        let longest = if is_awaited {
+        let seed = u64::from_be_bytes(client::random_bytes());
+        let mut runner = Runner::new(about.kind, self.longest_pause(), seed);
+        let mut lease: Option<Lease> = None;
+        // After the lease, so that it is dropped first.
+        let mut attempt = None;
+        loop {
+            let role = self.progress().status.role;
+            runner.set_role(role);
+            let validity = lease.as_ref().map_or(Validity::Undecided, Lease::validity);
+            let step = runner.poll(standing(&validity), Instant::now());
+            match step {
+                Step::Work(_) if attempt.is_none() => {
+                    attempt = Some(work.attempt(runner.resumes()));
+                }
+                Step::Work(_) | Step::Hold(_) => {}
+                Step::Rest(_) | Step::Reacquire => {
+                    if attempt.take().is_some() {
+                        let why = "the lease is not confirmed: this edge reaches no majority of the origins, or was paused";
+                        self.fail(Failure::new("lease", why));
+                    }
+                }
+                Step::Yield(_) => attempt = None,
+            }
+            if matches!(step, Step::Reacquire | Step::Yield(_)) {
+                lease = None;
+            }
+            if lease.is_none() && !matches!(step, Step::Yield(_)) {
+                lease = Some(
+                    self.context
+                        .leases
+                        .acquire(about.lease(&self.stream.path())),
+                );
+            }
+            self.set_epoch(
+                lease
+                    .as_ref()
+                    .and_then(Lease::fence)
+                    .map_or(0, |it| it.epoch.0),
+            );
+            // The scheduler passes over an edge that reports `Waiting`, so that state ends with the back-off.
+            if about.kind == Kind::Exchange && matches!(step, Step::Yield(None) | Step::Rest(None))
+            {
+                self.enter(State::Idle);
+            }
+            let is_idle = attempt.is_none();
+            let waited = async {
+                match (step, &mut attempt, &lease) {
+                    (Step::Work(until), Some(attempt), _) => {
+                        return poll_until(attempt, until).await;
+                    }
+                    (Step::Hold(until), _, Some(lease)) => {
+                        changed(lease, &validity, Some(until)).await;
+                    }
+                    (Step::Rest(until), _, Some(lease)) => changed(lease, &validity, until).await,
+                    (Step::Yield(until), ..) => sleep_until(until.map(Into::into)).await,
+                    (Step::Work(_) | Step::Hold(_) | Step::Rest(_) | Step::Reacquire, ..) => {}
+                }
+                None
+            };
+            tokio::select! {
+                biased;
+                () = self.restarted.notified() => {
+                    attempt = None;
+                    runner.restart(Instant::now());
+                }
+                () = self.role_changed.notified() => {}
+                ended = waited => if let Some(ended) = ended {
+                    attempt = None;
+                    runner.handle_end(ended.is_err(), Instant::now());
+                    ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
+                },
+                never = work.wait(role), if is_idle => match never {},
+            }
+        }
+    }
+
+    pub(super) fn longest_pause(&self) -> Duration {
+        let Rule {
+            about, endpoints, ..
+        } = &self.rule;
+        let is_awaited = about.on_demand
+            || about.kind == Kind::Exchange
+            || endpoints.iter().any(|it| it.is_listener());
+        if is_awaited {
             AWAITED_PAUSE_MAX
         } else {
             PAUSE_MAX
-        };
-        let mut runner = Runner::new(longest, u64::from_be_bytes(client::random_bytes()));
-        loop {
-            let lease = self
-                .context
-                .leases
-                .acquire(about.lease(&self.stream.path()));
-            // After the lease, so that it is dropped first.
-            let mut attempt = None;
-            loop {
-                let (validity, epoch) =
-                    (lease.validity(), lease.fence().map_or(0, |it| it.epoch.0));
-                if std::mem::replace(&mut self.progress().status.epoch, epoch) != epoch {
-                    self.context.streams.jobs().notify();
-                }
-                let step = runner.poll(standing(&validity), Instant::now());
-                if matches!(step, Step::Rest(_) | Step::Reacquire) && attempt.take().is_some() {
-                    let why = "the lease is not confirmed: this edge reaches no majority of the origins, or was paused";
-                    self.fail(Failure::new("lease", why));
-                }
-                let waited = async {
-                    match step {
-                        Step::Work(until) => {
-                            return work(attempt.get_or_insert_with(|| begin(self)), until).await;
-                        }
-                        Step::Hold(until) => changed(&lease, &validity, Some(until)).await,
-                        Step::Rest(until) => changed(&lease, &validity, until).await,
-                        Step::Reacquire => {}
-                    }
-                    None
-                };
-                tokio::select! {
-                    biased;
-                    () = self.restarted.notified() => {
-                        attempt = None;
-                        runner.restart(Instant::now());
-                    }
-                    ended = waited => if let Some(ended) = ended {
-                        attempt = None;
-                        runner.handle_end(ended.is_err(), Instant::now());
-                        ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
-                    },
-                }
-                if step == Step::Reacquire {
-                    break;
-                }
-            }
         }
     }
 
@@ -166,8 +226,19 @@ impl Job {
         }
     }
 
-    pub(super) fn set_via(&self, via: Via) {
-        self.progress().via = via;
+    /// The job is offered again.
+    pub(super) fn update(&self, offer: Offer) {
+        let mut progress = self.progress();
+        progress.via = offer.via;
+        if std::mem::replace(&mut progress.status.role, offer.role) != offer.role {
+            self.role_changed.notify_one();
+        }
+    }
+
+    fn set_epoch(&self, epoch: u64) {
+        if std::mem::replace(&mut self.progress().status.epoch, epoch) != epoch {
+            self.context.streams.jobs().notify();
+        }
     }
 
     /// The `flashVer` of its connections.
@@ -280,7 +351,7 @@ impl Job {
 }
 
 /// Works on an attempt until a time. The clock is read before each step, since timers are late in a process that was paused.
-async fn work(attempt: &mut Attempt<'_>, until: Instant) -> Option<Result<(), Failure>> {
+async fn poll_until(attempt: &mut Attempt<'_>, until: Instant) -> Option<Result<(), Failure>> {
     let mut timer = std::pin::pin!(tokio::time::sleep_until(until.into()));
     poll_fn(
         |cx| match Instant::now() >= until || Pin::new(&mut timer).poll(cx).is_ready() {

@@ -56,7 +56,20 @@ pub(super) fn failure(error: &Error, endpoint: &Endpoint, is_early: bool) -> Fai
             &format!("{endpoint} has closed the connection at once: check the URL and the key"),
         );
     }
-    let code = if matches!(
+    let code = code(error);
+    let text = node::failure::chain(error);
+    // Only what the server has written can repeat a secret.
+    let text = if matches!(code, "refused" | "broken") {
+        endpoint.redact(&text)
+    } else {
+        text
+    };
+    Failure::new(code, &format!("{endpoint}: {text}"))
+}
+
+/// The [`Failure::code`] of an error.
+pub(super) const fn code(error: &Error) -> &'static str {
+    if matches!(
         error,
         Error::Resolve { .. } | Error::Connect { .. } | Error::Timeout { .. }
     ) {
@@ -67,15 +80,7 @@ pub(super) fn failure(error: &Error, endpoint: &Endpoint, is_early: bool) -> Fai
         "refused"
     } else {
         "broken"
-    };
-    let text = node::failure::chain(error);
-    // Only what the server has written can repeat a secret.
-    let text = if matches!(code, "refused" | "broken") {
-        endpoint.redact(&text)
-    } else {
-        text
-    };
-    Failure::new(code, &format!("{endpoint}: {text}"))
+    }
 }
 
 impl From<Over> for Failure {

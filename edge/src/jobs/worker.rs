@@ -8,10 +8,11 @@ use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
 use jobs::limits::REPORT_EVERY;
-use jobs::wire::{Command, JobId, Offer, Plan, Report, State};
+use jobs::wire::{Command, JobId, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
+use model::Backoff;
 use node::failure::Failure;
-use node::link::{Address, Backoff, PerAddress, Reconnect};
+use node::link::{Address, PerAddress, Reconnect};
 use node::metrics::{Metrics, level};
 use node::resolve::Addresses;
 use node::shutdown::Drain;
@@ -23,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Level, info, warn};
 
 use super::job::{Context, Job};
-use super::{align, ffmpeg, pull, push, transcode};
+use super::{align, exchange, ffmpeg, pull, push, transcode};
 use crate::cluster::channels::Dialling;
 
 const RECONNECT: Reconnect = Reconnect {
@@ -59,33 +60,36 @@ pub(crate) struct Worker {
 }
 
 impl Running {
-    /// For `selvage status`.
+    /// For `selvage status`. An exchange that has failed here is listed even after it has moved to another edge.
     pub(crate) fn describe(&self) -> Vec<Value> {
         let describe = |entry: &Entry| {
-            let (mut shown, about) = (entry.job.status().show(), &entry.job.rule.about);
+            let (status, about) = (entry.job.status(), &entry.job.rule.about);
+            let mut shown = status.show();
             shown["name"] = about.name.as_str().into();
             shown["kind"] = about.kind.name().into();
             shown["target"] = about.target.as_str().into();
             // A cell of a table.
             shown["error"] = shown["error"]["message"].clone();
-            shown
+            (status.role == Role::Worker || status.error.is_some()).then_some(shown)
         };
-        self.lock().values().map(describe).collect()
+        self.lock().values().filter_map(describe).collect()
     }
 
     /// Registers the metric of their states.
     pub(crate) fn watch(&self, metrics: &Metrics) {
         let (gauges, this) = (
-            metrics.gauges("selvage_jobs", "Pushes, pulls and transcodes at this edge. A job is waiting if its last attempt has failed.", &["kind", "state"]),
+            metrics.gauges("selvage_jobs", "Pushes, pulls, transcodes and exchanges with groups at this edge. A job is waiting if its last attempt has failed.", &["kind", "state"]),
             self.clone(),
         );
         metrics.on_scrape(move || {
             let all: Vec<_> = this
                 .lock()
                 .values()
-                .map(|it| (it.job.rule.about.kind, it.job.status().state))
+                .map(|it| (it.job.rule.about.kind, it.job.status()))
+                .filter(|(_, status)| status.role == Role::Worker)
+                .map(|(kind, status)| (kind, status.state))
                 .collect();
-            for kind in [Kind::Push, Kind::Pull, Kind::Renditions] {
+            for kind in Kind::ALL {
                 for state in State::ALL {
                     let count = all.iter().filter(|it| **it == (kind, state)).count();
                     gauges
@@ -105,10 +109,6 @@ impl Running {
 impl Worker {
     /// Until the leader has sent its plan, the edge knows its own rules.
     pub(crate) fn new(edge: String, rules: Vec<Rule>, context: Context, running: Running) -> Self {
-        let configured: BTreeMap<_, _> = rules
-            .into_iter()
-            .map(|it| (it.about.name.clone(), it))
-            .collect();
         let settings = &context.settings;
         let report = Report {
             edge,
@@ -116,9 +116,14 @@ impl Worker {
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
             transcodes: settings.transcodes,
             hosts: settings.hosts.clone(),
-            rules: configured
+            rules: rules
                 .iter()
-                .map(|(name, it)| (name.clone(), it.about.clone()))
+                .map(|it| (it.about.name.clone(), it.about.clone()))
+                .collect(),
+            exchanges: context
+                .exchanges
+                .rules()
+                .map(|it| (it.about.name.clone(), it.definition.streams.clone()))
                 .collect(),
             ..Report::default()
         };
@@ -126,6 +131,8 @@ impl Worker {
             rules: report.rules.values().cloned().collect(),
             ..Catalog::default()
         });
+        let configured = rules.into_iter().chain(context.exchanges.rules().cloned());
+        let configured = configured.map(|it| (it.about.name.clone(), it)).collect();
         Self {
             context: Arc::new(context),
             configured,
@@ -157,7 +164,8 @@ impl Worker {
         };
         links.update(attend);
         loop {
-            let has_rules = !directory.catalog().rules.is_empty();
+            let has_rules =
+                !directory.catalog().rules.is_empty() || !self.report.exchanges.is_empty();
             tokio::select! {
                 Some(command) = commanded.recv() => match command {
                     Command::Plan(plan) => self.follow(plan).await,
@@ -169,8 +177,8 @@ impl Worker {
                 () = links.changed() => links.update(attend),
                 () = directory.notified() => tokio::time::sleep(COLLECT).await,
                 () = tokio::time::sleep(REPORT_EVERY), if has_rules => {}
-                () = drain.draining(), if self.report.is_worker => {
-                    self.report.is_worker = false;
+                () = drain.draining(), if !self.report.is_draining => {
+                    (self.report.is_draining, self.report.is_worker) = (true, false);
                     self.keep(Vec::new()).await;
                 }
             }
@@ -178,7 +186,8 @@ impl Worker {
         }
     }
 
-    async fn follow(&mut self, plan: Plan) {
+    async fn follow(&mut self, mut plan: Plan) {
+        jobs::compat::offer_exchanges(&mut plan, &self.report);
         let Plan {
             cluster,
             rules,
@@ -191,9 +200,13 @@ impl Worker {
             rules,
             unserved,
         });
-        let offers = offers.into_iter().filter(|_| self.report.is_worker);
+        let is_taken = |rule: &Rule| match rule.about.kind {
+            Kind::Exchange => !self.report.is_draining,
+            Kind::Push | Kind::Pull | Kind::Renditions => self.report.is_worker,
+        };
         let offers: Vec<_> = offers
-            .filter_map(|offer| Some((self.rule(&offer)?, offer)))
+            .into_iter()
+            .filter_map(|offer| Some((self.rule(&offer).filter(is_taken)?, offer)))
             .collect();
         self.keep(offers).await;
     }
@@ -216,7 +229,7 @@ impl Worker {
     async fn keep(&self, offers: Vec<(Rule, Offer)>) {
         let offers: BTreeMap<_, _> = offers
             .into_iter()
-            .map(|(rule, it)| (it.id, (rule, it.via)))
+            .map(|(rule, it)| (it.id.clone(), (rule, it)))
             .collect();
         let is_over = |id: &JobId, it: &mut Entry| {
             offers.get(id).is_none_or(|(rule, _)| *rule != it.job.rule)
@@ -233,12 +246,10 @@ impl Worker {
             );
         }
         let mut running = self.running.lock();
-        for (id, (rule, via)) in offers {
+        for (id, (rule, offer)) in offers {
             if let Some(entry) = running.get(&id) {
-                entry.job.set_via(via);
-            } else if let Some(job) =
-                Job::new(id.clone(), rule, via, self.context.clone()).map(Arc::new)
-            {
+                entry.job.update(offer);
+            } else if let Some(job) = Job::new(offer, rule, self.context.clone()).map(Arc::new) {
                 let task = node::task::spawn(run(job.clone()));
                 running.insert(id, Entry { job, task });
             }
@@ -287,13 +298,14 @@ impl Drop for Entry {
 }
 
 async fn run(job: Arc<Job>) {
-    job.run_with(match job.rule.about.kind {
+    let attempt = match job.rule.about.kind {
         Kind::Push => push::attempt,
         Kind::Pull => pull::attempt,
         Kind::Renditions if job.aligns() => align::attempt,
         Kind::Renditions => transcode::attempt,
-    })
-    .await;
+        Kind::Exchange => return exchange::run(&job).await,
+    };
+    job.run(&mut || attempt(&job)).await;
 }
 
 /// Keeps a link to one origin while its address is listed.

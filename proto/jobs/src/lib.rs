@@ -1,5 +1,5 @@
-//! Jobs: work that exactly one edge does for the cluster. A job pushes a stream to another server, pulls one, or makes its
-//! renditions.
+//! Jobs: work that exactly one edge does for the cluster. A job pushes a stream to another server, pulls one, makes its
+//! renditions, or exchanges it with an RTMFP group.
 //!
 //! ```text
 //!  configuration ─┐                      ┌── Report ── every edge ── Catalog: ladders, pulls on demand
@@ -10,6 +10,9 @@
 //! A [`Rule`] and a stream make a job. The [`Scheduler`] of the leading origin offers each job to one worker. Its state is
 //! soft: a new leader adopts what the workers report. That no job runs twice does not depend on it, but on the job's lease,
 //! which the [`Runner`] obeys.
+//!
+//! An exchange is offered to every edge that has it configured, each time with a [`Role`](wire::Role): one edge is its
+//! worker, and another one stands by.
 //!
 //! | module | content |
 //! |---|---|
@@ -23,6 +26,7 @@
 
 mod catalog;
 mod clock;
+pub mod compat;
 pub mod endpoint;
 pub mod ffmpeg;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -30,6 +34,7 @@ pub mod ffmpeg;
 pub mod fuzzing;
 pub mod ladder;
 pub mod limits;
+mod retries;
 mod rule;
 mod runner;
 mod scheduler;
@@ -39,6 +44,7 @@ pub mod wire;
 
 pub use catalog::Catalog;
 pub use clock::Clock;
+pub use retries::Retries;
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
 pub use runner::{Runner, Standing, Step};
 pub use scheduler::{Listed, Scheduler};

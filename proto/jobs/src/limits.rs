@@ -33,3 +33,6 @@ pub const HOLD: Duration = Duration::from_secs(3);
 
 /// A source, a destination or FFmpeg has failed if it makes no progress for this long.
 pub const STALL: Duration = Duration::from_secs(10);
+
+/// How long the Raft log may take to grant a free lease. An exchange that waits longer follows another edge.
+pub const GRANTED_WITHIN: Duration = Duration::from_millis(200);

@@ -23,6 +23,8 @@ pub enum Kind {
     Pull,
     /// Makes the renditions of a stream.
     Renditions,
+    /// Feeds a stream into an RTMFP group, or publishes a stream of a group. See [`Rule::exchange`].
+    Exchange,
 }
 
 /// A rule as it is configured or stored, with its secrets. Empty texts are absent values.
@@ -83,6 +85,9 @@ pub struct About {
     pub needs_ffmpeg: bool,
     /// See [`Definition::renditions`].
     pub renditions: Renditions,
+    /// For [`Kind::Exchange`], the hash of its group and its stream. It is in no report and no plan.
+    #[serde(skip)]
+    pub group: String,
 }
 
 /// One stream, such as `live/a`, or a pattern of access rules, such as `live` or `live/cam*`.
@@ -106,6 +111,9 @@ pub struct Invalid {
 const NAME_MAX: usize = 64;
 
 impl Kind {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::Push, Self::Pull, Self::Renditions, Self::Exchange];
+
     /// Its name in the configuration, the API and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -113,6 +121,7 @@ impl Kind {
             Self::Push => "push",
             Self::Pull => "pull",
             Self::Renditions => "renditions",
+            Self::Exchange => "exchange",
         }
     }
 }
@@ -140,6 +149,11 @@ impl Rule {
         let is_one = streams.only().is_some();
         let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
         let rules = [
+            (
+                it.kind != Kind::Exchange,
+                "kind",
+                "push, pull or renditions",
+            ),
             (
                 endpoints.is_empty() == (it.kind == Kind::Renditions),
                 "url",
@@ -212,6 +226,7 @@ impl Rule {
             is_single: is_push && !is_per_stream,
             needs_ffmpeg: !is_native || definition.renditions.needs_ffmpeg(),
             renditions: definition.renditions.clone(),
+            group: String::new(),
         };
         Ok(Self {
             about,
@@ -219,9 +234,48 @@ impl Rule {
             definition,
         })
     }
+
+    /// The rule of an exchange in a configuration. It has no groupspec: `group` is the hash of the group and the stream.
+    /// Edges agree on the rule's name if they agree on that, on the direction, and on the stream's name in the group.
+    #[must_use]
+    pub fn exchange(stream: &StreamKey, group: &str, direction: &str, name_in_group: &str) -> Self {
+        let name = format!("{direction}-{:08x}", fingerprint([group, name_in_group]));
+        Self {
+            about: About {
+                group: group.to_owned(),
+                ..About::exchange(&name, &stream.path())
+            },
+            endpoints: Vec::new(),
+            definition: Definition {
+                name,
+                kind: Kind::Exchange,
+                streams: stream.path(),
+                ..Definition::default()
+            },
+        }
+    }
 }
 
 impl About {
+    /// An exchange, as origins know it. Its stream is never a pattern.
+    pub(crate) fn exchange(name: &str, stream: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            kind: Kind::Exchange,
+            streams: Streams {
+                text: stream.to_owned(),
+                pattern: None,
+            },
+            target: String::new(),
+            hosts: Vec::new(),
+            on_demand: false,
+            is_single: false,
+            needs_ffmpeg: false,
+            renditions: Renditions::default(),
+            group: String::new(),
+        }
+    }
+
     /// The lease of its job for a stream. Jobs that must not run side by side have the same one.
     #[must_use]
     pub fn lease(&self, stream: &str) -> String {
@@ -229,6 +283,9 @@ impl About {
             Kind::Push if self.is_single => format!("push {}", self.name),
             Kind::Push => format!("push {} {stream}", self.name),
             Kind::Pull | Kind::Renditions => format!("{} {stream}", self.kind.name()),
+            // Without the direction: a stream that comes from a group must not go into it, whatever other edges are
+            // configured with.
+            Kind::Exchange => format!("group {}", self.group),
         }
     }
 }

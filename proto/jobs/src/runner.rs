@@ -2,23 +2,26 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::HOLD;
+use crate::limits::{GRANTED_WITHIN, HOLD};
+use crate::wire::Role;
+use crate::{Kind, Retries};
 
-/// Decides for one job at one worker. Call [`Self::poll`] whenever the lease changes, an attempt ends, or the time of the
-/// last step has come.
+/// Decides for one job at one worker. Call [`Self::poll`] whenever the lease or the role changes, an attempt ends, or
+/// the time of the last step has come.
 #[derive(Debug)]
 pub struct Runner {
-    longest: Duration,
-    /// The state of the generator for jitter.
-    random: u64,
+    retries: Retries,
+    role: Role,
+    /// Another edge stands by, so this one keeps neither its lease nor its connections while it cannot work.
+    has_standby: bool,
+    /// When it was first polled.
+    offered: Option<Instant>,
     /// Until when the lease was last usable; `None` if this worker has not had it.
     leased: Option<Instant>,
     /// When the attempt began.
     attempt: Option<Instant>,
     /// When the next one may begin.
     due: Option<Instant>,
-    /// Failures in a row.
-    failures: u32,
 }
 
 /// What is known of the lease.
@@ -43,33 +46,49 @@ pub enum Step {
     Rest(Option<Instant>),
     /// It ends the attempt, gives the lease back, and requests it again.
     Reacquire,
+    /// It has no attempt, and neither holds nor requests the lease, until then or until its role changes.
+    Yield(Option<Instant>),
 }
-
-/// The pause after the second failure in a row. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-
-/// The pause after an attempt that has not failed, and after the first failure.
-const BREATH: Duration = Duration::from_millis(50);
-
-/// After an attempt of this length, earlier failures do not count.
-const STABLE: Duration = Duration::from_secs(60);
 
 impl Runner {
     /// `longest` is the longest pause between attempts.
     #[must_use]
-    pub const fn new(longest: Duration, seed: u64) -> Self {
+    pub const fn new(kind: Kind, longest: Duration, seed: u64) -> Self {
         Self {
-            longest,
-            random: seed,
+            retries: Retries::new(longest, seed),
+            role: Role::Worker,
+            has_standby: matches!(kind, Kind::Exchange),
+            offered: None,
             leased: None,
             attempt: None,
             due: None,
-            failures: 0,
         }
+    }
+
+    /// Sets the role from the newest offer.
+    pub const fn set_role(&mut self, role: Role) {
+        self.role = role;
+    }
+
+    /// Whether the attempt may continue the work of another edge, or of an earlier attempt: it has not begun as soon as
+    /// the job was offered.
+    #[must_use]
+    pub fn resumes(&self) -> bool {
+        let times = self.offered.zip(self.attempt);
+        times.is_some_and(|(offered, began)| began > offered + GRANTED_WITHIN)
     }
 
     /// The next step.
     pub fn poll(&mut self, lease: Standing, now: Instant) -> Step {
+        self.offered.get_or_insert(now);
+        let pause = self.due.filter(|due| self.has_standby && now < *due);
+        if self.role != Role::Worker || pause.is_some() {
+            (self.leased, self.attempt) = (None, None);
+            return Step::Yield(pause);
+        }
+        if self.has_standby && !matches!(lease, Standing::Until(until) if now < until) {
+            self.attempt = None;
+        }
         match (lease, self.leased) {
             (Standing::Until(until), _) if now < until => {
                 self.leased = Some(until);
@@ -97,25 +116,9 @@ impl Runner {
 
     /// The attempt has ended by itself.
     pub fn handle_end(&mut self, has_failed: bool, now: Instant) {
-        let was_stable = self
-            .attempt
-            .take()
-            .is_some_and(|began| now >= began + STABLE);
-        if was_stable || !has_failed {
-            self.failures = 0;
-        }
-        let pause = match self.failures.checked_sub(1) {
-            Some(doublings) => (FIRST_PAUSE * (1 << doublings.min(10))).min(self.longest),
-            None => BREATH,
-        };
-        self.failures += u32::from(has_failed);
-        // Knuth's generator. Jobs that fail together must not return together.
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        let jitter = pause * u32::from(self.random.to_be_bytes()[0]) / 1_024;
-        self.due = Some(now + pause.saturating_sub(jitter));
+        let began = self.attempt.take().unwrap_or(now);
+        let lasted = now.saturating_duration_since(began);
+        self.due = Some(now + self.retries.pause(has_failed, lasted));
     }
 
     /// An operator has ended the attempt. The next one begins at once.

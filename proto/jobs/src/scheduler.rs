@@ -1,11 +1,13 @@
 //! Which jobs there are, and which worker each is offered to.
 
+mod exchanges;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use crate::limits::{JOBS_MAX, PULL_LINGER, SILENT_AFTER};
 use crate::via::Via;
-use crate::wire::{JobId, Offer, Plan, Report, State, Status};
+use crate::wire::{JobId, Offer, Plan, Report, Role, State, Status};
 use crate::{About, Catalog, Kind, Rule};
 
 /// Every origin has one, and edges obey that of the leader.
@@ -34,6 +36,8 @@ struct Edge {
 struct Job {
     /// Its worker, or why it has none.
     worker: Result<String, String>,
+    /// The next worker of an exchange.
+    standby: Option<String>,
     /// When a pull on demand last had viewers.
     demanded: Instant,
     via: Via,
@@ -50,12 +54,23 @@ pub struct Listed<'a> {
     pub status: Option<&'a Status>,
 }
 
+/// The jobs that an edge has been given.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    transcodes: usize,
+    all: usize,
+}
+
 /// The report about each job that counts, with its edge.
 type Reported<'a> = BTreeMap<&'a JobId, (&'a Edge, &'a Status)>;
 
 impl Scheduler {
     /// An edge has reported.
-    pub fn handle_report(&mut self, report: Report, now: Instant) {
+    pub fn handle_report(&mut self, mut report: Report, now: Instant) {
+        for (name, stream) in std::mem::take(&mut report.exchanges) {
+            let about = About::exchange(&name, &stream);
+            report.rules.insert(name, about);
+        }
         let (heard, is_silent) = (now, false);
         self.edges.insert(
             report.edge.clone(),
@@ -128,22 +143,33 @@ impl Scheduler {
     /// What an edge is told. A silent edge keeps what it has: it may only be this origin that was paused.
     #[must_use]
     pub fn plan(&self, edge: &str, cluster: u64) -> Plan {
-        let silent = self.edges.get(edge).filter(|it| it.is_silent);
-        let kept: BTreeSet<_> = silent
+        let known = self.edges.get(edge);
+        let silent = known.filter(|it| it.is_silent);
+        let kept: BTreeMap<_, _> = silent
             .iter()
             .flat_map(|it| &it.report.jobs)
-            .map(|it| &it.id)
+            .map(|it| (&it.id, it.role))
             .collect();
-        let is_own =
-            |(id, job): &(&JobId, &Job)| job.worker.as_deref() == Ok(edge) || kept.contains(id);
-        let offers = self.jobs.iter().filter(is_own).map(|(id, job)| Offer {
-            id: id.clone(),
-            stored: self.stored_rule(&id.rule).map(|it| it.definition.clone()),
-            via: job.via.clone(),
+        let role = |id: &JobId, job: &Job| {
+            let has_exchange = known.is_some_and(|it| it.has_exchange(&id.rule));
+            let reserve = has_exchange.then_some(Role::Reserve);
+            job.role_of(edge).or(kept.get(id).copied()).or(reserve)
+        };
+        let offers = self.jobs.iter().filter_map(|(id, job)| {
+            Some(Offer {
+                role: role(id, job)?,
+                id: id.clone(),
+                stored: self.stored_rule(&id.rule).map(|it| it.definition.clone()),
+                via: job.via.clone(),
+            })
         });
+        let rules = self.catalog.rules.iter();
         Plan {
             cluster,
-            rules: self.catalog.rules.clone(),
+            rules: rules
+                .filter(|it| it.kind != Kind::Exchange)
+                .cloned()
+                .collect(),
             unserved: self.catalog.unserved.clone(),
             offers: offers.collect(),
         }
@@ -203,10 +229,12 @@ impl Scheduler {
         self.stored.get(name).filter(|_| !self.is_configured(name))
     }
 
-    /// An edge that answers counts before a silent one, and then the newest lease.
+    /// An edge that answers counts before a silent one, then the newest lease, and then a worker before a standby.
     fn reported(&self) -> Reported<'_> {
         let mut best = Reported::new();
-        let rank = |(edge, status): (&Edge, &Status)| (!edge.is_silent, status.epoch);
+        let rank = |(edge, status): (&Edge, &Status)| {
+            (!edge.is_silent, status.epoch, status.role == Role::Worker)
+        };
         for edge in self.edges.values() {
             for status in &edge.report.jobs {
                 let known = best.entry(&status.id).or_insert((edge, status));
@@ -262,6 +290,7 @@ impl Scheduler {
             let mut paths: BTreeSet<&str> = earlier.map(|id| id.stream.as_str()).collect();
             match (about.kind, about.streams.only()) {
                 (Kind::Push | Kind::Pull, Some(only)) => drop(paths.insert(only)),
+                (Kind::Exchange, only) => paths.extend(only),
                 (Kind::Pull, None) => paths.extend(demand.keys()),
                 (Kind::Push | Kind::Renditions, _) => {
                     paths.extend(published.iter().map(String::as_str));
@@ -290,6 +319,7 @@ impl Scheduler {
                 let demanded = before.map_or(now, |it| it.demanded);
                 let is_wanted = match (about.kind, aligned) {
                     (Kind::Push, _) => is_live,
+                    (Kind::Exchange, _) => true,
                     (Kind::Renditions, Some((rule, source, _))) => {
                         rule.name == about.name
                             && is_live
@@ -317,6 +347,7 @@ impl Scheduler {
                         id,
                         Job {
                             worker: Err(String::new()),
+                            standby: None,
                             demanded,
                             via,
                         },
@@ -339,11 +370,11 @@ impl Scheduler {
 
     /// A job stays where it has its lease, or else where it was offered. Others go to the worker with the fewest jobs.
     fn assign(&self, jobs: &mut BTreeMap<JobId, Job>, reported: &Reported<'_>) {
-        // Transcodes and all jobs of each edge.
-        let mut loads: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        let mut loads: BTreeMap<&str, Load> = BTreeMap::new();
         for is_first_pass in [true, false] {
             for (id, job) in jobs.iter_mut().filter(|(_, job)| job.worker.is_err()) {
-                let Some(about) = self.about(&id.rule) else {
+                let Some(about) = self.about(&id.rule).filter(|it| it.kind != Kind::Exchange)
+                else {
                     continue;
                 };
                 let needs_ffmpeg = about.needs_ffmpeg
@@ -371,7 +402,7 @@ impl Scheduler {
                     } else if let Some(why) = report.lacks_ffmpeg.as_ref().filter(|_| needs_ffmpeg)
                     {
                         Some((3, format!("{name}: {why}")))
-                    } else if is_transcode && load(edge).0 >= report.transcodes {
+                    } else if is_transcode && load(edge).transcodes >= report.transcodes {
                         Some((
                             4,
                             "all workers transcode as many streams as jobs.transcodes allows"
@@ -396,13 +427,16 @@ impl Scheduler {
                         .flatten()
                         .find(is_able)
                 } else {
-                    let weight =
-                        |edge: &&Edge| (if is_transcode { load(edge).0 } else { 0 }, load(edge).1);
+                    let weight = |edge: &&Edge| {
+                        let Load { transcodes, all } = load(edge);
+                        (if is_transcode { transcodes } else { 0 }, all)
+                    };
                     self.edges.values().filter(is_able).min_by_key(weight)
                 };
                 if let Some(edge) = chosen {
                     let load = loads.entry(&edge.report.edge).or_default();
-                    *load = (load.0 + usize::from(is_transcode), load.1 + 1);
+                    load.transcodes += usize::from(is_transcode);
+                    load.all += 1;
                     job.worker = Ok(edge.report.edge.clone());
                 } else if !is_first_pass {
                     let closest = self.edges.values().filter_map(refusal).max();
@@ -410,6 +444,17 @@ impl Scheduler {
                 }
             }
         }
+        self.assign_exchanges(jobs, loads);
+    }
+}
+
+impl Job {
+    /// The role of its worker and of its standby.
+    fn role_of(&self, edge: &str) -> Option<Role> {
+        if self.worker.as_deref() == Ok(edge) {
+            return Some(Role::Worker);
+        }
+        (self.standby.as_deref() == Some(edge)).then_some(Role::Standby)
     }
 }
 

@@ -14,16 +14,20 @@ use crate::{About, Definition};
 pub struct Report {
     /// Its name.
     pub edge: String,
-    /// Whether it takes jobs. An edge that drains does not.
+    /// Whether it takes jobs other than exchanges. An edge that drains does not.
     pub is_worker: bool,
+    /// A draining edge takes no exchanges either.
+    pub is_draining: bool,
     /// Why it cannot run FFmpeg; `None` if it can.
     pub lacks_ffmpeg: Option<String>,
     /// How many streams it may transcode.
     pub transcodes: usize,
     /// The hosts that rules from the API may name.
     pub hosts: Vec<String>,
-    /// The rules of its configuration, by name.
+    /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
+    /// The exchanges of its configuration: the path of the stream, by the name of the rule.
+    pub exchanges: BTreeMap<String, String>,
     /// Streams that are pulled on demand and have viewers here.
     pub demand: BTreeMap<String, Via>,
     /// Streams that the job of another cluster publishes here.
@@ -47,6 +51,8 @@ pub struct JobId {
 pub struct Status {
     /// The job.
     pub id: JobId,
+    /// The role that the edge was last offered.
+    pub role: Role,
     /// The epoch of its lease, or 0 while the worker waits for it.
     pub epoch: u64,
     /// Its state.
@@ -63,6 +69,19 @@ pub struct Status {
     pub lag_ms: u64,
     /// The last failure. It stays when the job runs again.
     pub error: Option<Failure>,
+}
+
+/// What an edge does about a job that it is offered. Only exchanges have roles other than [`Self::Worker`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// It requests the lease, and runs the job.
+    #[default]
+    Worker,
+    /// It is the next worker, and prepares for that.
+    Standby,
+    /// It only remembers its failures, so that a job which fails everywhere moves no faster than its back-off allows.
+    Reserve,
 }
 
 /// The state of a job.
@@ -104,7 +123,7 @@ pub enum Command {
 pub struct Plan {
     /// Identifies the cluster.
     pub cluster: u64,
-    /// All rules, by name.
+    /// All rules, by name, except exchanges: no edge needs to know those of the others.
     pub rules: Vec<About>,
     /// Streams whose renditions no worker makes.
     pub unserved: BTreeSet<String>,
@@ -118,6 +137,8 @@ pub struct Plan {
 pub struct Offer {
     /// The job.
     pub id: JobId,
+    /// What the edge does about it.
+    pub role: Role,
     /// Its rule, unless that is in the worker's configuration.
     pub stored: Option<Definition>,
     /// What the job passes on.

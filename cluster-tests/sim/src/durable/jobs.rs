@@ -1,16 +1,17 @@
 //! Workers run the jobs that a scheduler offers them. Each worker shares the faults of one origin.
 //!
-//! The lead moves at any time, and plans of the former leader may still arrive.
+//! The lead moves at any time, and plans of the former leader may still arrive. Two of the workers have an exchange
+//! with a group, which some leaders do not schedule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use jobs::limits::REPORT_EVERY;
-use jobs::wire::{JobId, Plan, Report, State, Status};
+use jobs::wire::{JobId, Plan, Report, Role, State, Status};
 use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 use ledger::lease::{self, Holder, Observer};
 use ledger::{Command, Effect};
-use model::Epoch;
+use model::{Epoch, StreamKey, VhostName};
 
 use super::Durable;
 use super::log::{Fault, Log, ORIGINS};
@@ -24,7 +25,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 const STREAMS: [&str; 2] = ["live/a", "live/b"];
 
+/// How many nodes have the exchange in their configuration.
+const EXCHANGERS: usize = 2;
+
 struct Node {
+    /// The exchange, if it is configured here.
+    exchange: Option<About>,
     holder: Holder,
     observer: Observer,
     /// The number and the sequence number of its newest request.
@@ -40,6 +46,8 @@ struct Node {
 
 struct Job {
     lease: String,
+    is_requested: bool,
+    role: Role,
     epoch: Option<Epoch>,
     runner: Runner,
     step: Step,
@@ -59,6 +67,8 @@ struct World {
     rules: BTreeMap<String, About>,
     published: BTreeSet<String>,
     leader: usize,
+    /// Like an origin of 0.3.0, the leader offers no exchange.
+    omits_exchanges: bool,
     /// What is on its way, and when it arrives.
     messages: Vec<(Duration, Message)>,
     numbers: u64,
@@ -101,6 +111,7 @@ pub(super) fn run(
         rules: rules.into(),
         published: STREAMS.map(str::to_owned).into(),
         leader: 0,
+        omits_exchanges: false,
         messages: Vec::new(),
         numbers: 0,
         workers: BTreeMap::new(),
@@ -113,7 +124,10 @@ pub(super) fn run(
 
 impl Node {
     fn new(number: usize, base: Instant, dice: &mut Dice) -> Self {
+        let stream = StreamKey::at_path(VhostName::default_vhost(), STREAMS[0]).unwrap();
+        let exchange = Rule::exchange(&stream, "hall", "into-group", "a").about;
         Self {
+            exchange: (number < EXCHANGERS).then_some(exchange),
             holder: Holder::new(dice.draw(), format!("edge-{number}")),
             observer: Observer::default(),
             asked: (0, 0),
@@ -130,32 +144,37 @@ impl Node {
         self.zero + now * self.rate / 1_000
     }
 
-    fn follow(&mut self, plan: &Plan, seed: u64, now: Instant) {
-        let offers: Vec<_> = plan
-            .offers
-            .iter()
-            .filter(|_| !self.is_draining)
-            .map(|it| &it.id)
-            .collect();
-        for (_, job) in self.jobs.extract_if(.., |id, _| !offers.contains(&id)) {
-            self.holder.release(&job.lease, now);
+    /// The part of its report that concerns exchanges.
+    fn report(&self) -> Report {
+        let exchanges = self.exchange.iter();
+        let exchanges = exchanges.map(|it| (it.name.clone(), it.streams.as_str().to_owned()));
+        Report {
+            is_draining: self.is_draining,
+            exchanges: exchanges.collect(),
+            ..Report::default()
         }
-        for id in offers {
-            self.jobs.entry(id.clone()).or_insert_with(|| {
-                let lease = plan
-                    .rules
-                    .iter()
-                    .find(|it| it.name == id.rule)
-                    .unwrap()
-                    .lease(&id.stream);
-                self.holder.acquire(&lease, now);
-                Job {
-                    lease,
-                    epoch: None,
-                    runner: Runner::new(PAUSE_MAX, seed),
-                    step: Step::Rest(None),
-                }
+    }
+
+    fn follow(&mut self, mut plan: Plan, seed: u64, now: Instant) {
+        jobs::compat::offer_exchanges(&mut plan, &self.report());
+        plan.offers.retain(|_| !self.is_draining);
+        let is_over = |id: &JobId, _: &mut Job| plan.offers.iter().all(|it| it.id != *id);
+        for (_, mut job) in self.jobs.extract_if(.., is_over) {
+            job.request(false, &mut self.holder, now);
+        }
+        for offer in &plan.offers {
+            let mut rules = plan.rules.iter().chain(&self.exchange);
+            let about = rules.find(|it| it.name == offer.id.rule).unwrap();
+            let job = self.jobs.entry(offer.id.clone()).or_insert_with(|| Job {
+                lease: about.lease(&offer.id.stream),
+                is_requested: false,
+                role: offer.role,
+                epoch: None,
+                runner: Runner::new(about.kind, PAUSE_MAX, seed),
+                step: Step::Rest(None),
             });
+            job.role = offer.role;
+            job.runner.set_role(offer.role);
         }
     }
 
@@ -171,10 +190,26 @@ impl Node {
             };
             job.step = job.runner.poll(standing, now);
             if job.step == Step::Reacquire {
-                self.holder.release(&job.lease, now);
-                self.holder.acquire(&job.lease, now);
-                job.epoch = None;
+                job.request(false, &mut self.holder, now);
             }
+            job.request(!matches!(job.step, Step::Yield(_)), &mut self.holder, now);
+        }
+    }
+}
+
+impl Job {
+    /// Requests the lease, or gives it back.
+    fn request(&mut self, is_wanted: bool, holder: &mut Holder, now: Instant) {
+        match (
+            std::mem::replace(&mut self.is_requested, is_wanted),
+            is_wanted,
+        ) {
+            (false, true) => holder.acquire(&self.lease, now),
+            (true, false) => {
+                holder.release(&self.lease, now);
+                self.epoch = None;
+            }
+            (true, true) | (false, false) => {}
         }
     }
 }
@@ -188,18 +223,19 @@ impl World {
         self.log.faults = Default::default();
         self.published = STREAMS.map(str::to_owned).into();
         self.nodes[0].is_draining = false;
+        self.omits_exchanges = false;
         let mut working = 0;
         while self.now < trouble + CALM {
             working = self.tick(false, counts)?;
         }
-        // Two pushes of one rule, one of the other, and the pull.
-        match (
-            working,
-            self.nodes.iter().map(|it| it.jobs.len()).sum::<usize>(),
-        ) {
-            (4, 4) => Ok(()),
-            (working, offered) => Err(format!(
-                "{working} of 4 jobs run, and {offered} are offered"
+        let jobs = || self.nodes.iter().flat_map(|it| it.jobs.values());
+        let count = |role| jobs().filter(|it| it.role == role).count();
+        let able = self.nodes[..EXCHANGERS].iter().filter(|it| !it.is_draining);
+        // Two pushes of one rule, one of the other, the pull, and the exchange.
+        match (working, count(Role::Worker), count(Role::Standby)) {
+            (5, 5, standbys) if standbys + 1 == able.count() => Ok(()),
+            (working, offered, standbys) => Err(format!(
+                "{working} of 5 jobs run, {offered} are offered, and {standbys} edges stand by"
             )),
         }
     }
@@ -221,6 +257,7 @@ impl World {
             self.nodes[node].is_draining = true;
         } else if self.dice.in_thousand(20) {
             self.leader = node;
+            self.omits_exchanges = self.dice.in_thousand(300);
         } else if self.dice.in_thousand(20) {
             let stream = STREAMS[self.dice.below(STREAMS.len())];
             if !self.published.remove(stream) {
@@ -246,7 +283,7 @@ impl World {
                 }
                 Message::Plan(to, plan) if self.log.faults[to].hears() => {
                     let now = self.nodes[to].clock(now);
-                    self.nodes[to].follow(&plan, self.dice.draw(), now);
+                    self.nodes[to].follow(plan, self.dice.draw(), now);
                 }
                 Message::Report(..) | Message::Plan(..) => {}
             }
@@ -316,7 +353,10 @@ impl World {
             let jobs = node.jobs.iter().map(|(id, job)| Status {
                 id: id.clone(),
                 epoch: job.epoch.map_or(0, |it| it.0),
-                state: if self.published.contains(&id.stream) {
+                role: job.role,
+                state: if matches!(job.step, Step::Yield(Some(_))) {
+                    State::Waiting
+                } else if self.published.contains(&id.stream) {
                     State::Running
                 } else {
                     State::Idle
@@ -328,15 +368,19 @@ impl World {
                 is_worker: !node.is_draining,
                 rules: self.rules.clone(),
                 jobs: jobs.collect(),
-                ..Report::default()
+                ..node.report()
             };
             sent.extend((0..ORIGINS).map(|to| Message::Report(to, report.clone())));
             node.scheduler.schedule(&self.published, now);
             if number == self.leader {
-                sent.extend(
-                    (0..ORIGINS)
-                        .map(|to| Message::Plan(to, node.scheduler.plan(&to.to_string(), 1))),
-                );
+                for to in 0..ORIGINS {
+                    let mut plan = node.scheduler.plan(&to.to_string(), 1);
+                    if self.omits_exchanges {
+                        plan.offers
+                            .retain(|it| self.rules.contains_key(&it.id.rule));
+                    }
+                    sent.push(Message::Plan(to, plan));
+                }
             }
         }
         for message in sent

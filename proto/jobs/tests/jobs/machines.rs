@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
-    let (mut runner, mut now) = (Runner::new(30 * SECOND, 7), Instant::now());
+    let (mut runner, mut now) = (Runner::new(Kind::Push, 30 * SECOND, 7), Instant::now());
     let lease = Standing::Until(now + 3_600 * SECOND);
     for (worked, most) in [
         (0, 0.05),
@@ -46,7 +46,7 @@ fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
 
 #[test]
 fn an_attempt_is_held_through_an_election_and_ends_with_its_lease() {
-    let (mut runner, zero) = (Runner::new(SECOND, 7), Instant::now());
+    let (mut runner, zero) = (Runner::new(Kind::Push, SECOND, 7), Instant::now());
     let at = |seconds| zero + seconds * SECOND;
     for (lease, now, step) in [
         (Standing::Absent, 0, Step::Rest(None)),

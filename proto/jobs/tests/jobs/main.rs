@@ -4,5 +4,6 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod exchanges;
 mod machines;
 mod rules;

@@ -14,7 +14,6 @@ use tracing::warn;
 
 use super::Setup;
 use super::figures::Figures;
-use crate::config::Exchange;
 
 /// How long each step of the connection to this edge may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -39,11 +38,8 @@ impl Membership {
     ///
     /// # Errors
     /// The step that failed.
-    pub(super) async fn begin(
-        exchange: &Exchange,
-        setup: &Setup,
-        figures: Arc<Figures>,
-    ) -> Result<Self, Error> {
+    pub(super) async fn begin(setup: &Setup) -> Result<Self, Error> {
+        let exchange = &setup.exchange;
         let server = reachable(setup.server);
         let target = Target {
             scheme: Scheme::Rtmfp,
@@ -65,7 +61,7 @@ impl Membership {
             events,
             connection,
             name: exchange.name.clone(),
-            figures,
+            figures: setup.figures.clone(),
             counted: StreamInfo::default(),
             count_at: Instant::now(),
         })
@@ -111,6 +107,12 @@ impl Membership {
         self.figures.add(&self.counted, &now);
         self.counted = now;
         Ok(())
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        self.figures.set_mesh(0, 0);
     }
 }
 

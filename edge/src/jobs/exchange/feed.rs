@@ -3,37 +3,35 @@
 use std::convert::Infallible;
 
 use client::{Error, Message, MessageKind, NetConnection, NetStream, PublishMode, StreamId};
+use jobs::wire::State;
 use model::{Class, Frame, Kind, MediaTime};
 use tokio::time::{Instant, sleep_until};
-use tracing::debug;
 
+use super::Setup;
 use super::membership::Membership;
 use super::pace::Pace;
 use crate::access::Grant;
-use crate::config::Exchange;
-use crate::egress::{Next, Reader, Readers};
+use crate::egress::{Next, Reader};
+use crate::jobs::job::Job;
 
-/// The stream, as it is fed into a group. After another edge it begins some seconds ago, so that members miss nothing: they
-/// leave out what they have had.
-pub(super) fn read(exchange: &Exchange, readers: &Readers, follows: bool) -> Reader {
-    let grant = Grant::play_as_server(exchange.stream.clone());
-    match follows {
-        true => readers.join_past(&grant),
-        false => readers.join(&grant),
-    }
-}
-
-/// Publishes the stream in the group whenever it is published in the cluster.
+/// Publishes the stream in the group whenever it is published in the cluster. If the attempt `resumes`, it begins some
+/// seconds ago, so that members miss nothing: they leave out what they have had.
 ///
 /// # Errors
 /// Always: why the membership has ended.
-pub(super) async fn run(
-    exchange: &Exchange,
-    member: &mut Membership,
-    mut reader: Reader,
-    readers: &Readers,
-) -> Result<Infallible, Error> {
+pub(super) async fn run(job: &Job, setup: &Setup, resumes: bool) -> Result<Infallible, Error> {
+    let (readers, grant) = (
+        &job.context.readers,
+        Grant::play_as_server(job.stream.clone()),
+    );
+    // The stream arrives while this edge joins.
+    let mut reader = match resumes {
+        true => readers.join_past(&grant),
+        false => readers.join(&grant),
+    };
+    let mut member = Membership::begin(setup).await?;
     loop {
+        job.enter(State::Idle);
         tokio::select! {
             () = reader.begin() => {}
             ended = member.watch() => return ended,
@@ -44,14 +42,15 @@ pub(super) async fn run(
             stream,
             connection: Some(member.connection().clone()),
         };
-        let name = &exchange.name;
+        let name = &setup.exchange.name;
         published.stream.publish(name, PublishMode::Live).await?;
+        job.enter(State::Running);
         tokio::select! {
-            sent = send(&mut reader, &published.stream) => sent?,
+            sent = send(job, &mut reader, &published.stream) => sent?,
             ended = member.watch() => return ended,
         }
         published.end().await?;
-        reader = read(exchange, readers, false);
+        reader = readers.join(&grant);
     }
 }
 
@@ -78,7 +77,7 @@ impl Drop for Published {
 }
 
 /// Sends frames until the stream ends.
-async fn send(reader: &mut Reader, to: &NetStream) -> Result<(), Error> {
+async fn send(job: &Job, reader: &mut Reader, to: &NetStream) -> Result<(), Error> {
     let mut pace = Pace::default();
     loop {
         match reader.next().await {
@@ -87,10 +86,11 @@ async fn send(reader: &mut Reader, to: &NetStream) -> Result<(), Error> {
                     sleep_until(due).await;
                 }
                 if let Some(message) = message(frame, time) {
+                    job.count(message.payload.len());
                     to.send_message(message).await?;
                 }
             }
-            Next::Skipped => debug!("frames for a group were skipped"),
+            Next::Skipped => job.count_skip(),
             Next::Unpublished => return Ok(()),
         }
     }

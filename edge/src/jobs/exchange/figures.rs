@@ -1,17 +1,13 @@
 //! What operators see of the exchanges with groups. Groupspecs are secret, so streams stand for them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use client::StreamInfo;
 use node::metrics::{Metrics, catch_up, level};
 use serde_json::{Value, json};
 
+use super::Exchanges;
 use crate::config::{Direction, Exchange};
-
-/// All exchanges. Clones are the same.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Exchanges(Arc<OnceLock<Vec<Arc<Figures>>>>);
 
 /// The figures of one exchange.
 #[derive(Debug)]
@@ -20,12 +16,21 @@ pub(super) struct Figures {
     /// The stream's name in the group.
     name: String,
     direction: Direction,
-    /// Whether it is the turn of this edge.
+    /// Whether this edge runs the exchange.
     is_active: AtomicBool,
     neighbors: AtomicU64,
     members: AtomicU64,
     sent: AtomicU64,
     received: AtomicU64,
+}
+
+/// Shows an exchange as active until it is dropped.
+pub(super) struct Active<'a>(&'a Figures);
+
+impl Drop for Active<'_> {
+    fn drop(&mut self) {
+        self.0.is_active.store(false, Ordering::Relaxed);
+    }
 }
 
 impl Figures {
@@ -42,10 +47,10 @@ impl Figures {
         }
     }
 
-    /// It is the turn of this edge, or not.
-    pub(super) fn set_active(&self, is_active: bool) {
-        self.is_active.store(is_active, Ordering::Relaxed);
-        self.set_mesh(0, 0);
+    /// An attempt begins.
+    pub(super) fn activate(&self) -> Active<'_> {
+        self.is_active.store(true, Ordering::Relaxed);
+        Active(self)
     }
 
     /// The neighbours of this edge in the group, and how many members there may be.
@@ -83,18 +88,13 @@ impl Figures {
 }
 
 impl Exchanges {
-    pub(super) fn set(&self, all: Vec<Arc<Figures>>) {
-        // This is called once.
-        let _ = self.0.set(all);
-    }
-
-    fn all(&self) -> &[Arc<Figures>] {
-        self.0.get().map_or(&[], Vec::as_slice)
+    fn all(&self) -> impl ExactSizeIterator<Item = &Figures> {
+        self.0.iter().map(|it| &*it.figures)
     }
 
     /// For `selvage status`.
     pub(crate) fn describe(&self) -> Vec<Value> {
-        self.all().iter().map(|it| it.describe()).collect()
+        self.all().map(Figures::describe).collect()
     }
 
     /// Registers the metrics.
@@ -112,7 +112,7 @@ impl Exchanges {
         );
         let this = self.clone();
         metrics.on_scrape(move || {
-            let sum = |figure: fn(&Figures) -> u64| this.all().iter().map(|it| figure(it)).sum();
+            let sum = |figure: fn(&Figures) -> u64| this.all().map(figure).sum();
             for (what, figure) in [
                 ("configured", this.all().len() as u64),
                 (

@@ -1,28 +1,26 @@
 //! Publishes a stream of a group in the cluster.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
 use client::{
     Arrival, Error, Message, MessageKind, NetStream, NetStreamEvents, PlayRequest, StreamEvent,
 };
+use jobs::Retries;
+use jobs::limits::GRANTED_WITHIN;
+use jobs::wire::State;
 use model::{Kind, MediaTime, Unwrapper};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
-use super::figures::Figures;
 use super::membership::Membership;
 use super::pace::Pace;
 use super::past::{Clock, Past, SILENCE_MAX, Shown};
-use super::{Failure, Pauses, Setup};
+use super::{Interruption, Setup};
 use crate::access::Grant;
-use crate::config::Exchange;
 use crate::egress::Reader;
 use crate::ingest::{Options, Over, Source};
-
-/// How long the log may take to give a turn that nobody has.
-const AT_ONCE: Duration = Duration::from_millis(200);
+use crate::jobs::job::Job;
 
 /// How long the stream is published before it has frames. Edges with viewers subscribe then: one that is late begins with the
 /// newest key frame, and the first seconds come at once. The last frames of the edge before arrive, too.
@@ -30,9 +28,14 @@ const KNOWN_FOR: Duration = Duration::from_millis(400);
 
 /// Plays the stream in the group, and compares it with what viewers in the cluster have.
 ///
-/// An edge does this until it is its turn. Then it publishes what viewers lack.
-pub(super) struct Standby {
+/// An edge does this until it has the lease. Then it publishes what viewers lack.
+pub(super) struct Standby<'a> {
+    job: &'a Job,
+    setup: &'a Setup,
     member: Option<Player>,
+    /// When the edge joins the group, or has begun to.
+    joins: Instant,
+    retries: Retries,
     past: Past,
     cluster: Reader,
     shown: Shown,
@@ -47,7 +50,8 @@ struct Player {
 }
 
 /// The stream in the cluster.
-struct Published {
+struct Published<'a> {
+    job: &'a Job,
     publisher: Source,
     /// Extends the 32 bits of the group's times.
     times: Unwrapper,
@@ -55,14 +59,21 @@ struct Published {
     pace: Pace,
 }
 
-impl Standby {
-    pub(super) fn new(exchange: &Exchange, setup: &Setup) -> Self {
+impl<'a> Standby<'a> {
+    pub(super) fn new(job: &'a Job, setup: &'a Setup) -> Self {
+        let grant = Grant::play_as_server(job.stream.clone());
         Self {
+            job,
+            setup,
             member: None,
+            // A free lease comes at once, and the attempt would cancel a join that is under way.
+            joins: Instant::now() + GRANTED_WITHIN,
+            retries: Retries::new(
+                job.longest_pause(),
+                u64::from_be_bytes(client::random_bytes()),
+            ),
             past: Past::default(),
-            cluster: setup
-                .readers
-                .join_past(&Grant::play_as_server(exchange.stream.clone())),
+            cluster: job.context.readers.join_past(&grant),
             shown: Shown::default(),
         }
     }
@@ -73,22 +84,14 @@ impl Standby {
     }
 
     /// Follows the stream, whatever happens. Cancel-safe.
-    pub(super) async fn wait(
-        &mut self,
-        exchange: &Exchange,
-        setup: &Setup,
-        figures: &Arc<Figures>,
-    ) -> Infallible {
-        // If no edge has the turn, it comes at once, and a membership would end before it has begun.
-        sleep(AT_ONCE).await;
-        let mut pauses = Pauses::default();
+    pub(super) async fn wait(&mut self) -> Infallible {
         loop {
-            let began = Instant::now();
-            let Err(error) = self.follow(exchange, setup, figures).await;
+            sleep_until(self.joins).await;
+            let Err(error) = self.follow().await;
             debug!(%error, "a member that stands by is interrupted");
             self.member = None;
             self.past = Past::default();
-            pauses.wait(began).await;
+            self.joins = Instant::now() + self.retries.pause(true, self.joins.elapsed());
         }
     }
 
@@ -96,15 +99,10 @@ impl Standby {
     ///
     /// # Errors
     /// Always: why the membership has ended.
-    async fn follow(
-        &mut self,
-        exchange: &Exchange,
-        setup: &Setup,
-        figures: &Arc<Figures>,
-    ) -> Result<Infallible, Error> {
+    async fn follow(&mut self) -> Result<Infallible, Error> {
         let member = match &mut self.member {
             Some(member) => member,
-            none @ None => none.insert(Player::begin(exchange, setup, figures).await?),
+            none @ None => none.insert(Player::begin(self.setup).await?),
         };
         loop {
             tokio::select! {
@@ -121,14 +119,12 @@ impl Standby {
 }
 
 impl Player {
-    async fn begin(
-        exchange: &Exchange,
-        setup: &Setup,
-        figures: &Arc<Figures>,
-    ) -> Result<Self, Error> {
-        let membership = Membership::begin(exchange, setup, figures.clone()).await?;
+    async fn begin(setup: &Setup) -> Result<Self, Error> {
+        let membership = Membership::begin(setup).await?;
         let (stream, events) = membership.open_stream().await?;
-        stream.play(&exchange.name, PlayRequest::default()).await?;
+        stream
+            .play(&setup.exchange.name, PlayRequest::default())
+            .await?;
         Ok(Self {
             membership,
             events,
@@ -142,31 +138,29 @@ impl Player {
 ///
 /// # Errors
 /// Always: why the membership has ended, or why the stream cannot be published.
-pub(super) async fn run(
-    exchange: &Exchange,
-    setup: &Setup,
-    figures: &Arc<Figures>,
-    mut standby: Standby,
-) -> Result<Infallible, Failure> {
+pub(super) async fn run(mut standby: Standby<'_>) -> Result<Infallible, Interruption> {
+    let (job, setup) = (standby.job, standby.setup);
     let mut published = None;
     if standby.past.is_wanted(&standby.shown, Instant::now()) {
         let publisher = {
-            let publishing = publish(exchange, setup);
+            let publishing = publish(job);
             tokio::select! {
                 publisher = publishing => publisher?,
-                ended = standby.follow(exchange, setup, figures) => return Ok(ended?),
+                ended = standby.follow() => return Ok(ended?),
             }
         };
-        let follow = standby.follow(exchange, setup, figures);
-        if let Ok(ended) = timeout(KNOWN_FOR, follow).await {
+        if let Ok(ended) = timeout(KNOWN_FOR, standby.follow()).await {
             return Ok(ended?);
         }
         published = Published::resume(publisher, &standby).await?;
     }
     let mut member = match standby.into_member() {
         Some(member) => member,
-        None => Player::begin(exchange, setup, figures).await?,
+        None => Player::begin(setup).await?,
     };
+    if published.is_none() {
+        job.enter(State::Idle);
+    }
     let mut heard = Instant::now();
     loop {
         let event = tokio::select! {
@@ -175,6 +169,7 @@ pub(super) async fn run(
             () = sleep_until(heard + SILENCE_MAX), if published.is_some() => {
                 // Viewers wait for a lost publisher longer than for one that has ended its stream.
                 published = None;
+                job.enter(State::Idle);
                 continue;
             }
             ended = member.membership.watch() => return Ok(ended?),
@@ -185,9 +180,9 @@ pub(super) async fn run(
                 let to = match &mut published {
                     Some(published) => published,
                     None => {
-                        let publisher = publish(exchange, setup).await?;
+                        let publisher = publish(job).await?;
                         sleep(KNOWN_FOR).await;
-                        published.insert(Published::begin(publisher))
+                        published.insert(Published::begin(job, publisher))
                     }
                 };
                 to.send(message).await?;
@@ -195,6 +190,7 @@ pub(super) async fn run(
             Some(Heard::End) => {
                 if let Some(published) = published.take() {
                     published.publisher.close().await;
+                    job.enter(State::Idle);
                 }
             }
             None => {}
@@ -202,9 +198,11 @@ pub(super) async fn run(
     }
 }
 
-impl Published {
-    fn begin(publisher: Source) -> Self {
+impl<'a> Published<'a> {
+    fn begin(job: &'a Job, publisher: Source) -> Self {
+        job.enter(State::Running);
         Self {
+            job,
             publisher,
             times: Unwrapper::default(),
             clock: Clock::default(),
@@ -213,8 +211,8 @@ impl Published {
     }
 
     /// Publishes what viewers lack. `None` if the stream has ended there.
-    async fn resume(publisher: Source, standby: &Standby) -> Result<Option<Self>, Over> {
-        let mut this = Self::begin(publisher);
+    async fn resume(publisher: Source, standby: &Standby<'a>) -> Result<Option<Self>, Over> {
+        let mut this = Self::begin(standby.job, publisher);
         let (clock, messages) = standby.past.after(&standby.shown);
         for message in messages {
             this.put(message).await?;
@@ -252,6 +250,7 @@ impl Published {
                 return Ok(());
             }
         };
+        self.job.count(message.payload.len());
         match flv::frame(kind, self.times.unwrap(message.time), message.payload) {
             Ok(Some(frame)) => return self.publisher.push(frame).await,
             Ok(None) => {}
@@ -279,7 +278,7 @@ fn of_stream(event: StreamEvent) -> Option<Heard> {
     }
 }
 
-async fn ended(published: &mut Option<Published>) -> Over {
+async fn ended(published: &mut Option<Published<'_>>) -> Over {
     match published {
         Some(published) => published.publisher.ended().await,
         None => std::future::pending().await,
@@ -287,7 +286,7 @@ async fn ended(published: &mut Option<Published>) -> Over {
 }
 
 /// The operator has configured the exchange, so access rules do not limit it.
-async fn publish(exchange: &Exchange, setup: &Setup) -> Result<Source, Over> {
-    let grant = Grant::publish_as_server(exchange.stream.clone());
-    setup.ingests.open(grant, Options::default()).await
+async fn publish(job: &Job) -> Result<Source, Over> {
+    let grant = Grant::publish_as_server(job.stream.clone());
+    job.context.ingests.open(grant, Options::default()).await
 }
