@@ -133,7 +133,12 @@ impl Job {
             let role = self.progress().status.role;
             runner.set_role(role);
             let validity = lease.as_ref().map_or(Validity::Undecided, Lease::validity);
-            let step = runner.poll(standing(&validity), Instant::now());
+            let was_granted = lease.as_ref().and_then(Lease::fence).is_some();
+            let mut standing = standing(&validity);
+            if was_granted && standing == Standing::Absent {
+                standing = Standing::Lost;
+            }
+            let step = runner.poll(standing, Instant::now());
             match step {
                 Step::Work(_) if attempt.is_none() => {
                     attempt = Some(work.attempt(runner.resumes()));
@@ -367,7 +372,7 @@ async fn changed(lease: &Lease, before: &Validity, until: Option<Instant>) {
     let is_other: fn(&Validity) -> bool = match standing(before) {
         Standing::Until(_) => |it| !matches!(it, Validity::Until(_)),
         Standing::Suspended => |it| *it != Validity::Suspended,
-        Standing::Absent => |it| standing(it) != Standing::Absent,
+        Standing::Absent | Standing::Lost => |it| standing(it) != Standing::Absent,
     };
     tokio::select! {
         _ = lease.until(is_other) => {}

@@ -21,6 +21,9 @@ pub const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// term of a lease.
 pub const SILENT_AFTER: Duration = Duration::from_secs(3);
 
+/// After the scheduler has changed a choice, reports of the earlier choice may arrive for this long.
+pub const SETTLES_WITHIN: Duration = Duration::from_secs(3);
+
 /// A pull on demand goes on for this long after its last viewer, who may only be reconnecting.
 pub const PULL_LINGER: Duration = Duration::from_secs(10);
 

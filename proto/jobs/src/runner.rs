@@ -31,8 +31,10 @@ pub enum Standing {
     Until(Instant),
     /// It was not confirmed in time, but may still be.
     Suspended,
-    /// It is not granted, or another worker may have had it.
+    /// It is not granted yet.
     Absent,
+    /// It was granted, and another worker may have had it since. That grant does not come back.
+    Lost,
 }
 
 /// What the worker does now.
@@ -103,7 +105,7 @@ impl Runner {
             {
                 Step::Hold(until + HOLD)
             }
-            (Standing::Absent, Some(_)) => {
+            (Standing::Lost, _) => {
                 (self.leased, self.attempt) = (None, None);
                 Step::Reacquire
             }

@@ -5,7 +5,7 @@ mod exchanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::limits::{JOBS_MAX, PULL_LINGER, SILENT_AFTER};
+use crate::limits::{JOBS_MAX, PULL_LINGER, SETTLES_WITHIN, SILENT_AFTER};
 use crate::via::Via;
 use crate::wire::{JobId, Offer, Plan, Report, Role, State, Status};
 use crate::{About, Catalog, Kind, Rule};
@@ -38,6 +38,8 @@ struct Job {
     worker: Result<String, String>,
     /// The next worker of an exchange.
     standby: Option<String>,
+    /// When the job replaced another one of its rule, or when the roles of an exchange last changed.
+    changed: Option<Instant>,
     /// When a pull on demand last had viewers.
     demanded: Instant,
     via: Via,
@@ -116,7 +118,8 @@ impl Scheduler {
         }
         let reported = self.reported();
         let mut jobs = self.wanted(published, &reported, now);
-        self.assign(&mut jobs, &reported);
+        let loads = self.assign(&mut jobs, &reported);
+        self.assign_exchanges(&mut jobs, loads, now);
         let is_ending = |id: &&JobId| !jobs.contains_key(*id) && reported.contains_key(*id);
         let ending = self
             .jobs
@@ -348,6 +351,7 @@ impl Scheduler {
                         Job {
                             worker: Err(String::new()),
                             standby: None,
+                            changed: None,
                             demanded,
                             via,
                         },
@@ -355,8 +359,25 @@ impl Scheduler {
                 }
             }
             if about.is_single {
-                own.sort_by_key(|(id, _)| (!reported.contains_key(id), !is_known(id)));
+                let before = self
+                    .jobs
+                    .range(&first..)
+                    .next()
+                    .filter(|(id, _)| of_rule(id));
+                let settling = before
+                    .filter(|(_, it)| it.is_settling(now))
+                    .map(|(id, _)| id);
+                own.sort_by_key(|(id, _)| {
+                    (
+                        settling != Some(id),
+                        !reported.contains_key(id),
+                        !is_known(id),
+                    )
+                });
                 own.truncate(1);
+                if let (Some((id, job)), Some((earlier, it))) = (own.first_mut(), before) {
+                    job.changed = if id == earlier { it.changed } else { Some(now) };
+                }
             }
             jobs.extend(own);
         }
@@ -369,7 +390,12 @@ impl Scheduler {
     }
 
     /// A job stays where it has its lease, or else where it was offered. Others go to the worker with the fewest jobs.
-    fn assign(&self, jobs: &mut BTreeMap<JobId, Job>, reported: &Reported<'_>) {
+    /// Returns the load of each edge.
+    fn assign<'a>(
+        &'a self,
+        jobs: &mut BTreeMap<JobId, Job>,
+        reported: &Reported<'a>,
+    ) -> BTreeMap<&'a str, Load> {
         let mut loads: BTreeMap<&str, Load> = BTreeMap::new();
         for is_first_pass in [true, false] {
             for (id, job) in jobs.iter_mut().filter(|(_, job)| job.worker.is_err()) {
@@ -444,11 +470,17 @@ impl Scheduler {
                 }
             }
         }
-        self.assign_exchanges(jobs, loads);
+        loads
     }
 }
 
 impl Job {
+    /// Whether reports may predate its last change. Adopting them would undo the change, and the reports of the change
+    /// would undo that, without end.
+    fn is_settling(&self, now: Instant) -> bool {
+        self.changed.is_some_and(|at| now < at + SETTLES_WITHIN)
+    }
+
     /// The role of its worker and of its standby.
     fn role_of(&self, edge: &str) -> Option<Role> {
         if self.worker.as_deref() == Ok(edge) {

@@ -182,10 +182,11 @@ impl Node {
         for job in self.jobs.values_mut() {
             let standing = match self.holder.standing(&job.lease) {
                 lease::Standing::Held { epoch, .. } if *job.epoch.get_or_insert(epoch) != epoch => {
-                    Standing::Absent
+                    Standing::Lost
                 }
                 lease::Standing::Held { until, .. } if now < until => Standing::Until(until),
                 lease::Standing::Held { .. } => Standing::Suspended,
+                _ if job.epoch.is_some() => Standing::Lost,
                 _ => Standing::Absent,
             };
             job.step = job.runner.poll(standing, now);

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use super::{Edge, Job, Load, Scheduler};
 use crate::Kind;
@@ -32,6 +33,7 @@ impl Scheduler {
         &'a self,
         jobs: &mut BTreeMap<JobId, Job>,
         mut loads: BTreeMap<&'a str, Load>,
+        now: Instant,
     ) {
         for (id, job) in jobs {
             if self
@@ -44,26 +46,37 @@ impl Scheduler {
                 edge.has_exchange(&id.rule) && !edge.is_silent && !edge.report.is_draining
             };
             let mut candidates: Vec<_> = self.edges.values().filter(is_able).collect();
-            candidates.sort_by_cached_key(|edge| self.rank(id, edge, &loads));
+            candidates.sort_by_cached_key(|edge| self.rank(id, edge, &loads, now));
             let mut names = candidates.iter().map(|it| it.report.edge.as_str());
             let worker = names.next();
             job.worker = worker.map(str::to_owned).ok_or_else(|| NO_EDGE.to_owned());
             job.standby = names.next().map(str::to_owned);
+            job.changed = self.jobs.get(id).and_then(|before| {
+                let is_same = before.worker == job.worker && before.standby == job.standby;
+                if is_same { before.changed } else { Some(now) }
+            });
             if let Some(worker) = worker {
                 loads.entry(worker).or_default().all += 1;
             }
         }
     }
 
-    fn rank(&self, id: &JobId, edge: &Edge, loads: &BTreeMap<&str, Load>) -> Rank {
+    fn rank(&self, id: &JobId, edge: &Edge, loads: &BTreeMap<&str, Load>, now: Instant) -> Rank {
         let name = edge.report.edge.as_str();
         let status = edge.report.jobs.iter().find(|it| it.id == *id);
-        let offered = self.jobs.get(id).and_then(|it| it.role_of(name));
+        let before = self.jobs.get(id);
+        let offered = before
+            .and_then(|it| it.role_of(name))
+            .unwrap_or(Role::Reserve);
+        let mut reported = status.map_or(Role::Reserve, |it| it.role);
+        if before.is_some_and(|it| it.is_settling(now)) {
+            reported = reported.min(offered);
+        }
         Rank {
             epoch: Reverse(status.map_or(0, |it| it.epoch)),
             is_backing_off: status.is_some_and(|it| it.state == State::Waiting),
-            reported: status.map_or(Role::Reserve, |it| it.role),
-            offered: offered.unwrap_or(Role::Reserve),
+            reported,
+            offered,
             jobs: loads.get(name).map_or(0, |it| it.all),
         }
     }

@@ -120,6 +120,17 @@ fn silent_edges_keep_their_roles_and_a_worker_that_returns_with_its_lease_stays(
 }
 
 #[test]
+fn late_reports_do_not_make_the_standby_alternate() {
+    let (mut scheduler, now) = (Scheduler::default(), Instant::now());
+    let swapped =
+        [("a", Standby), ("b", Reserve)].map(|(edge, role)| offered(edge, role, 0, State::Idle));
+    roles(&mut scheduler, &settled(), now);
+    let adopted = roles(&mut scheduler, &swapped, now);
+    assert_eq!(adopted, [Standby, Reserve, Worker].map(Some));
+    assert_eq!(roles(&mut scheduler, &settled(), now + SECOND), adopted);
+}
+
+#[test]
 fn other_edges_try_an_exchange_while_its_worker_backs_off() {
     let (mut scheduler, now) = (Scheduler::default(), Instant::now());
     roles(&mut scheduler, &settled(), now);

@@ -54,10 +54,17 @@ fn an_attempt_is_held_through_an_election_and_ends_with_its_lease() {
         (Standing::Suspended, 3, Step::Hold(at(5))),
         (Standing::Until(at(6)), 4, Step::Work(at(6))),
         (Standing::Suspended, 9, Step::Rest(None)),
-        (Standing::Absent, 10, Step::Reacquire),
+        (Standing::Lost, 10, Step::Reacquire),
     ] {
         assert_eq!(runner.poll(lease, at(now)), step, "at {now}");
     }
+}
+
+#[test]
+fn a_lease_that_is_lost_before_it_was_ever_usable_is_requested_again() {
+    let (mut runner, now) = (Runner::new(Kind::Push, SECOND, 7), Instant::now());
+    assert_eq!(runner.poll(Standing::Suspended, now), Step::Rest(None));
+    assert_eq!(runner.poll(Standing::Lost, now), Step::Reacquire);
 }
 
 fn worker(edge: &str, definition: Definition) -> Report {
@@ -118,6 +125,39 @@ fn a_new_leader_adopts_a_job_and_a_silent_worker_that_returns_keeps_it() {
             counts,
             "after {seconds} s"
         );
+    }
+}
+
+#[test]
+fn late_reports_do_not_make_a_push_to_one_url_alternate_between_streams() {
+    let push = Definition {
+        streams: "live".to_owned(),
+        urls: vec!["rtmp://a/b/c".to_owned()],
+        ..Definition::default()
+    };
+    let published = ["live/1", "live/2"].map(str::to_owned).into();
+    let (mut scheduler, zero) = (Scheduler::default(), Instant::now());
+    // A report that persists is adopted after all, since another origin may lead.
+    for (seconds, reported, chosen) in [
+        (0, "live/1", "live/1"),
+        (1, "live/2", "live/2"),
+        (2, "live/1", "live/2"),
+        (5, "live/1", "live/1"),
+    ] {
+        let id = JobId {
+            rule: "r".to_owned(),
+            stream: reported.to_owned(),
+        };
+        let report = Report {
+            jobs: vec![Status {
+                id,
+                ..Status::default()
+            }],
+            ..worker("a", push.clone())
+        };
+        scheduler.handle_report(report, zero + seconds * SECOND);
+        scheduler.schedule(&published, zero + seconds * SECOND);
+        assert_eq!(offered(&scheduler, "a"), [chosen], "after {seconds} s");
     }
 }
 
