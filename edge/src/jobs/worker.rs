@@ -330,15 +330,8 @@ async fn attend(
         out.send(first).await?;
         let incoming = client
             .attend(ReceiverStream::new(outgoing).map(|json| JobMessage { json }))
-            .await;
-        if incoming
-            .as_ref()
-            .is_err_and(|it| it.code() == tonic::Code::Unimplemented)
-        {
-            // An origin of an earlier release, until it is updated.
-            tokio::time::sleep(RECONNECT.timeout / 2).await;
-        }
-        Ok::<_, Failure>((reports, out, incoming?.into_inner()))
+            .await?;
+        Ok::<_, Failure>((reports, out, incoming.into_inner()))
     };
     let serve = |(mut reports, out, mut incoming): (
         watch::Receiver<Bytes>,
