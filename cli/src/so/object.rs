@@ -172,6 +172,9 @@ impl Object {
     ) -> Result<Option<T>, Failure> {
         loop {
             tokio::select! {
+                // The reason for a refusal arrives before the refusal, and must be printed before the command ends.
+                biased;
+                event = self.next() => drop(event?),
                 done = tasks.join_next() => {
                     let done = done.transpose().map_err(|error| Failure::Here {
                         what: "a task failed".to_owned(),
@@ -179,7 +182,6 @@ impl Object {
                     });
                     return done;
                 }
-                event = self.next() => drop(event?),
             }
         }
     }

@@ -117,3 +117,16 @@ fn ends_with(code: i32, args: &[&str]) {
         "{args:?} ended with {code} and gave no reason"
     );
 }
+
+/// The reason and the refusal are two messages, so one run could pass by chance.
+#[test]
+fn a_refused_write_always_says_that_a_key_is_needed() {
+    let settings = selvage_cluster_tests::lab::Settings::new("access.trust_loopback = false\n");
+    let cluster = Cluster::start_with(1, 1, &settings.args());
+    let url = format!("rtmp://{}/live", cluster.edges[0].addr);
+    for _ in 0..12 {
+        let done = Process::selvage("so set", ["so", "set", &url, "board", "a=1"]).wait(SOON);
+        assert!(!done.status.success(), "{done:?}");
+        assert!(done.stderr.contains("?key=KEY"), "{done:?}");
+    }
+}
