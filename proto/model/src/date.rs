@@ -1,29 +1,21 @@
 //! Wall-clock times as calendar dates, in UTC.
 
-use std::time::Duration;
-
-use chrono::{DateTime, SecondsFormat, Utc};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The end of the year 9999. RFC 3339 has four digits for the year.
-const LATEST_MS: i64 = 253_402_300_799_999;
+const LATEST: Duration = Duration::from_millis(253_402_300_799_999);
 
 /// Formats a time since 1970 as `2021-05-12T13:45:00.000Z`.
 #[must_use]
 pub fn rfc3339(since_1970: Duration) -> String {
-    utc(since_1970).to_rfc3339_opts(SecondsFormat::Millis, true)
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since_1970.min(LATEST)).to_string()
 }
 
 /// Formats a time since 1970 for a file name, as `2021-05-12` and `13-45-00`.
 #[must_use]
 pub fn date_and_time(since_1970: Duration) -> (String, String) {
-    let time = utc(since_1970);
-    let format = |pattern| time.format(pattern).to_string();
-    (format("%Y-%m-%d"), format("%H-%M-%S"))
-}
-
-fn utc(since_1970: Duration) -> DateTime<Utc> {
-    let millis = i64::try_from(since_1970.as_millis()).unwrap_or(LATEST_MS);
-    DateTime::from_timestamp_millis(millis.min(LATEST_MS)).unwrap_or_default()
+    let text = rfc3339(since_1970).replace(':', "-");
+    (text[..10].to_owned(), text[11..19].to_owned())
 }
 
 #[cfg(test)]
