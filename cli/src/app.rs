@@ -8,10 +8,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use http::Method;
-use model::url::encode_path;
-use serde_json::Value;
+use model::url::encode;
+use node::admin::bodies;
+use serde_json::{Value, json};
 
 use crate::exit::{self, Failure};
+use crate::inspect::items;
 use crate::operate::Admin;
 
 /// List, deploy and reload applications with scripts, and read what they say.
@@ -19,9 +21,6 @@ use crate::operate::Admin;
 pub(crate) enum Command {
     /// List the applications of all origins, and their instances.
     List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
         admin: Admin,
     },
@@ -36,6 +35,9 @@ pub(crate) enum Command {
     Check {
         /// Folder with main.asc or main.far, such as apps/chat.
         folder: PathBuf,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Take a new version of an application to all origins. Running instances go on with theirs.
     Deploy {
@@ -85,24 +87,25 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 
 async fn run(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::List { json, admin } => {
-            let answer = admin.send(Method::GET, "/apps", String::new()).await?;
-            if *json {
-                return exit::print(&answer);
-            }
-            exit::print(&table(&parse(&answer)?))
+        Command::List { admin } => {
+            let answer = admin.api(Method::GET, "/apps", None).await?;
+            admin.print(&answer, &table(&answer))
         }
-        Command::Check { folder } => {
+        Command::Check { folder, json } => {
             let name = folder.display();
             let findings = origin::check_application(folder);
             let findings = findings.map_err(|why| Failure::Usage(format!("{name}: {why}")))?;
+            let answer = json!({ "findings": findings });
             if findings.is_empty() {
-                return exit::print(&format!("{name}: nothing is lacking\n"));
+                return exit::print_as(*json, &answer, &format!("{name}: nothing is lacking\n"));
             }
-            exit::print(&(findings.join("\n") + "\n"))?;
+            exit::print_as(*json, &answer, &(findings.join("\n") + "\n"))?;
             Err(Failure::Refused(format!("{name} uses what Selvage lacks")))
         }
-        Command::Reload { app, admin } => reload(app, admin).await,
+        Command::Reload { app, admin } => {
+            let answer = reload(app, admin).await?;
+            admin.print(&answer, &restarted(app, &answer))
+        }
         Command::Deploy {
             folder,
             name,
@@ -113,23 +116,22 @@ async fn run(command: &Command) -> Result<(), Failure> {
                 true => folder::read_archive(std::io::stdin().lock(), name.as_deref())?,
                 false => folder::read(folder, name.as_deref())?,
             };
-            change(&name, ("deploy", files), *reload, admin).await
+            let body = bodies::deployment(&files).map_err(|why| Failure::Usage(why.to_string()))?;
+            change(&name, Some(body), *reload, admin).await
         }
-        Command::Rollback { app, reload, admin } => {
-            change(app, ("rollback", String::new()), *reload, admin).await
-        }
+        Command::Rollback { app, reload, admin } => change(app, None, *reload, admin).await,
         Command::Log { app, follow, admin } => {
             let mut next = String::new();
             loop {
-                let path = format!("/apps/log?after={next}");
-                let answer = parse(&admin.send(Method::GET, &path, String::new()).await?)?;
-                let lines = answer["lines"].as_array().map_or(&[][..], Vec::as_slice);
-                let text: String = lines
-                    .iter()
+                let target = format!("/apps/log?after={}", encode(&next));
+                let answer = admin.api(Method::GET, &target, None).await?;
+                let lines: Vec<_> = items(&answer["lines"])
                     .filter(|line| app.as_ref().is_none_or(|app| is_of(app, line)))
-                    .map(show)
                     .collect();
-                exit::print(&text)?;
+                if !(*follow && lines.is_empty()) {
+                    let text: String = lines.iter().copied().map(show).collect();
+                    admin.print(&json!({ "lines": lines }), &text)?;
+                }
                 if !follow {
                     return Ok(());
                 }
@@ -140,24 +142,33 @@ async fn run(command: &Command) -> Result<(), Failure> {
     }
 }
 
-async fn reload(app: &str, admin: &Admin) -> Result<(), Failure> {
-    let path = format!("/apps/{}/reload", encode_path(app));
-    let answer = parse(&admin.send(Method::POST, &path, String::new()).await?)?;
-    let count = answer["instances"].as_u64().unwrap_or_default();
-    let instances = if count == 1 { "instance" } else { "instances" };
-    exit::print(&format!("{app}: {count} {instances} started again\n"))
+async fn reload(app: &str, admin: &Admin) -> Result<Value, Failure> {
+    let target = format!("/apps/{}/reload", encode(app));
+    admin.api(Method::POST, &target, None).await
 }
 
-/// Puts another version of an application in force.
+fn restarted(app: &str, answer: &Value) -> String {
+    let count = answer["instances"].as_u64().unwrap_or_default();
+    let instances = if count == 1 { "instance" } else { "instances" };
+    format!("{app}: {count} {instances} started again\n")
+}
+
+/// Puts another version of an application in force: a deployment, or without one the version before.
 async fn change(
     app: &str,
-    (how, files): (&str, String),
+    deployment: Option<Value>,
     is_reloaded: bool,
     admin: &Admin,
 ) -> Result<(), Failure> {
-    let path = format!("/apps/{}/{how}", encode_path(app));
-    let asked = (Method::POST, path.as_str(), files);
-    let answer = parse(&admin.send_within(DEPLOY_PATIENCE, asked).await?)?;
+    let action = if deployment.is_some() {
+        "deploy"
+    } else {
+        "rollback"
+    };
+    let target = format!("/apps/{}/{action}", encode(app));
+    let mut answer = admin
+        .api_within(DEPLOY_PATIENCE, Method::POST, &target, deployment)
+        .await?;
     let version = match answer["version"].as_str() {
         Some("") | None => "the version in apps.folder".to_owned(),
         Some(version) => format!("version {version}"),
@@ -168,23 +179,22 @@ async fn change(
         names.join(", ")
     };
     let (origins, without) = (names("origins"), names("without"));
-    exit::print(&format!("{app}: {version} is at {origins}\n"))?;
+    let mut text = format!("{app}: {version} is at {origins}\n");
     if !without.is_empty() {
-        exit::print(&format!(
-            "{app}: not at {without}, which may be of an earlier release\n"
-        ))?;
+        text += &format!("{app}: not at {without}, which may be of an earlier release\n");
     }
-    match is_reloaded {
-        true => reload(app, admin).await,
-        false => exit::print(&format!(
-            "instances that run change with: selvage app reload {app}\n"
-        )),
+    if !is_reloaded {
+        text += &format!("instances that run change with: selvage app reload {app}\n");
+        return admin.print(&answer, &text);
     }
-}
-
-fn parse(answer: &str) -> Result<Value, Failure> {
-    let parsed = serde_json::from_str(answer);
-    parsed.map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))
+    // The new version is in force even if the reload fails.
+    let reloaded = reload(app, admin).await;
+    if let Ok(reloaded) = &reloaded {
+        answer["instances"] = reloaded["instances"].clone();
+        text += &restarted(app, reloaded);
+    }
+    admin.print(&answer, &text)?;
+    reloaded.map(drop)
 }
 
 /// Whether a line is of an application, or of an instance.

@@ -1,4 +1,8 @@
 //! `selvage cluster`: shows and changes the members of a cluster.
+//!
+//! These commands use the link port instead of the admin API. An origin has an admin port only if one is configured, and in
+//! the Helm chart it is on the loopback, while the chart's jobs run in other pods. Membership needs the link secret, so the
+//! admin token cannot add an origin that would receive the Raft log.
 
 mod size;
 
@@ -8,11 +12,12 @@ use std::time::Duration;
 
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::{
-    AddRequest, ClusterStatus, RemoveReply, RemoveRequest, StatusRequest, TransferRequest,
+    AddRequest, ClusterStatus, RemoveRequest, Removed, StatusRequest, TransferRequest,
 };
 use node::config::Validate;
 use node::link::{Address, SecretFile, Settings, Tls};
 use node::process::chain;
+use serde_json::{Value, json};
 use tonic::transport::Channel;
 
 use crate::exit::{self, cause};
@@ -115,6 +120,35 @@ pub(crate) struct OriginArgs {
     secret_optional: bool,
     #[command(flatten)]
     tls: Certificates,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The result of a command, for `--json` and as text.
+struct Outcome {
+    value: Value,
+    text: String,
+}
+
+impl Outcome {
+    fn new(value: Value, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self { value, text }
+    }
+
+    fn removed(all: &[Removed]) -> Self {
+        let line = |it: &Removed| {
+            let what = if it.before { "gone" } else { "removed" };
+            format!("{what} node={} name={}\n", it.node, it.name)
+        };
+        let value = |it: &Removed| json!({"node": it.node, "name": it.name, "before": it.before});
+        let values: Vec<_> = all.iter().map(value).collect();
+        Self::new(
+            json!({ "removed": values }),
+            all.iter().map(line).collect::<String>(),
+        )
+    }
 }
 
 /// TLS files for origins with `link.tls`; those of any origin work.
@@ -190,13 +224,15 @@ pub(crate) fn main(command: &Command) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let asked = Cell::new(command.origin());
+    let asked = Cell::new(&command.at().origin);
     let done = match runtime {
         Ok(runtime) => runtime.block_on(run(command, &asked)),
         Err(error) => Err(tonic::Status::internal(error.to_string())),
     };
     match done {
-        Ok(text) => exit::report(exit::print(&text)),
+        Ok(Outcome { value, text }) => {
+            exit::report(exit::print_as(command.at().json, &value, &text))
+        }
         Err(status) => {
             let unknown = status.code() == tonic::Code::NotFound;
             // The cause of a failed connection is more specific.
@@ -225,8 +261,7 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 }
 
 impl Command {
-    /// The origin to ask.
-    const fn origin(&self) -> &Address {
+    const fn at(&self) -> &OriginArgs {
         match self {
             Self::Status(at)
             | Self::Add { at, .. }
@@ -234,13 +269,16 @@ impl Command {
             | Self::Transfer { at, .. }
             | Self::Check { at, .. }
             | Self::Retire { at, .. }
-            | Self::Wait { at, .. } => &at.origin,
+            | Self::Wait { at, .. } => at,
         }
     }
 }
 
 /// `asked` is updated to the origin that is being asked, for error messages.
-async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<String, tonic::Status> {
+async fn run<'a>(
+    command: &'a Command,
+    asked: &Cell<&'a Address>,
+) -> Result<Outcome, tonic::Status> {
     // The last refusal, which says more than a timeout.
     let mut refused = None;
     let work = async {
@@ -253,7 +291,10 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
                         ..StatusRequest::default()
                     })
                     .await?;
-                Ok(table(status.get_ref()))
+                Ok(Outcome::new(
+                    status_value(status.get_ref()),
+                    table(status.get_ref()),
+                ))
             }
             Command::Add { at, new } => {
                 asked.set(new);
@@ -270,11 +311,15 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
                     stamp: status.stamp,
                 };
                 let reply = at.client_with_leader().await?.add(request).await?;
-                Ok(format!("added node={}\n", reply.get_ref().node))
+                let node = reply.get_ref().node;
+                Ok(Outcome::new(
+                    json!({ "node": node }),
+                    format!("added node={node}\n"),
+                ))
             }
-            Command::Remove { at, force, origins } => {
-                remove(at, *force, origins, &mut refused).await
-            }
+            Command::Remove { at, force, origins } => Ok(Outcome::removed(
+                &remove(at, *force, origins, &mut refused).await?,
+            )),
             Command::Transfer { at, to } => {
                 let mut client = at.client_with_leader().await?;
                 let to = match to {
@@ -285,7 +330,10 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
                     None => 0,
                 };
                 client.transfer(TransferRequest { to }).await?;
-                Ok("asked to hand over\n".to_owned())
+                Ok(Outcome::new(
+                    json!({"to": (to != 0).then_some(to)}),
+                    "asked to hand over\n",
+                ))
             }
             Command::Wait { at, .. } => wait(at, &mut refused).await,
             Command::Check { at, others, .. } => size::check(at, others, &mut refused).await,
@@ -316,7 +364,7 @@ async fn run<'a>(command: &'a Command, asked: &Cell<&'a Address>) -> Result<Stri
 async fn wait(
     at: &OriginArgs,
     refused: &mut Option<tonic::Status>,
-) -> Result<String, tonic::Status> {
+) -> Result<Outcome, tonic::Status> {
     let mut client = at.client(&at.origin)?;
     loop {
         let request = StatusRequest {
@@ -326,7 +374,7 @@ async fn wait(
         *refused = Some(match client.status(request).await {
             Ok(status) => match unsettled(status.get_ref()) {
                 Some(why) => tonic::Status::unavailable(why),
-                None => return Ok("ready\n".to_owned()),
+                None => return Ok(Outcome::new(json!({"ready": true}), "ready\n")),
             },
             Err(why) if node::link::refusal(&why).is_some() => return Err(why),
             Err(why) => why,
@@ -359,7 +407,7 @@ async fn remove(
     force: bool,
     origins: &[String],
     refused: &mut Option<tonic::Status>,
-) -> Result<String, tonic::Status> {
+) -> Result<Vec<Removed>, tonic::Status> {
     let started = tokio::time::Instant::now();
     loop {
         let request = RemoveRequest {
@@ -367,7 +415,7 @@ async fn remove(
             force,
         };
         let why = match at.client_with_leader().await?.remove(request).await {
-            Ok(reply) => return Ok(removed(reply.get_ref())),
+            Ok(reply) => return Ok(reply.into_inner().removed),
             Err(why) => why,
         };
         let too_few = why.code() == tonic::Code::Aborted && started.elapsed() < RETRY_FOR;
@@ -400,15 +448,6 @@ fn number_of(origin: &str, status: &ClusterStatus) -> Result<u64, tonic::Status>
     Err(tonic::Status::not_found(format!(
         "there is no origin {origin}; the cluster has {names}"
     )))
-}
-
-fn removed(reply: &RemoveReply) -> String {
-    let mut text = String::new();
-    for one in &reply.removed {
-        let what = if one.before { "gone" } else { "removed" };
-        text.push_str(&format!("{what} node={} name={}\n", one.node, one.name));
-    }
-    text
 }
 
 impl OriginArgs {
@@ -456,6 +495,37 @@ impl OriginArgs {
     }
 }
 
+/// The figures of [`table`] as JSON.
+fn status_value(status: &ClusterStatus) -> Value {
+    // Only the leader knows the progress of members.
+    let leads = status.leader == status.node;
+    let members = status.members.iter().map(|member| {
+        json!({
+            "node": member.node,
+            "name": member.name,
+            "address": member.address,
+            "role": api::cluster::role(status, member),
+            "matched": leads.then_some(member.matched),
+            "active": leads.then_some(member.active),
+        })
+    });
+    json!({
+        "origin": status.name,
+        "node": status.node,
+        "leader": (status.leader != 0).then_some(status.leader),
+        "term": status.term,
+        "last": status.last,
+        "committed": status.committed,
+        "applied": status.applied,
+        "digest": status.digest,
+        "missing_copies": status.copies.as_ref().map(|it| it.missing),
+        "blank": status.blank,
+        "removed": status.removed,
+        "waiting": status.waiting,
+        "members": members.collect::<Vec<_>>(),
+    })
+}
+
 /// One line for the origin and one for each member, as `key=value` pairs for programs.
 fn table(status: &ClusterStatus) -> String {
     let mut text = format!(
@@ -490,11 +560,7 @@ fn table(status: &ClusterStatus) -> String {
     }
     let leads = status.leader == status.node;
     for member in &status.members {
-        let role = match (member.node == status.leader, member.voter) {
-            (true, _) => "leader",
-            (false, true) => "voter",
-            (false, false) => "learner",
-        };
+        let role = api::cluster::role(status, member);
         text.push_str(&format!(
             "member={} name={} address={} role={role}",
             member.node, member.name, member.address

@@ -167,6 +167,18 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     written.map_err(Failure::Output)
 }
 
+/// Prints `value` as one line of JSON if `is_json`, and otherwise `text`.
+pub(crate) fn print_as(
+    is_json: bool,
+    value: &serde_json::Value,
+    text: &str,
+) -> Result<(), Failure> {
+    match is_json {
+        true => print(&format!("{value}\n")),
+        false => print(text),
+    }
+}
+
 /// The innermost cause of an error, which is the most specific one.
 pub(crate) fn cause(error: &dyn Error) -> String {
     let mut cause = error;

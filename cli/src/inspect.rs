@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use http::Method;
 use model::url;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::columns::{table, text};
 use crate::exit::{self, Failure};
@@ -13,9 +13,6 @@ use crate::progress::clock;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
     pub(crate) admin: Admin,
 }
@@ -31,7 +28,7 @@ pub(crate) struct Clients {
 /// Runs `selvage streams`.
 pub(crate) fn streams(flags: &Flags) -> ExitCode {
     exit::run(async {
-        let all = flags.all_pages("streams", "").await?;
+        let all = flags.admin.all_pages("streams", "limit=1000").await?;
         let mut rows = vec![cells([
             "STREAM", "TIME", "VIDEO", "AUDIO", "KBIT/S", "VIEWERS", "EDGE",
         ])];
@@ -72,9 +69,8 @@ pub(crate) fn clients(Clients { stream, flags }: &Clients) -> ExitCode {
         let filter = stream
             .as_ref()
             .map(|it| format!("&stream={}", url::encode(it)));
-        let all = flags
-            .all_pages("clients", &filter.unwrap_or_default())
-            .await?;
+        let query = format!("limit=1000{}", filter.unwrap_or_default());
+        let all = flags.admin.all_pages("clients", &query).await?;
         let fields = ["id", "role", "stream", "address", "protocol", "key"];
         let mut rows = vec![cells([
             "ID", "ROLE", "STREAM", "ADDRESS", "PROTOCOL", "KEY", "TIME",
@@ -95,7 +91,14 @@ pub(crate) fn clients(Clients { stream, flags }: &Clients) -> ExitCode {
 pub(crate) fn nodes(flags: &Flags) -> ExitCode {
     exit::run(async {
         let all = flags.admin.api(Method::GET, "/nodes", None).await?;
-        let mut rows = vec![cells(["NODE", "ROLE", "STATE", "PUBLISHERS", "VIEWERS"])];
+        let mut rows = vec![cells([
+            "NODE",
+            "ROLE",
+            "STATE",
+            "PUBLISHERS",
+            "VIEWERS",
+            "VERSION",
+        ])];
         for it in items(&all["origins"]).chain(items(&all["edges"])) {
             let role = it["role"]
                 .as_str()
@@ -107,6 +110,7 @@ pub(crate) fn nodes(flags: &Flags) -> ExitCode {
                 state.to_owned(),
                 text(&it["publishers"]),
                 text(&it["viewers"]),
+                text(&it["version"]),
             ]);
         }
         flags.print(&all, &table(&rows))
@@ -114,32 +118,13 @@ pub(crate) fn nodes(flags: &Flags) -> ExitCode {
 }
 
 impl Flags {
-    /// A list without pages. `filter` is empty, or parameters that each begin with `&`.
-    async fn all_pages(&self, list: &str, filter: &str) -> Result<Value, Failure> {
-        let (mut all, mut silent, mut after) = (Vec::new(), Vec::new(), String::new());
-        loop {
-            let target = format!("/{list}?limit=1000&after={}{filter}", url::encode(&after));
-            let page = self.admin.api(Method::GET, &target, None).await?;
-            all.extend(items(&page[list]).cloned());
-            for edge in items(&page["silent"]) {
-                if !silent.contains(edge) {
-                    silent.push(edge.clone());
-                }
-            }
-            match page["next"].as_str() {
-                Some(next) => next.clone_into(&mut after),
-                None => return Ok(json!({list: all, "silent": silent})),
-            }
-        }
-    }
-
     pub(crate) fn print(&self, answer: &Value, table: &str) -> Result<(), Failure> {
-        if self.json {
-            return exit::print(&format!("{answer}\n"));
-        }
         let silent = items(&answer["silent"])
             .map(|edge| format!("{} does not answer: its clients are missing\n", text(edge)));
-        exit::print(&silent.fold(table.to_owned(), |all, line| all + &line))
+        self.admin.print(
+            answer,
+            &silent.fold(table.to_owned(), |all, line| all + &line),
+        )
     }
 }
 

@@ -148,13 +148,13 @@ fn add(admin: &Admin, body: Result<Value, Failure>) -> ExitCode {
             fields.retain(|_, value| !value.is_null());
         }
         let added = admin.api(Method::POST, "/jobs", Some(body)).await?;
-        exit::print(&format!("{}\n", text(&added["name"])))
+        admin.print(&added, &format!("{}\n", text(&added["name"])))
     })
 }
 
 fn change(Named { name, admin }: &Named, method: Method, action: &str) -> ExitCode {
     let target = format!("/jobs/{}{action}", url::encode(name));
-    exit::run(async { admin.api(method, &target, None).await.map(drop) })
+    exit::run(async { admin.print(&admin.api(method, &target, None).await?, "") })
 }
 
 /// Runs `selvage jobs`, or lists one kind.

@@ -5,11 +5,12 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::Method;
-use model::url::encode_path;
-use serde_json::Value;
+use model::url::encode;
+use node::admin::bodies;
+use serde_json::{Value, json};
 
 use crate::exit::{self, Failure};
-use crate::operate::{Admin, time};
+use crate::operate::{Admin, seconds, time};
 
 /// Issue and revoke keys for publishers and players, for all edges.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -42,9 +43,6 @@ pub(crate) enum Command {
     },
     /// List the keys.
     List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
         admin: Admin,
     },
@@ -94,63 +92,46 @@ async fn run(command: &Command) -> Result<(), Failure> {
             key_file,
             admin,
         } => {
-            let mut path = format!("/keys/{}?may={}", encode_path(name), encode_path(may));
-            for (parameter, value) in [("on", on), ("as", public)] {
-                if let Some(value) = value {
-                    path.push_str(&format!("&{parameter}={}", encode_path(value)));
-                }
+            let body = json!({
+                "name": name,
+                "may": bodies::verbs(may),
+                "on": on,
+                "as": public,
+                "seconds": time.map(seconds),
+                "at_once": at_once,
+                "key": key_file.as_deref().map(read).transpose()?,
+            });
+            let key = new_secret(admin, "/keys", bodies::given(body)).await?;
+            if !admin.json {
+                let is_publisher = may.to_ascii_lowercase().contains("publish");
+                say(&hint(&key, on.as_deref(), public.as_deref(), is_publisher));
             }
-            if let Some(time) = time {
-                path.push_str(&format!("&for={}", seconds(*time)));
-            }
-            if let Some(at_once) = at_once {
-                path.push_str(&format!("&at_once={at_once}"));
-            }
-            let body = match key_file {
-                Some(path) => read(path)?,
-                None => String::new(),
-            };
-            let key = changed(admin.send(Method::POST, &path, body).await?)?;
-            exit::print(&format!("{key}\n"))?;
-            let is_publisher = may.to_ascii_lowercase().contains("publish");
-            say(&hint(&key, on.as_deref(), public.as_deref(), is_publisher));
             Ok(())
         }
         Command::Rotate { name, grace, admin } => {
-            let grace = seconds(grace.unwrap_or_default());
-            let path = format!("/keys/{}/rotate?grace={grace}", encode_path(name));
-            let key = changed(admin.send(Method::POST, &path, String::new()).await?)?;
-            exit::print(&format!("{key}\n"))
+            let target = format!("/keys/{}/rotate", encode(name));
+            let body = json!({"grace": seconds(grace.unwrap_or_default())});
+            new_secret(admin, &target, body).await.map(drop)
         }
         Command::Revoke { name, admin } => {
-            let path = format!("/keys/{}", encode_path(name));
-            admin.send(Method::DELETE, &path, String::new()).await?;
-            exit::print(&format!("revoked {name}\n"))
+            let target = format!("/keys/{}", encode(name));
+            let answer = admin.api(Method::DELETE, &target, None).await?;
+            admin.print(&answer, &format!("revoked {name}\n"))
         }
-        Command::List { json, admin } => {
-            let answer = admin.send(Method::GET, "/keys", String::new()).await?;
-            if *json {
-                return exit::print(&answer);
-            }
-            exit::print(&table(&parsed(&answer)?))
+        Command::List { admin } => {
+            let keys = &admin.api(Method::GET, "/keys", None).await?["keys"];
+            admin.print(keys, &table(keys))
         }
     }
 }
 
-/// Parts of a second count as a whole one.
-fn seconds(time: Duration) -> f64 {
-    time.as_secs_f64().ceil()
-}
-
-fn parsed(answer: &str) -> Result<Value, Failure> {
-    let parsed = serde_json::from_str(answer);
-    parsed.map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))
-}
-
-/// The key in an answer.
-fn changed(answer: String) -> Result<String, Failure> {
-    let key = parsed(&answer)?["key"].as_str().map(str::to_owned);
-    key.ok_or_else(|| Failure::Refused("the answer has no key".to_owned()))
+/// Issues or rotates a key. Prints and returns its secret.
+async fn new_secret(admin: &Admin, target: &str, body: Value) -> Result<String, Failure> {
+    let answer = admin.api(Method::POST, target, Some(body)).await?;
+    let key = answer["key"].as_str();
+    let key = key.ok_or_else(|| Failure::Refused("the answer has no key".to_owned()))?;
+    admin.print(&answer, &format!("{key}\n"))?;
+    Ok(key.to_owned())
 }
 
 /// Reads the first line that is no comment.

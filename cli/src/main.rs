@@ -169,3 +169,39 @@ fn usage(error: &clap::Error) -> ExitCode {
         ExitCode::from(exit::USAGE)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commands that administer no Selvage cluster: servers, clients of streams and objects, and tools.
+    const OTHERS: &str =
+        "serve init dev origin edge publish play call peer group so bench scale completions man";
+
+    /// The commands below `command` that lack `--json`.
+    fn without_json(command: &clap::Command) -> Vec<String> {
+        let name = command.get_name();
+        if command.has_subcommands() {
+            let below = command.get_subcommands().flat_map(without_json);
+            return below.map(|rest| format!("{name} {rest}")).collect();
+        }
+        let has_json = command
+            .get_arguments()
+            .any(|it| it.get_long() == Some("json"));
+        Vec::from_iter((!has_json).then(|| name.to_owned()))
+    }
+
+    #[test]
+    fn every_admin_command_has_json() {
+        let all = Arguments::command();
+        let is_other =
+            |command: &clap::Command| OTHERS.split(' ').any(|it| it == command.get_name());
+        let admin = all.get_subcommands().filter(|it| !is_other(it));
+        assert_eq!(admin.flat_map(without_json).collect::<Vec<_>>(), [""; 0]);
+        let others = all.get_subcommands().filter(|it| is_other(it));
+        assert!(
+            others.flat_map(without_json).any(|it| it == "group make"),
+            "the walk finds such commands"
+        );
+    }
+}

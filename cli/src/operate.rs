@@ -1,22 +1,23 @@
 //! `selvage probe`, `selvage drain`, `selvage status` and `selvage trace`: for the hooks and probes
 //! of an orchestrator, in an image without a shell, and for operators.
 
+mod admin;
+
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, StatusCode};
-use model::url::encode_path;
-use node::admin::ApiReply;
-use node::config::Secret;
-use node::http::ClientSettings;
-use serde_json::Value;
+use node::admin::bodies;
+use serde_json::{Value, json};
 
+pub(crate) use self::admin::Admin;
+use self::admin::{HttpRequest, NODE_TIMEOUT};
 use crate::columns::text as plain;
 use crate::exit::{self, Failure};
+use crate::inspect::items;
 
 /// Check the health of a node: exit code 0 if it is healthy, else 1 with the reason.
 #[derive(Clone, Debug, clap::Args)]
@@ -30,6 +31,9 @@ pub(crate) struct Probe {
     /// Time limit for the answer.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
     timeout: Duration,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// The kinds of probes.
@@ -44,33 +48,6 @@ enum Check {
     /// The node has started.
     Startup,
 }
-
-/// The address and token of a node's admin port.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Admin {
-    /// Address of the node's `admin.listen`.
-    #[arg(
-        long,
-        value_name = "ADDR",
-        env = "SELVAGE_ADMIN__LISTEN",
-        hide_env_values = true,
-        value_parser = optional_address,
-        default_value = ADMIN
-    )]
-    admin: Setting<SocketAddr>,
-    /// File with the node's admin token [default: that of selvage serve, for a node on this machine].
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "SELVAGE_ADMIN__TOKEN_FILE",
-        hide_env_values = true,
-        value_parser = optional::<String>
-    )]
-    token_file: Option<Setting<String>>,
-}
-
-/// The admin port of a node on this machine.
-const ADMIN: &str = "127.0.0.1:9352";
 
 /// An optional value: an empty variable counts as unset.
 #[derive(Clone, Debug)]
@@ -135,9 +112,6 @@ pub(crate) struct Drain {
 pub(crate) struct Status {
     #[command(flatten)]
     admin: Admin,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Disconnect a client, a publisher, an address or the users of a key.
@@ -171,17 +145,16 @@ pub(crate) struct Trace {
 /// How long an edge may take to trace frames: it waits for key frames.
 const TRACE_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
-
-/// How long a change may take that a majority of the origins decides about.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
-
 /// How often the number of remaining clients is polled.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// The largest answer that is accepted.
-const ANSWER_MAX: usize = 16 << 20;
+/// Whole seconds for the API. A part of a second counts as a whole one.
+pub(crate) fn seconds(time: Duration) -> u32 {
+    bodies::duration(
+        time.as_secs()
+            .saturating_add((time.subsec_nanos() > 0).into()),
+    )
+}
 
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
     node::config::parse_duration(text).ok_or_else(|| "expected a time such as 2s or 1m".to_owned())
@@ -195,362 +168,119 @@ pub(crate) fn probe(flags: &Probe) -> ExitCode {
         Check::Serving => "/servingz",
         Check::Startup => "/startupz",
     };
-    let asked = ask(flags.http, (Method::GET, path, Bytes::new()), None);
     exit::run(async {
-        let answer = tokio::time::timeout(flags.timeout, asked)
-            .await
-            .map_err(|_| Failure::NoConnection(format!("{} does not answer", flags.http)))??;
-        if answer.0 == StatusCode::NOT_FOUND {
-            return Err(Failure::Unhealthy(format!(
+        let request = HttpRequest::new(Method::GET, path);
+        let (status, body) = admin::within(flags.timeout, flags.http, &request, None).await?;
+        let reason = match status {
+            status if status.is_success() => None,
+            StatusCode::NOT_FOUND => Some(format!(
                 "{} has no health checks; give --http the address of listen.http, which the node \
                  prints as what=http",
                 flags.http
-            )));
-        }
-        successful(answer).map(drop)
+            )),
+            _ => Some(String::from_utf8_lossy(&body).trim_end().to_owned()),
+        };
+        let health = json!({"healthy": reason.is_none(), "reason": reason});
+        exit::print_as(flags.json, &health, "")?;
+        reason.map_or(Ok(()), |why| Err(Failure::Unhealthy(why)))
     })
 }
 
 /// Runs `selvage drain`.
 pub(crate) fn drain(flags: &Drain) -> ExitCode {
     exit::run(async {
-        let path = match flags.terminating {
-            true => "/drain?terminating=true",
-            false => "/drain",
-        };
-        successful(flags.admin.ask(Method::POST, path).await?)?;
+        let (admin, body) = (&flags.admin, json!({"terminating": flags.terminating}));
+        let started = admin.api_within(NODE_TIMEOUT, Method::POST, "/node/drain", Some(body));
+        let started = started.await?;
         let Some(wait) = flags.wait else {
-            return Ok(());
+            return admin.print(&started, "");
         };
-        let deadline = tokio::time::Instant::now() + wait;
-        loop {
-            // A node ends when its last client has left, and then no longer answers.
-            let Ok(answer) = flags.admin.ask(Method::GET, "/drain").await else {
-                return Ok(());
-            };
-            let answer = successful(answer)?;
-            let left = serde_json::from_str::<Value>(&answer)
-                .ok()
-                .and_then(|answer| answer["left"].as_u64());
-            match left {
-                Some(0) => return Ok(()),
-                Some(left) if tokio::time::Instant::now() >= deadline => {
-                    return Err(Failure::Refused(format!("{left} are left")));
-                }
-                Some(_) => tokio::time::sleep(POLL_EVERY).await,
-                None => return Err(Failure::Refused(format!("unexpected answer: {answer}"))),
-            }
+        let left = left_after(admin, wait).await?;
+        admin.print(&json!({"draining": true, "left": left}), "")?;
+        match left {
+            0 => Ok(()),
+            left => Err(Failure::Refused(format!("{left} are left"))),
         }
     })
 }
 
-/// Runs `selvage status`.
-pub(crate) fn status(flags: &Status) -> ExitCode {
-    exit::run(async {
-        let answer = successful(flags.admin.ask(Method::GET, "/status").await?)?;
-        if flags.json {
-            return exit::print(&answer);
+/// Waits until a draining node has no work, at most for `wait`. Returns how much is left.
+async fn left_after(admin: &Admin, wait: Duration) -> Result<u64, Failure> {
+    let deadline = tokio::time::Instant::now() + wait;
+    loop {
+        let answer = match admin
+            .api_within(NODE_TIMEOUT, Method::GET, "/node/drain", None)
+            .await
+        {
+            // A node ends when its last client has left, and then no longer answers.
+            Err(Failure::NoConnection(_)) => return Ok(0),
+            answer => answer?,
+        };
+        let unexpected = || Failure::Refused(format!("unexpected answer: {answer}"));
+        let left = answer["left"].as_u64().ok_or_else(unexpected)?;
+        if left == 0 || tokio::time::Instant::now() >= deadline {
+            return Ok(left);
         }
-        let answer: Value = serde_json::from_str(&answer)
-            .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
-        exit::print(&table(&answer))
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+/// Runs `selvage status`.
+pub(crate) fn status(Status { admin }: &Status) -> ExitCode {
+    exit::run(async {
+        let answer = admin
+            .api_within(NODE_TIMEOUT, Method::GET, "/node", None)
+            .await?;
+        admin.print(&answer, &table(&answer))
     })
 }
 
 /// Runs `selvage trace`.
-pub(crate) fn trace(flags: &Trace) -> ExitCode {
+pub(crate) fn trace(
+    Trace {
+        stream,
+        admin,
+        frames,
+    }: &Trace,
+) -> ExitCode {
     exit::run(async {
-        let path = format!(
-            "/trace/{}?frames={}",
-            encode_path(&flags.stream),
-            flags.frames
-        );
-        let asked = flags
-            .admin
-            .ask_within(TRACE_PATIENCE, (Method::POST, &path, String::new()));
-        let answer = successful(asked.await?)?;
-        let answer: Value = serde_json::from_str(&answer)
-            .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
-        let traces = answer["traces"].as_array().map_or(&[][..], Vec::as_slice);
-        for trace in traces.iter().filter_map(Value::as_str) {
-            exit::print(&format!("{trace}\n"))?;
+        let body = json!({"stream": stream, "frames": frames});
+        let answer = admin
+            .api_within(TRACE_PATIENCE, Method::POST, "/node/traces", Some(body))
+            .await?;
+        let lines: Vec<_> = items(&answer["traces"])
+            .map(|id| plain(id) + "\n")
+            .collect();
+        admin.print(&answer, &lines.concat())?;
+        match lines.len() {
+            came if came < *frames as usize => Err(Failure::Refused(format!(
+                "only {came} of {frames} key frames arrived"
+            ))),
+            _ => Ok(()),
         }
-        if traces.len() < flags.frames as usize {
-            let (came, wanted) = (traces.len(), flags.frames);
-            return Err(Failure::Refused(format!(
-                "only {came} of {wanted} key frames arrived"
-            )));
-        }
-        Ok(())
     })
 }
 
 /// Runs `selvage kick`.
 pub(crate) fn kick(flags: &Kick) -> ExitCode {
     exit::run(async {
-        // Parts of a second count as a whole one.
-        let seconds = flags.time.unwrap_or_default().as_secs_f64().ceil();
-        if flags.client {
-            let seconds = flags.time.unwrap_or_default().as_millis().div_ceil(1_000);
-            let kick = serde_json::json!({"client": flags.what, "seconds": u64::try_from(seconds).unwrap_or(u64::MAX)});
-            flags.admin.api(Method::POST, "/kicks", Some(kick)).await?;
-            return exit::print("disconnected 1 client\n");
-        }
-        let path = format!("/kick/{}?for={seconds}", encode_path(&flags.what));
-        let answer = flags.admin.send(Method::POST, &path, String::new()).await?;
-        let answer: Value = serde_json::from_str(&answer)
-            .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
-        let here = match answer["closed"].as_u64() {
-            None | Some(0) => None,
-            Some(1) => Some("disconnected 1 client".to_owned()),
-            Some(closed) => Some(format!("disconnected {closed} clients")),
+        let seconds = seconds(flags.time.unwrap_or_default());
+        let body = match flags.client {
+            true => json!({"client": flags.what, "seconds": seconds}),
+            false => bodies::kick(&flags.what, seconds.into()),
         };
-        match (answer["everywhere"].as_bool(), here) {
-            (Some(true), None) => exit::print("all edges disconnect these clients\n"),
-            (Some(true), Some(here)) => exit::print(&format!("{here}\n")),
-            (Some(false), here) => {
-                let (here, why) = (here.unwrap_or_default(), plain(&answer["why"]));
-                let why = format!("{here}, but the other edges do not know: {why}");
-                Err(Failure::Unhealthy(why))
-            }
-            // An edge of an earlier release.
-            (None, here) => {
-                let here = here.unwrap_or_else(|| "disconnected 0 clients".to_owned());
-                exit::print(&format!("{here}\n"))
-            }
-        }
+        let answer = flags.admin.api(Method::POST, "/kicks", Some(body)).await?;
+        let closed = match flags.client {
+            true => 1,
+            false => answer["closed"].as_u64().unwrap_or_default(),
+        };
+        let text = match closed {
+            0 => "all edges disconnect these clients\n".to_owned(),
+            1 => "disconnected 1 client\n".to_owned(),
+            closed => format!("disconnected {closed} clients\n"),
+        };
+        flags.admin.print(&json!({ "closed": closed }), &text)
     })
-}
-
-impl Admin {
-    async fn ask(&self, method: Method, path: &str) -> Result<(StatusCode, String), Failure> {
-        self.ask_within(PATIENCE, (method, path, String::new()))
-            .await
-    }
-
-    /// Calls the admin API.
-    pub(crate) async fn api(
-        &self,
-        method: Method,
-        target: &str,
-        body: Option<Value>,
-    ) -> Result<Value, Failure> {
-        let (path, body) = (format!("/api/v1{target}"), body.map(|it| it.to_string()));
-        let asked = (method, path.as_str(), Bytes::from(body.unwrap_or_default()));
-        let (status, body) = self.ask_for(CHANGE_PATIENCE, asked, ANSWER_MAX).await?;
-        let status = status.as_u16();
-        ApiReply { status, body }
-            .value()
-            .map_err(Failure::Unhealthy)
-    }
-
-    /// Sends a change that the cluster decides about. Returns the body of a successful answer.
-    pub(crate) async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: impl Into<Bytes>,
-    ) -> Result<String, Failure> {
-        self.send_within(CHANGE_PATIENCE, (method, path, body))
-            .await
-    }
-
-    /// Like [`Self::send`], for what may take longer.
-    pub(crate) async fn send_within(
-        &self,
-        patience: Duration,
-        asked: (Method, &str, impl Into<Bytes>),
-    ) -> Result<String, Failure> {
-        successful(self.ask_within(patience, asked).await?)
-    }
-
-    /// Loads a file of at most this length. `None` if there is none.
-    pub(crate) async fn load(
-        &self,
-        patience: Duration,
-        path: &str,
-        most: usize,
-    ) -> Result<Option<Bytes>, Failure> {
-        let asked = (Method::GET, path, Bytes::new());
-        let (status, file) = self.ask_for(patience, asked, most).await?;
-        match status {
-            StatusCode::NOT_FOUND => Ok(None),
-            status if status.is_success() => Ok(Some(file)),
-            status => successful((status, text(&file))).map(|_| None),
-        }
-    }
-
-    async fn ask_within(
-        &self,
-        patience: Duration,
-        asked: (Method, &str, impl Into<Bytes>),
-    ) -> Result<(StatusCode, String), Failure> {
-        let (status, answer) = self.ask_for(patience, asked, ANSWER_MAX).await?;
-        Ok((status, text(&answer)))
-    }
-
-    async fn ask_for(
-        &self,
-        patience: Duration,
-        (method, path, body): (Method, &str, impl Into<Bytes>),
-        most: usize,
-    ) -> Result<(StatusCode, Bytes), Failure> {
-        let admin = match self.admin.0 {
-            Some(admin) => admin,
-            None => ADMIN
-                .parse()
-                .map_err(|_| Failure::Usage("--admin is empty".to_owned()))?,
-        };
-        let token_file = path_of("--token-file", self.token_file.as_ref());
-        let given = token_file
-            .map_err(Failure::Usage)?
-            .map(|path| node::admin::token(&path))
-            .transpose()
-            .map_err(|error| Failure::Usage(node::process::chain(&error)))?;
-        let within = async |patience, asked| {
-            tokio::time::timeout(patience, asked)
-                .await
-                .map_err(|_| Failure::NoConnection(format!("{} does not answer", admin)))?
-        };
-        let mut tokens = given
-            .map_or_else(|| local_tokens(admin), |it| vec![it])
-            .into_iter();
-        let body = body.into();
-        let (answer, token) = loop {
-            let token = tokens.next();
-            let asked = ask_for(
-                admin,
-                (method.clone(), path, body.clone()),
-                token.as_ref(),
-                most,
-            );
-            let answer = within(patience, asked).await.map_err(hinted)?;
-            if answer.0 != StatusCode::UNAUTHORIZED || tokens.len() == 0 {
-                break (answer, token);
-            }
-        };
-        if answer.0 == StatusCode::UNAUTHORIZED {
-            let hint = "give --token-file the file of admin.token_file";
-            return Err(Failure::Unhealthy(format!(
-                "the request has no valid token; {hint}"
-            )));
-        }
-        // The admin port gives a reason with this status.
-        let is_missing = matches!(
-            answer.0,
-            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED
-        );
-        if is_missing && answer.1.is_empty() {
-            let health = (Method::GET, "/livez", Bytes::new());
-            let health = ask_for(admin, health, None, ANSWER_MAX);
-            if path.starts_with("/api/")
-                && within(
-                    PATIENCE,
-                    ask_for(
-                        admin,
-                        (Method::GET, "/drain", Bytes::new()),
-                        token.as_ref(),
-                        most,
-                    ),
-                )
-                .await
-                .is_ok_and(|it| it.0.is_success())
-            {
-                return Err(Failure::Unhealthy(format!(
-                    "{admin} runs a release without the admin API"
-                )));
-            }
-            let what = match within(PATIENCE, health).await {
-                Ok((StatusCode::OK, _)) => "is a node's health port, not its admin port",
-                Ok(_) | Err(_) => "is not a node's admin port",
-            };
-            return Err(Failure::Unhealthy(format!("{admin} {what}; {ADMIN_HINT}")));
-        }
-        Ok(answer)
-    }
-}
-
-/// The tokens of `selvage serve` in this folder, and of its service. They are not sent to other machines.
-fn local_tokens(admin: SocketAddr) -> Vec<Secret> {
-    let is_local = admin.ip().is_loopback() || admin.ip().is_unspecified();
-    let folders = [crate::serve::DATA, "/var/lib/selvage"]
-        .into_iter()
-        .filter(|_| is_local);
-    let read = |data| node::admin::token(&PathBuf::from(data).join(crate::serve::TOKEN)).ok();
-    folders.filter_map(read).collect()
-}
-
-/// The remedy for a wrong admin address.
-const ADMIN_HINT: &str = "give --admin the address of admin.listen, which the node prints as \
-what=admin. A node without admin.listen has no admin port";
-
-fn hinted(failure: Failure) -> Failure {
-    if let Failure::NoConnection(why) = failure {
-        Failure::NoConnection(format!("{why}; {ADMIN_HINT}"))
-    } else {
-        failure
-    }
-}
-
-fn text(answer: &[u8]) -> String {
-    String::from_utf8_lossy(answer).into_owned()
-}
-
-async fn ask(
-    addr: SocketAddr,
-    asked: (Method, &str, Bytes),
-    token: Option<&Secret>,
-) -> Result<(StatusCode, String), Failure> {
-    let (status, answer) = ask_for(addr, asked, token, ANSWER_MAX).await?;
-    Ok((status, text(&answer)))
-}
-
-/// Sends one request on a connection of its own. A response of more than `most` bytes is refused.
-fn ask_for(
-    addr: SocketAddr,
-    (method, path, body): (Method, &str, Bytes),
-    token: Option<&Secret>,
-    most: usize,
-) -> impl Future<Output = Result<(StatusCode, Bytes), Failure>> + use<> {
-    let token = token.cloned();
-    let path = path.to_owned();
-    async move {
-        let lost = |error: &dyn std::error::Error| {
-            Failure::NoConnection(format!("{addr}: {}", exit::cause(error)))
-        };
-        // A node that listens on all addresses is reached on the loopback.
-        let near = match addr {
-            SocketAddr::V4(v4) if v4.ip().is_unspecified() => ([127, 0, 0, 1], v4.port()).into(),
-            SocketAddr::V6(v6) if v6.ip().is_unspecified() => {
-                (std::net::Ipv6Addr::LOCALHOST, v6.port()).into()
-            }
-            SocketAddr::V4(_) | SocketAddr::V6(_) => addr,
-        };
-        let url = reqwest::Url::parse(&format!("http://{near}{path}")).map_err(|e| lost(&e))?;
-        // The parser resolves dot segments, which would turn a name into another route.
-        if model::url::without_query(&path) != url.path() {
-            let why = "a name must not have . or .. as a segment";
-            return Err(Failure::Usage(why.to_owned()));
-        }
-        let client = node::http::client(ClientSettings::default()).map_err(|e| lost(&*e))?;
-        let mut request = client.request(method, url).body(body);
-        if let Some(token) = token {
-            request = request.bearer_auth(token.expose());
-        }
-        let response = request.send().await.map_err(|e| lost(&e))?;
-        let status = response.status();
-        let body = node::http::read_body(response, most).await;
-        Ok((status, body.map_err(|e| lost(&*e))?))
-    }
-}
-
-/// The body of a successful answer.
-fn successful((status, text): (StatusCode, String)) -> Result<String, Failure> {
-    if status.is_success() {
-        Ok(text)
-    } else {
-        Err(Failure::Unhealthy(text.trim_end().to_owned()))
-    }
 }
 
 /// Formats an answer: single values first, then a table for each list.
@@ -594,13 +324,6 @@ mod tests {
             assert!(address(wrong).unwrap_err().contains("a port"), "{wrong}");
         }
         assert!(optional_address("").unwrap().0.is_none());
-    }
-
-    #[tokio::test]
-    async fn a_name_cannot_lead_to_another_route() {
-        let asked = (Method::POST, "/kick/../drain?for=0", Bytes::new());
-        let refused = ask(([127, 0, 0, 1], 0).into(), asked, None).await;
-        assert!(matches!(refused, Err(Failure::Usage(_))));
     }
 
     #[test]

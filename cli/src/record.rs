@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use http::Method;
-use model::url::encode_path;
-use serde_json::Value;
+use model::url::encode;
+use serde_json::{Value, json};
 
 use crate::exit::{self, Failure};
 use crate::operate::Admin;
@@ -19,9 +19,6 @@ use crate::progress::clock;
 pub(crate) enum Command {
     /// List the recordings of all origins.
     List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
         admin: Admin,
     },
@@ -79,25 +76,17 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 
 async fn run(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::List { json, admin } => {
-            let answer = admin
-                .send(Method::GET, "/recordings", String::new())
-                .await?;
-            if *json {
-                return exit::print(&answer);
-            }
-            let parsed: Result<Value, _> = serde_json::from_str(&answer);
-            let parsed = parsed
-                .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
-            exit::print(&table(&parsed))
+        Command::List { admin } => {
+            let answer = json!({"recordings": list(admin).await?});
+            admin.print(&answer, &table(&answer))
         }
         Command::Start { stream, admin } => {
-            let (is_live, is_recorded) = order(stream, true, admin).await?;
-            match (is_live, is_recorded) {
-                (_, true) => exit::print(&format!("recording {stream}\n")),
+            let answer = order(stream, true, admin).await?;
+            match (answer["live"] == true, answer["recording"] == true) {
+                (_, true) => admin.print(&answer, &format!("recording {stream}\n")),
                 (false, false) => {
                     let text = "is not published now. It is recorded as soon as it is";
-                    exit::print(&format!("{stream} {text}\n"))
+                    admin.print(&answer, &format!("{stream} {text}\n"))
                 }
                 (true, false) => {
                     let why = "is live, but its origin does not record it: see the log of that";
@@ -106,8 +95,8 @@ async fn run(command: &Command) -> Result<(), Failure> {
             }
         }
         Command::Stop { stream, admin } => {
-            order(stream, false, admin).await?;
-            exit::print(&format!("{stream} is recorded no longer\n"))
+            let answer = order(stream, false, admin).await?;
+            admin.print(&answer, &format!("{stream} is recorded no longer\n"))
         }
         Command::Import {
             file,
@@ -120,21 +109,27 @@ async fn run(command: &Command) -> Result<(), Failure> {
             admin,
         } => export::export(stream, file, admin).await,
         Command::Delete { stream, admin } => {
-            let path = format!("/recordings/{}", encode_path(stream));
-            admin.send(Method::DELETE, &path, String::new()).await?;
-            exit::print(&format!("deleted {stream}\n"))
+            let target = format!("/recordings/{}", encode(stream));
+            let answer = admin.api(Method::DELETE, &target, None).await?;
+            admin.print(&answer, &format!("deleted {stream}\n"))
         }
     }
 }
 
-/// Says whether a stream is recorded from now on. Returns whether it is live, and recorded now.
-async fn order(stream: &str, record: bool, admin: &Admin) -> Result<(bool, bool), Failure> {
-    let path = format!("/recordings/{}?record={record}", encode_path(stream));
-    let answer = admin.send(Method::POST, &path, String::new()).await?;
-    let answer: Value = serde_json::from_str(&answer)
-        .map_err(|error| Failure::Refused(format!("the answer is no JSON: {error}")))?;
-    let is = |name: &str| answer[name].as_bool().unwrap_or_default();
-    Ok((is("live"), is("recording")))
+/// All recordings, as an array.
+async fn list(admin: &Admin) -> Result<Value, Failure> {
+    Ok(admin
+        .all_pages("recordings", "limit=100000&scan=true")
+        .await?["recordings"]
+        .take())
+}
+
+/// Says whether a stream is recorded from now on.
+async fn order(stream: &str, record: bool, admin: &Admin) -> Result<Value, Failure> {
+    let target = format!("/recordings/{}", encode(stream));
+    admin
+        .api(Method::POST, &target, Some(json!({ "record": record })))
+        .await
 }
 
 fn table(answer: &Value) -> String {

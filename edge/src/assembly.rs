@@ -26,6 +26,7 @@ pub use self::flags::{Flags, main};
 use self::parts::Parts;
 use self::sockets::Sockets;
 use crate::access::{AccessError, Gate};
+use crate::admin::api::Backend;
 use crate::admin::status::Operators;
 use crate::cluster::apps::{self, Apps};
 use crate::cluster::channels::{Channels, Dialling};
@@ -184,7 +185,7 @@ impl Edge {
             tls: link_tls.as_ref().map(|tls| tls.client.clone()),
             calls: calls.clone(),
         };
-        let api = crate::admin::api::forward(Channels::new(dialling.clone(), addresses.clone()));
+        let channels = Channels::new(dialling.clone(), addresses.clone());
         let library = Library::new(dialling, addresses.clone());
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
@@ -214,18 +215,12 @@ impl Edge {
                 source,
             })?;
         let operators = Operators::new(id.clone(), drain.clone());
-        let scripts = apps.0.clone();
-        let interface = operators.admin(
-            api,
-            Arc::new(move |command| {
-                let library = library.clone();
-                Box::pin(async move { library.follow(command).await })
-            }),
-            Arc::new(move |command| {
-                let apps = scripts.clone();
-                Box::pin(async move { apps.follow(command).await })
-            }),
-        );
+        let backend = Backend {
+            operators: operators.clone(),
+            channels,
+            library,
+        };
+        let interface = operators.admin(backend.into_api());
         let public_admin = interface.public_routes(&config.admin)?;
         let admin = interface.bind(&config.admin).await?;
         Ok(Self {

@@ -6,6 +6,7 @@ pub(crate) mod jobs;
 pub(crate) mod leases;
 pub(crate) mod library;
 pub(crate) mod link;
+pub(crate) mod operate;
 pub(crate) mod origins;
 pub(crate) mod peers;
 pub(crate) mod replica;

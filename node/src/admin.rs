@@ -1,67 +1,43 @@
 //! The admin interface: an HTTP listener for operators.
 //!
-//! | request | answer |
+//! | path | served by |
 //! |---|---|
-//! | `/api/v1/…` | the admin API; see `proto/api/openapi.json` |
-//! | `GET /` | the console |
-//! | `POST /drain` | 202; the process stops accepting work, as on SIGTERM. With `?terminating=true`, `/servingz` goes on passing |
-//! | `GET /drain` | `{"draining":true,"left":12}`: whether it drains, and how much work is left |
-//! | `GET /status` | the status of the process, as JSON |
-//! | `POST /trace/live/a?frames=3` | traces the next key frames of a stream that is published at this edge; answers `{"stream":"live/a","traces":["…"]}` when they have arrived |
-//! | `POST /kick/live/a?for=600` | closes the connection that publishes this stream, or those from an address or a network (`/kick/10.0.0.0/8`), and refuses their addresses for that many seconds; answers `{"closed":1}` |
-//! | `GET /keys` | the keys with which clients publish, play, read and write, without their secrets |
-//! | `POST /keys/amy?may=publish&on=live&as=live/amy&for=3600` | issues a key; all parameters are optional; answers `{"key":"…"}`. A secret in the body is used instead of a new one |
-//! | `POST /keys/amy/rotate?grace=3600` | replaces its secret; the one before stays valid for that many seconds |
-//! | `DELETE /keys/amy` | revokes it |
-//! | `GET /apps` | the applications with scripts, and their instances |
-//! | `GET /apps/log?after=NEXT` | what scripts have said, behind `next` of the answer before |
-//! | `POST /apps/chat/reload` | begins the instances of an application again, with its newest files |
-//! | `POST /apps/chat/deploy` | takes a new version to all origins: the body is a JSON object with the content of each script under its path, as text with one character for each byte |
-//! | `POST /apps/chat/rollback` | goes back one version; again, it undoes that |
-//! | `GET /recordings` | the recordings of all origins |
-//! | `GET /recordings/live/a` | the names of the parts of a recording |
-//! | `GET /recordings/live/a/PART` | the file of a part |
-//! | `POST /recordings/live/a?record=true` | starts recording all publishes of a stream; `false` stops it |
-//! | `PUT /recordings/live/a/PART` | stores a part of a recording, which is the body |
-//! | `DELETE /recordings/live/a` | deletes the recording of a stream |
+//! | `/api/v1/node…` | this node: its status, its drain and traces of its streams (`own`) |
+//! | the rest of `/api/v1` | [`Admin::api`], for the whole cluster; see `proto/api/openapi.json` |
+//! | `/` | the console |
+//! | `/status`, `/drain`, `/trace`, `/kick`, `/keys`, `/apps`, `/recordings` | adapters to `/api/v1` (`adapters`) |
 //!
 //! Without a token it listens on the loopback only, which [`Settings::validate`] checks, and
 //! refuses requests from other web pages than the console, through proxies, and for foreign host names. With a token, each
 //! request must carry it: `Authorization: Bearer …`. Wrong tokens are rate-limited by address.
 
+mod adapters;
 mod api;
-mod apps;
+pub mod bodies;
 mod console;
 mod guard;
 mod keys;
-mod recordings;
+mod own;
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::{StatusCode, Uri, header};
-use axum::response::{IntoResponse as _, Response};
-use axum::routing::{get, post};
-use model::url;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-pub use self::api::{Api, ApiCall, ApiReply};
-pub use self::apps::{AppCommand, Apps};
+pub use self::adapters::plain_status;
+pub use self::api::{Api, ApiCall, ApiReply, SEGMENT_MAX, VERSION};
 use self::guard::Guard;
 pub use self::guard::Tokens;
-pub use self::keys::{KeyCommand, Keys, new_key};
-pub use self::recordings::{RecordingAnswer, RecordingCommand, Recordings};
+pub use self::keys::new_key;
 use crate::config::{Invalid, Secret, Validate};
 use crate::http::Server;
 use crate::limits::TOKEN_FILE;
 use crate::shutdown::Drain;
+use crate::task::Boxed;
 
 /// The table `admin` of a configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,35 +135,11 @@ pub enum Error {
     },
 }
 
-/// Returns the status of a process, as JSON.
-pub type Status = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync>;
+/// Returns the status of a process, as a JSON object.
+pub type Status = Arc<dyn Fn() -> Boxed<'static, Value> + Send + Sync>;
 
-/// Traces the next key frames of a stream through the cluster. Returns the numbers of their traces,
-/// as JSON.
-pub type Follow = Arc<
-    dyn Fn(String, u32) -> Pin<Box<dyn Future<Output = Result<String, NotFollowed>> + Send>>
-        + Send
-        + Sync,
->;
-
-/// Closes the connection that publishes a stream, or those from a network, and keeps their addresses out for
-/// a time. Returns the answer as JSON.
-pub type Kick = Arc<
-    dyn Fn(String, Duration) -> Pin<Box<dyn Future<Output = Result<String, NotFollowed>> + Send>>
-        + Send
-        + Sync,
->;
-
-/// Why no frame of a stream was traced, or no client closed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NotFollowed {
-    /// The request is not supported here, or invalid.
-    Wrong(String),
-    /// The stream is not published here.
-    Unknown(String),
-    /// No key frame arrived in time.
-    Late(String),
-}
+/// Traces so many of the next key frames of a stream through the cluster.
+pub type Trace = Arc<dyn Fn(String, u32) -> Boxed<'static, ApiReply> + Send + Sync>;
 
 /// Returns how much work is left.
 pub type Left = Arc<dyn Fn() -> usize + Send + Sync>;
@@ -197,24 +149,16 @@ pub type Left = Arc<dyn Fn() -> usize + Send + Sync>;
 pub struct Admin {
     /// The name of this node.
     pub node: String,
-    /// Answers `/api/v1`.
+    /// Answers the requests about the whole cluster.
     pub api: Api,
-    /// Started by `POST /drain`.
+    /// Started by `POST /node/drain`.
     pub drain: Drain,
-    /// The work left, for `GET /drain`.
+    /// The work left, for `/node/drain`.
     pub left: Left,
-    /// Answers `GET /status`.
+    /// Answers `GET /node`.
     pub status: Status,
-    /// Answers `POST /trace`, at edges.
-    pub follow: Option<Follow>,
-    /// Answers `POST /kick`.
-    pub kick: Kick,
-    /// Answers `/keys`.
-    pub keys: Keys,
-    /// Answers `/recordings`.
-    pub recordings: Recordings,
-    /// Answers `/apps`.
-    pub apps: Apps,
+    /// Answers `POST /node/traces`, at edges.
+    pub trace: Option<Trace>,
 }
 
 impl std::fmt::Debug for Admin {
@@ -239,7 +183,8 @@ impl Admin {
         }
     }
 
-    /// The console and the API for the public ports of an edge, if that is configured.
+    /// The console and the API for the public ports of an edge, if that is configured. They lack `/node`: a load balancer
+    /// chooses the edge that a request reaches.
     ///
     /// # Errors
     /// The file of a token cannot be read.
@@ -248,129 +193,18 @@ impl Admin {
         if !settings.public || settings.token_file.is_none() {
             return Ok(None);
         }
-        let api = api::routes(PREFIX, &self.node, self.api.clone());
+        let api = api::routes(PREFIX, &self.node, own::refuse(self.api.clone()));
         let guarded = Guard::new(settings.tokens()?).protect(api, true);
         Ok(Some(guarded.merge(console::routes(PREFIX))))
     }
 
     fn router(self, tokens: Tokens) -> Router {
-        let Self {
-            node,
-            api,
-            drain,
-            left,
-            status,
-            follow,
-            kick,
-            keys,
-            recordings,
-            apps,
-        } = self;
-        let started = drain.clone();
-        let start = move |axum::extract::RawQuery(query)| {
-            let query: String = Option::unwrap_or_default(query);
-            match only_parameter(&query, "terminating").as_deref() {
-                Some("true") => started.start_terminating(),
-                Some(_) | None => started.start(),
-            }
-            std::future::ready((StatusCode::ACCEPTED, "draining\n"))
-        };
-        let progress = move || {
-            let (draining, left) = (drain.is_draining(), left());
-            std::future::ready(json(format!(
-                "{{\"draining\":{draining},\"left\":{left}}}\n"
-            )))
-        };
-        let report = move || {
-            let status = status();
-            async move { json(status.await) }
-        };
-        let trace = move |request: Request| {
-            let follow = follow.clone();
-            async move { followed(follow, request.uri()).await }
-        };
-        let kick = move |request: Request| {
-            let kick = kick.clone();
-            async move { kicked(kick, request.uri()).await }
-        };
-        let routes = Router::new()
-            .route("/kick/{*what}", post(kick))
-            .route("/trace/{*stream}", post(trace))
-            .route("/drain", get(progress).post(start))
-            .route("/status", get(report))
-            .merge(keys::routes(keys))
-            .merge(recordings::routes(recordings))
-            .merge(apps::routes(apps));
+        let (node, api) = (self.node.clone(), own::serve(self));
         let guard = Guard::new(tokens);
-        let api = guard.protect(api::routes("", &node, api), true);
         console::routes("")
-            .merge(api)
-            .merge(guard.protect(routes, false))
+            .merge(guard.protect(api::routes("", &node, api.clone()), true))
+            .merge(guard.protect(adapters::routes(api), false))
     }
-}
-
-async fn followed(follow: Option<Follow>, uri: &Uri) -> Response {
-    let asked = asked(uri).map_err(NotFollowed::Wrong);
-    let told = match (follow, asked) {
-        (Some(follow), Ok((stream, frames))) => follow(stream, frames).await,
-        (None, Ok(_)) => {
-            let why = "frames are traced from the edge where they are published";
-            Err(NotFollowed::Wrong(why.into()))
-        }
-        (_, Err(wrong)) => Err(wrong),
-    };
-    answered(told)
-}
-
-async fn kicked(kick: Kick, uri: &Uri) -> Response {
-    let asked = || {
-        let what = decoded(uri.path().strip_prefix("/kick/").unwrap_or_default())?;
-        let time = number(uri, "for")?.unwrap_or_default();
-        Ok((what, Duration::from_secs(time.into())))
-    };
-    let told = match asked() {
-        Ok((what, time)) => kick(what, time).await,
-        Err(why) => Err(NotFollowed::Wrong(why)),
-    };
-    answered(told)
-}
-
-fn answered(told: Result<String, NotFollowed>) -> Response {
-    match told {
-        Ok(told) => json(told),
-        Err(NotFollowed::Wrong(why)) => (StatusCode::BAD_REQUEST, why + "\n").into_response(),
-        Err(NotFollowed::Unknown(why)) => (StatusCode::NOT_FOUND, why + "\n").into_response(),
-        Err(NotFollowed::Late(why)) => (StatusCode::GATEWAY_TIMEOUT, why + "\n").into_response(),
-    }
-}
-
-/// The stream in a path, and the requested number of frames.
-fn asked(uri: &Uri) -> Result<(String, u32), String> {
-    let stream = decoded(uri.path().strip_prefix("/trace/").unwrap_or_default())?;
-    Ok((stream, number(uri, "frames")?.unwrap_or(1)))
-}
-
-/// The number in a query that has nothing else.
-fn number(uri: &Uri, name: &str) -> Result<Option<u32>, String> {
-    let Some(query) = uri.query() else {
-        return Ok(None);
-    };
-    let number = only_parameter(query, name).and_then(|number| number.parse().ok());
-    number
-        .map(Some)
-        .ok_or_else(|| format!("expected ?{name}=NUMBER"))
-}
-
-/// The decoded value of `name`, if the query has no other parameter.
-fn only_parameter(query: &str, name: &str) -> Option<String> {
-    let value = url::values(query, name).next()?;
-    (url::pairs(query).count() == 1).then(|| url::decode_form(value))
-}
-
-/// A path without percent-encoding.
-fn decoded(path: &str) -> Result<String, String> {
-    let expected = "expected UTF-8, and two hexadecimal digits after each %";
-    Ok(url::decode_strict(path).ok_or(expected)?.into_owned())
 }
 
 /// Reads a token and trims surrounding space, such as the final newline that editors add.
@@ -413,15 +247,12 @@ fn token_of(key: &'static str, path: &Path) -> Result<Secret, Error> {
     })
 }
 
-fn json(text: String) -> Response {
-    let kind = [(header::CONTENT_TYPE, "application/json")];
-    (kind, text).into_response()
-}
-
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use axum::http::HeaderValue;
+    use axum::extract::Request;
+    use axum::http::{HeaderValue, StatusCode};
+    use serde_json::json;
     use tower::ServiceExt as _;
 
     use super::*;
@@ -439,35 +270,37 @@ mod tests {
             api: Arc::new(|_| Box::pin(std::future::ready(ApiReply::new(200, &().into())))),
             drain: drain.clone(),
             left: Arc::new(|| 3),
-            status: Arc::new(|| Box::pin(std::future::ready("{}\n".to_owned()))),
-            follow: Some(Arc::new(|stream, frames| {
-                let told = match frames {
-                    0 => Err(NotFollowed::Unknown(stream)),
-                    frames => Ok(format!("{stream} {frames}")),
-                };
-                Box::pin(std::future::ready(told))
+            status: Arc::new(|| Box::pin(std::future::ready(json!({})))),
+            trace: Some(Arc::new(|stream, frames| {
+                Box::pin(std::future::ready(match frames {
+                    0 => ApiReply::error(404, "not_found", &stream),
+                    _ => ApiReply::new(200, &json!({ "stream": stream })),
+                }))
             })),
-            kick: Arc::new(|_, _| Box::pin(std::future::pending())),
-            keys: Arc::new(|_| Box::pin(std::future::ready(Ok(String::new())))),
-            recordings: Arc::new(|_| Box::pin(std::future::pending())),
-            apps: Arc::new(|_| Box::pin(std::future::pending())),
         }
     }
 
-    #[test]
-    fn a_stream_is_asked_for_by_its_path() {
-        let asked = |text: &'static str| asked(&Uri::from_static(text));
-        assert_eq!(asked("/trace/live/a"), Ok(("live/a".into(), 1)));
-        let (named, count) = asked("/trace/live/%D0%BA%20b?frames=7").unwrap();
-        assert_eq!((named.as_str(), count), ("live/к b", 7));
-        for broken in [
-            "/trace/a%2",
-            "/trace/a%FF",
-            "/trace/a?frames=",
-            "/trace/a?n=1",
+    #[tokio::test]
+    async fn the_public_ports_have_no_routes_of_the_node() {
+        let (drain, folder) = (Drain::new(), tempfile::tempdir().unwrap());
+        let token_file = folder.path().join("token");
+        std::fs::write(&token_file, "open").unwrap();
+        let settings = Settings {
+            token_file: Some(token_file),
+            public: true,
+            ..Settings::default()
+        };
+        let router = admin(&drain).public_routes(&settings).unwrap().unwrap();
+        let bearing = &[("authorization", "Bearer open")];
+        for (method, path, status) in [
+            ("GET", "nodes", 200),
+            ("GET", "node", 403),
+            ("POST", "node/drain", 403),
         ] {
-            assert!(asked(broken).is_err(), "{broken}");
+            let path = format!("/selvage/admin/api/v1/{path}");
+            assert_eq!(ask(&router, method, &path, bearing).await, status, "{path}");
         }
+        assert!(!drain.is_draining());
     }
 
     #[tokio::test]
@@ -520,6 +353,11 @@ mod tests {
             ("POST", "/api/v1/keys", 403),
             ("DELETE", "/api/v1/keys/a", 403),
             ("POST", "/drain", 403),
+            ("GET", "/api/v1/node/drain", 200),
+            ("POST", "/api/v1/node/drain", 403),
+            ("POST", "/api/v1/node/traces", 403),
+            ("POST", "/api/v1/apps/chat/deploy", 403),
+            ("PUT", "/api/v1/segments/a.flv?stream=live/a", 403),
             ("GET", "/keys", 200),
             ("GET", "/recordings/live/api/v1/a", 403),
         ] {

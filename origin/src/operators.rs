@@ -13,10 +13,10 @@ use std::time::Duration;
 use api::{Error, Request};
 use fabric::v1;
 use fabric::v1::operate_server::{Operate, OperateServer};
-use node::admin::{Admin, ApiCall, ApiReply, Left, NotFollowed, Status};
+use node::admin::{Admin, ApiCall, ApiReply, Left, Status};
 use node::shutdown::Drain;
-use node::task::{Boxed, boxed};
-use serde_json::{Value, json};
+use node::task::boxed;
+use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -29,7 +29,7 @@ const SHARED: Duration = Duration::from_millis(500);
 #[derive(Clone, Default)]
 pub(crate) struct Operators {
     running: Arc<OnceLock<Running>>,
-    overview: Arc<Mutex<Option<(Instant, Value)>>>,
+    overview: Arc<Mutex<Option<(Instant, ApiReply)>>>,
 }
 
 impl Operators {
@@ -40,12 +40,12 @@ impl Operators {
 
     /// The service for edges.
     pub(crate) fn server(self) -> OperateServer<Self> {
-        OperateServer::new(self)
+        OperateServer::new(self).max_decoding_message_size(api::MESSAGE_MAX)
     }
 
     /// The routes of the admin port.
     pub(crate) fn admin(&self, node: String, drain: Drain, left: Left, status: Status) -> Admin {
-        let [calls, kicks, keys, recordings, apps] = [(); 5].map(|()| self.clone());
+        let calls = self.clone();
         Admin {
             node,
             drain,
@@ -55,24 +55,7 @@ impl Operators {
                 let this = calls.clone();
                 boxed(async move { this.reply(call).await })
             }),
-            follow: None,
-            kick: Arc::new(move |whom, time: Duration| {
-                kicks.as_text(move |it| {
-                    boxed(async move {
-                        it.ban(whom, time.as_secs(), false).await?;
-                        Ok(json!({"closed": 0, "everywhere": true}))
-                    })
-                })
-            }),
-            keys: Arc::new(move |command| keys.as_text(|it| boxed(it.keys(command)))),
-            recordings: Arc::new(move |command| {
-                let this = recordings.clone();
-                boxed(async move {
-                    let answer = async { this.running()?.follow_recordings(command).await };
-                    answer.await.map_err(not_followed)
-                })
-            }),
-            apps: Arc::new(move |command| apps.as_text(|it| boxed(it.follow_apps(command)))),
+            trace: None,
         }
     }
 
@@ -81,60 +64,32 @@ impl Operators {
         self.running.get().ok_or_else(starts)
     }
 
-    /// An answer in the form of the routes outside `/api`.
-    fn as_text(
-        &self,
-        act: impl for<'a> FnOnce(&'a Running) -> Boxed<'a, Result<Value, Error>> + Send + 'static,
-    ) -> Boxed<'static, Result<String, NotFollowed>> {
-        let this = self.clone();
-        boxed(async move {
-            let answer = async { act(this.running()?).await }.await;
-            answer
-                .map(|value| format!("{value}\n"))
-                .map_err(not_followed)
-        })
-    }
-
     async fn reply(&self, call: ApiCall) -> ApiReply {
-        match self.answer(&call).await {
-            Ok(value) => ApiReply::new(200, &value),
-            Err(error) => {
-                let (status, code, message) = error.into_parts();
-                ApiReply::error(status, code, &message)
-            }
-        }
+        let reply = self.answer(call).await;
+        reply.unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
     }
 
-    async fn answer(&self, call: &ApiCall) -> Result<Value, Error> {
+    async fn answer(&self, call: ApiCall) -> Result<ApiReply, Error> {
         let running = self.running()?;
         if call.target.is_empty() {
-            let has_leader = running
-                .raft
-                .status(false)
-                .await
-                .is_ok_and(|it| it.leader != 0);
-            let none = || Error::Unavailable("no leader is known".into());
-            return has_leader.then_some(Value::Null).ok_or_else(none);
+            let status = running.raft.status(false).await;
+            return match status.is_ok_and(|it| it.leader != 0) {
+                true => Ok(ApiReply::new(200, &Value::Null)),
+                false => Err(Error::Unavailable("no leader is known".into())),
+            };
         }
         let request = Request::parse(&call.method, &call.target, &call.body)?;
+        request.check_export(call.may_export)?;
         if request != (Request::Overview { names: true }) {
-            return running.answer(request).await;
+            return running.answer(request, call.body).await;
         }
         let mut shared = self.overview.lock().await;
         if let Some((_, overview)) = shared.as_ref().filter(|(at, _)| at.elapsed() < SHARED) {
             return Ok(overview.clone());
         }
-        let overview = running.answer(request).await?;
+        let overview = running.answer(request, call.body).await?;
         *shared = Some((Instant::now(), overview.clone()));
         Ok(overview)
-    }
-}
-
-fn not_followed(error: Error) -> NotFollowed {
-    match error.into_parts() {
-        (404, _, why) => NotFollowed::Unknown(why),
-        (503, _, why) => NotFollowed::Late(why),
-        (_, _, why) => NotFollowed::Wrong(why),
     }
 }
 
@@ -148,17 +103,21 @@ impl Operate for Operators {
             method,
             target,
             body,
+            may_export,
         } = request.into_inner();
-        let ApiReply { status, body } = self
+        let reply = self
             .reply(ApiCall {
                 method,
                 target,
                 body,
+                may_export,
             })
             .await;
         Ok(tonic::Response::new(v1::ApiReply {
-            status: status.into(),
-            body,
+            status: reply.status.into(),
+            body: reply.body,
+            is_segment: reply.is_segment,
+            version: node::admin::VERSION.to_owned(),
         }))
     }
 }

@@ -31,10 +31,10 @@ impl Exposure {
 }
 
 /// The cluster as this origin sees it.
-pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure) -> String {
+pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure) -> Value {
     let status = match raft.status(false).await {
         Ok(status) => status,
-        Err(status) => return format!("{}\n", json!({"error": status.message()})),
+        Err(status) => return json!({"error": status.message()}),
     };
     let streams = raft.streams(STREAMS_MAX).await.unwrap_or_default();
     let streams: Vec<Value> = streams
@@ -77,7 +77,7 @@ pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure)
     if let Some(warning) = exposure.warning {
         status["warning"] = warning.into();
     }
-    format!("{status}\n")
+    status
 }
 
 fn uncarried_tracks(hub: &Hub) -> Vec<Value> {

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use fabric::v1::{ClusterStatus, Member, StatusRequest};
 use node::link::Address;
+use serde_json::json;
 use tonic::Status;
 
-use super::{OriginArgs, POLL_EVERY, remove};
+use super::{OriginArgs, Outcome, POLL_EVERY, remove};
 use crate::exit::cause;
 
 /// Time for one answer of an origin or of DNS. An origin that polls the others needs some seconds if one is down.
@@ -30,11 +31,18 @@ pub(super) async fn check(
     at: &OriginArgs,
     others: &[Address],
     refused: &mut Option<Status>,
-) -> Result<String, Status> {
+) -> Result<Outcome, Status> {
     let addresses: Vec<_> = [&at.origin].into_iter().chain(others).collect();
     loop {
         match compare(at, &addresses).await {
-            Ok(()) => return Ok(format!("origins={0} voters={0}\n", addresses.len())),
+            Ok(()) => {
+                let count = addresses.len();
+                let value = json!({"origins": count, "voters": count});
+                return Ok(Outcome::new(
+                    value,
+                    format!("origins={count} voters={count}\n"),
+                ));
+            }
             Err(why) if is_final(&why) => return Err(why),
             Err(why) => *refused = Some(why),
         }
@@ -85,22 +93,26 @@ pub(super) async fn retire(
     fallback: &[Address],
     (names, domain): (&[String], Option<&str>),
     refused: &mut Option<Status>,
-) -> Result<String, Status> {
-    let mut text = String::new();
+) -> Result<Outcome, Status> {
+    let mut removed = Vec::new();
     loop {
         let why = match find_member(at, fallback).await {
             Ok((at, status)) => match next_step(&at, &status, names).await {
                 Ok(step) if step.is_empty() => {
-                    return Ok(format!("{text}members={}\n", status.members.len()));
+                    let (mut outcome, members) = (Outcome::removed(&removed), status.members.len());
+                    outcome.value["members"] = members.into();
+                    outcome.text += &format!("members={members}\n");
+                    return Ok(outcome);
                 }
                 Ok(step) => {
-                    text.push_str(&remove(&at, false, &step, refused).await?);
+                    removed.extend(remove(&at, false, &step, refused).await?);
                     None
                 }
                 Err(why) => Some(why),
             },
-            Err(_) if text.is_empty() && are_absent(names, domain).await => {
-                return Ok("no origin answers, and none is about to be stopped\n".to_owned());
+            Err(_) if removed.is_empty() && are_absent(names, domain).await => {
+                let text = "no origin answers, and none is about to be stopped\n";
+                return Ok(Outcome::new(json!({"removed": [], "members": null}), text));
             }
             Err(why) if is_final(&why) => return Err(why),
             Err(why) => Some(why),

@@ -6,16 +6,16 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use http::Method;
 use indicatif::ProgressBar;
-use model::url::encode_path;
-use recording::limits::FILE_BYTES_MAX;
+use node::admin::bodies;
 use recording::{Content, Entry, Exporter, File, Format, Piece, Timeline};
-use serde_json::Value;
+use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure};
+use crate::inspect::items;
 use crate::operate::Admin;
 use crate::progress::clock;
 
@@ -39,14 +39,60 @@ pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(
         admin,
         format,
     };
-    let said = tokio::select! {
-        said = source.write_all(path) => said?,
+    let exported = tokio::select! {
+        exported = source.write_all(path) => exported?,
         interrupted = exit::interrupted() => {
             interrupted?;
             return Err(Failure::Ended("the file is not written".to_owned()));
         }
     };
-    exit::print(&format!("exported {stream}: {said}\n"))
+    let files: Vec<_> = exported
+        .paths
+        .iter()
+        .map(|it| it.to_string_lossy())
+        .collect();
+    let answer = json!({
+        "stream": stream,
+        "files": files,
+        "seconds": exported.duration_ms / 1_000,
+        "recording": exported.is_growing,
+        "lost_segments": exported.missing,
+    });
+    admin.print(
+        &answer,
+        &format!("exported {stream}: {}\n", exported.text()),
+    )
+}
+
+/// The result of an export.
+struct Exported {
+    paths: Vec<PathBuf>,
+    duration_ms: u64,
+    is_growing: bool,
+    /// Segments that no origin has.
+    missing: usize,
+}
+
+impl Exported {
+    fn text(&self) -> String {
+        let mut text = clock(model::MediaTime(self.duration_ms));
+        if self.is_growing {
+            text += ", and it is still being recorded";
+        }
+        if self.missing > 0 {
+            text += &format!("; {} parts are lost", self.missing);
+        }
+        if self.paths.len() > 1 {
+            text += &format!(
+                "; {} files, because the format of a track changes:",
+                self.paths.len()
+            );
+            for path in &self.paths {
+                text += &format!("\n{}", path.display());
+            }
+        }
+        text
+    }
 }
 
 fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure + Copy {
@@ -100,8 +146,8 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Reads the recording twice, because the index comes first. Returns what is in the files, in words.
-    async fn write_all(&self, path: &Path) -> Result<String, Failure> {
+    /// Reads the recording twice, because the index comes first.
+    async fn write_all(&self, path: &Path) -> Result<Exported, Failure> {
         let (timeline, is_growing) = self.timeline().await?;
         let progress = ProgressBar::new(2 * timeline.bytes());
         let mut exporter = Exporter::new(self.format);
@@ -141,23 +187,12 @@ impl Source<'_> {
                 "the MP4 export lacks {omitted}: export as .flv to keep everything"
             ));
         }
-        let mut said = clock(model::MediaTime(timeline.duration_ms()));
-        if is_growing {
-            said += ", and it is still being recorded";
-        }
-        if missing > 0 {
-            said += &format!("; {missing} parts are lost");
-        }
-        if paths.len() > 1 {
-            said += &format!(
-                "; {} files, because the format of a track changes:",
-                paths.len()
-            );
-            for path in paths {
-                said += &format!("\n{}", path.display());
-            }
-        }
-        Ok(said)
+        Ok(Exported {
+            paths,
+            duration_ms: timeline.duration_ms(),
+            is_growing,
+            missing,
+        })
     }
 
     async fn write(
@@ -184,8 +219,8 @@ impl Source<'_> {
     }
 
     async fn timeline(&self) -> Result<(Timeline, bool), Failure> {
-        let path = format!("/recordings/{}", encode_path(self.stream));
-        let answer = self.admin.send(Method::GET, &path, "").await;
+        let target = bodies::segments(self.stream, None);
+        let answer = self.admin.api(Method::GET, &target, None).await;
         let answer = answer.map_err(|failure| {
             if let Failure::Unhealthy(why) = failure {
                 Failure::Refused(format!("{}: {why}", self.stream))
@@ -193,8 +228,7 @@ impl Source<'_> {
                 failure
             }
         })?;
-        let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-        let names = answer["parts"].as_array().into_iter().flatten();
+        let names = items(&answer["segments"]);
         let pieces = names.filter_map(|name| name.as_str()?.parse::<Piece>().ok());
         let is_growing = answer["recording"].as_bool().unwrap_or_default();
         Ok((Timeline::new(pieces), is_growing))
@@ -202,9 +236,15 @@ impl Source<'_> {
 
     /// The content of a part; `None` if no origin has it.
     async fn content(&self, entry: &Entry) -> Result<Option<Content>, Failure> {
-        let path = format!("/recordings/{}/{}", encode_path(self.stream), entry.piece);
-        let most = usize::try_from(FILE_BYTES_MAX).unwrap_or(usize::MAX);
-        let file = self.admin.load(PATIENCE, &path, most).await?;
-        Ok(file.and_then(|file| Content::read(&entry.piece, BytesMut::from(file)).ok()))
+        let target = bodies::segments(self.stream, Some(&entry.piece.to_string()));
+        let reply = self
+            .admin
+            .call(PATIENCE, Method::GET, &target, Bytes::new())
+            .await?;
+        match reply.status {
+            200 => Ok(Content::read(&entry.piece, BytesMut::from(reply.body)).ok()),
+            404 => Ok(None),
+            _ => Err(Failure::Unhealthy(reply.value().err().unwrap_or_default())),
+        }
     }
 }

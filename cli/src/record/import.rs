@@ -6,12 +6,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use http::Method;
 use indicatif::ProgressBar;
-use model::url::encode_path;
+use node::admin::bodies;
 use recording::Importer;
-use serde_json::Value;
+use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
+use crate::inspect::items;
 use crate::operate::Admin;
 use crate::progress::{Progress, clock};
 use crate::tags::Tags;
@@ -21,10 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Imports an FLV file; `-` is standard input.
 pub(super) async fn import(path: &Path, stream: &str, admin: &Admin) -> Result<(), Failure> {
-    let recorded = admin.send(Method::GET, "/recordings", "").await?;
-    let recorded: Value = serde_json::from_str(&recorded).unwrap_or_default();
-    let mut recorded = recorded["recordings"].as_array().into_iter().flatten();
-    if recorded.any(|recording| recording["stream"] == stream) {
+    if items(&super::list(admin).await?).any(|recording| recording["stream"] == stream) {
         let why = "there is a recording of it. To replace it, delete it first";
         return Err(Failure::Refused(format!("{stream}: {why}")));
     }
@@ -86,12 +84,13 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
             }
         };
         for part in parts {
-            let path = format!("/recordings/{}/{}", encode_path(stream), part.piece);
-            let asked = (Method::PUT, path.as_str(), part.data.concat());
-            admin.send_within(PATIENCE, asked).await?;
+            let target = bodies::segments(stream, Some(&part.piece.to_string()));
+            let stored = admin.call(PATIENCE, Method::PUT, &target, part.data.concat().into());
+            stored.await?.value().map_err(Failure::Unhealthy)?;
         }
     }
     progress.finish_and_clear();
+    let answer = json!({"stream": stream, "seconds": duration / 1_000});
     let duration = clock(model::MediaTime(duration));
-    exit::print(&format!("imported {stream}: {duration}\n"))
+    admin.print(&answer, &format!("imported {stream}: {duration}\n"))
 }

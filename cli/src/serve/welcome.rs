@@ -102,14 +102,7 @@ impl Server {
     }
 
     async fn first_key(&self) -> Result<String, Failure> {
-        let post = |target: &str, body: String| {
-            let (method, target, body) = ("POST".to_owned(), target.to_owned(), body.into());
-            (self.api)(ApiCall {
-                method,
-                target,
-                body,
-            })
-        };
+        let post = |target: &str, body: String| (self.api)(ApiCall::new("POST", target, body));
         let mut attempts = 1..=ATTEMPTS;
         loop {
             let mut reply = post("/keys", json!({"name": KEY, "as": STREAM}).to_string()).await;

@@ -2,6 +2,7 @@
 
 mod api;
 mod churn;
+mod commands;
 mod console;
 mod serve;
 pub(crate) mod site;

@@ -1,77 +1,70 @@
-//! Passes requests of the admin API on to an origin.
+//! The admin API at an edge. An origin answers, except in two cases:
+//!
+//! * Changes of keys go to the origin as hashes, so that no secret crosses a link, and return when the edge knows them.
+//! * A kick closes the edge's own clients first, which also works without an origin.
+
+mod compat;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use fabric::v1::operate_client::OperateClient;
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use api::{Error, Request, Whom};
 use node::admin::{Api, ApiCall, ApiReply};
-use node::metrics::Timed;
-use tokio::time::Instant;
-use tonic::transport::Channel;
 
+use super::status::Operators;
 use crate::cluster::channels::Channels;
+use crate::cluster::library::Library;
+use crate::cluster::operate::{self, CALL_TIMEOUT, DEPLOY_TIMEOUT, Origin};
 
-type Client = OperateClient<Timed<Channel>>;
+/// The parts of an edge that the API uses. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Backend {
+    pub(crate) operators: Operators,
+    pub(crate) channels: Channels,
+    pub(crate) library: Library,
+}
 
-/// How long origins may take to say whether they have a leader.
-const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long the chosen one may take: it waits for the log and for other nodes.
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-
-pub(crate) fn forward(channels: Channels) -> Api {
-    Arc::new(move |call| {
-        let channels = channels.clone();
-        Box::pin(async move {
-            let reply = pass_on(&channels, call).await;
-            reply.unwrap_or_else(|why| ApiReply::error(503, "unavailable", &why))
+impl Backend {
+    pub(crate) fn into_api(self) -> Api {
+        Arc::new(move |call| {
+            let backend = self.clone();
+            Box::pin(async move { backend.answer(call).await })
         })
-    })
-}
+    }
 
-/// A request goes to one origin only, since a change that gets no answer may have been made.
-async fn pass_on(channels: &Channels, call: ApiCall) -> Result<ApiReply, String> {
-    let ApiCall {
-        method,
-        target,
-        body,
-    } = call;
-    let mut origin = choose(channels)
-        .await
-        .ok_or("no origin that has this API answers")?;
-    let called = origin.call(fabric::v1::ApiCall {
-        method,
-        target,
-        body,
-    });
-    let reply = tokio::time::timeout(CALL_TIMEOUT, called).await;
-    let reply = reply.map_err(|_| "the origin takes too long; a change may still be made")?;
-    let reply = reply
-        .map_err(|status| status.message().to_owned())?
-        .into_inner();
-    Ok(ApiReply {
-        status: reply.status.try_into().unwrap_or(500),
-        body: reply.body,
-    })
-}
-
-/// The first origin that has a leader, or else any that answers.
-async fn choose(channels: &Channels) -> Option<Client> {
-    let ask = |(_, channel)| async move {
-        let mut origin = Client::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
-        let reply = origin.call(fabric::v1::ApiCall::default()).await.ok()?;
-        Some((origin, reply.get_ref().status == 200))
-    };
-    let mut asked: FuturesUnordered<_> = channels.all().into_iter().map(ask).collect();
-    let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
-    while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
-        match answer {
-            Some((origin, true)) => return Some(origin),
-            Some((origin, false)) => any = Some(origin),
-            None => {}
+    async fn answer(&self, call: ApiCall) -> ApiReply {
+        let request = Request::parse(&call.method, &call.target, &call.body);
+        match &request {
+            Ok(Request::Kick(Whom::Named(whom), seconds)) => {
+                self.operators.kick(whom, *seconds).await
+            }
+            Ok(Request::ChangeKey(change)) => self.operators.change_key(change.clone()).await,
+            // The body may have a secret.
+            Err(error) if call.target.starts_with("/keys") => {
+                ApiReply::of(Err(error.clone().into_parts()))
+            }
+            Ok(Request::DeleteRecording(key)) => {
+                let key = key.clone();
+                let reply = operate::within(CALL_TIMEOUT, self.pass_on(request, call)).await;
+                self.library.forget(&key);
+                reply
+            }
+            Ok(Request::Deploy { .. }) => {
+                operate::within(DEPLOY_TIMEOUT, self.pass_on(request, call)).await
+            }
+            // An origin of a later release may know a request that this edge does not.
+            Ok(_) | Err(_) => operate::within(CALL_TIMEOUT, self.pass_on(request, call)).await,
         }
     }
-    any
+
+    async fn pass_on(
+        &self,
+        request: Result<Request, Error>,
+        call: ApiCall,
+    ) -> Result<ApiReply, Error> {
+        let origin = Origin::choose(&self.channels).await?;
+        match compat::is_needed(&origin) {
+            true => node::task::boxed(compat::answer(self, origin, request?, call)).await,
+            false => origin.call(call).await,
+        }
+    }
 }

@@ -17,12 +17,12 @@ use node::resolve::Addresses;
 use relay::route::preference;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
+use tonic::Streaming;
 use tonic::transport::Channel;
-use tonic::{Code, Streaming};
 use tracing::{Level, debug, warn};
 
 use crate::access::Gate;
-use crate::admin::status::{Refused, Status, ToOrigin};
+use crate::admin::status::{Status, ToOrigin};
 use crate::cluster::link::LinkSetup;
 
 const RECONNECT: Reconnect = Reconnect {
@@ -214,46 +214,21 @@ impl Decisions {
 }
 
 /// Passes an operator's request to the origin.
-async fn answer(client: Client, request: ToOrigin, mut entry: watch::Receiver<u64>) {
-    let (asked, reply) = match request {
-        ToOrigin::List(reply) => (
-            tokio::time::timeout(CHANGE_TIMEOUT, list(client)).await,
-            reply,
-        ),
-        ToOrigin::Change(change, reply) => {
-            let mut client = client;
-            let change = async move {
-                let changed = client.change(change).await?.into_inner().changed;
-                // An operator who has a new key can use it at this edge.
-                let is_here = entry.wait_for(|entry| *entry >= changed);
-                let _ = tokio::time::timeout(HERE_PATIENCE, is_here).await;
-                Ok(String::new())
-            };
-            (tokio::time::timeout(CHANGE_TIMEOUT, change).await, reply)
-        }
+async fn answer(mut client: Client, request: ToOrigin, mut entry: watch::Receiver<u64>) {
+    let change = async {
+        let changed = client.change(request.change).await?.into_inner().changed;
+        // An operator who has a new key can use it at this edge.
+        let is_here = entry.wait_for(|entry| *entry >= changed);
+        let _ = tokio::time::timeout(HERE_PATIENCE, is_here).await;
+        Ok(())
     };
-    let answer = match asked {
-        Ok(answer) => answer.map_err(|status| Refused {
-            is_unknown: status.code() == Code::NotFound,
-            why: status.message().to_owned(),
-        }),
-        Err(_) => Err(Refused::now("the origins do not answer in time")),
+    let late = |_| {
+        Err(api::Error::Unavailable(
+            "the origins do not answer in time".into(),
+        ))
     };
-    let _ = reply.send(answer);
-}
-
-/// All keys, as JSON.
-async fn list(mut client: Client) -> Result<String, tonic::Status> {
-    let mut states = client.watch(AccessWatch::default()).await?.into_inner();
-    let mut keys = Vec::new();
-    while let Some(state) = states.message().await? {
-        keys.extend(state.keys);
-        if !state.more {
-            break;
-        }
-    }
-    keys.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(fabric::access::list(keys.iter()))
+    let answer = tokio::time::timeout(CHANGE_TIMEOUT, change).await;
+    let _ = request.reply.send(answer.unwrap_or_else(late));
 }
 
 /// Reads a key. The error is its name.

@@ -10,9 +10,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api::{Error, KeyChange};
 use fabric::v1::{Audience, Load};
 use model::{EdgeId, StreamKey};
-use node::admin::{Admin, Api, Apps, KeyCommand, NotFollowed, Recordings};
+use node::admin::{Admin, Api, ApiReply};
 use node::metrics::{About, Metrics, Named, PerStream};
 use node::shutdown::Drain;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
 pub(crate) use self::clients::Witness;
-pub(crate) use self::decisions::{Refused, ToOrigin};
+pub(crate) use self::decisions::ToOrigin;
 use crate::access::Gate;
 use crate::cluster::peers::{self, GroupCounts};
 use crate::cluster::streams::Reachable;
@@ -232,9 +233,8 @@ impl Operators {
     }
 
     /// The operators' interface.
-    pub(crate) fn admin(&self, api: Api, recordings: Recordings, apps: Apps) -> Admin {
+    pub(crate) fn admin(&self, api: Api) -> Admin {
         let (status, clients, traces) = (self.clone(), self.clone(), self.clone());
-        let (kicks, keys) = (self.clone(), self.clone());
         Admin {
             node: self.id.to_string(),
             api,
@@ -247,26 +247,29 @@ impl Operators {
                 let status = status.clone();
                 Box::pin(async move { status.describe().await })
             }),
-            follow: Some(Arc::new(move |stream, frames| {
+            trace: Some(Arc::new(move |stream, frames| {
                 let traces = traces.clone();
-                Box::pin(async move { traces.trace(stream, frames).await })
+                Box::pin(async move {
+                    ApiReply::of(
+                        traces
+                            .trace(stream, frames)
+                            .await
+                            .map_err(Error::into_parts),
+                    )
+                })
             })),
-            kick: Arc::new(move |what, time| {
-                let kicks = kicks.clone();
-                Box::pin(async move { kicks.kick(what, time).await })
-            }),
-            keys: Arc::new(move |command| {
-                let keys = keys.clone();
-                Box::pin(async move { keys.keys(command).await })
-            }),
-            recordings,
-            apps,
         }
     }
 
-    async fn describe(&self) -> String {
+    fn running(&self) -> Result<&Status, Error> {
+        self.status
+            .get()
+            .ok_or_else(|| Error::Unavailable("this edge starts".into()))
+    }
+
+    async fn describe(&self) -> Value {
         let Some(status) = self.status.get() else {
-            return format!("{}\n", json!({"error": "this edge starts"}));
+            return json!({"error": "this edge starts"});
         };
         let load = status.load().await;
         let origins: Vec<Value> = status
@@ -275,7 +278,7 @@ impl Operators {
             .iter()
             .map(|origin| json!({"name": origin.as_str(), "link": "up"}))
             .collect();
-        let text = json!({
+        json!({
             "node": self.id.as_str(),
             "role": "edge",
             "draining": self.drain.is_draining(),
@@ -289,34 +292,41 @@ impl Operators {
             "exchanges": status.exchanges.describe(),
             "jobs": status.jobs.describe(),
             "tracks_not_in_hls": status.ingests.describe_uncarried(),
-        });
-        format!("{text}\n")
+        })
     }
 
-    async fn kick(&self, what: String, time: Duration) -> Result<String, NotFollowed> {
-        let Some(status) = self.status.get() else {
-            return Err(NotFollowed::Late("this edge starts".into()));
+    /// Answers `POST /kicks` for an address, a stream or a key.
+    pub(super) async fn kick(&self, whom: &str, seconds: u64) -> ApiReply {
+        let reply = async {
+            self.running()?
+                .ban(whom, Duration::from_secs(seconds))
+                .await
         };
-        status.ban(&what, time).await
+        reply
+            .await
+            .unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
     }
 
-    async fn keys(&self, command: KeyCommand) -> Result<String, NotFollowed> {
-        match self.status.get() {
-            Some(status) => status.keys(command).await,
-            None => Err(NotFollowed::Late("this edge starts".into())),
-        }
+    /// Issues, rotates or revokes a key.
+    pub(super) async fn change_key(&self, change: KeyChange) -> ApiReply {
+        let response = async {
+            let prepared = change.prepare(node::admin::new_key)?;
+            self.running()?.ask_origin(prepared.change).await?;
+            Ok(prepared.response)
+        };
+        ApiReply::of(response.await.map_err(Error::into_parts))
     }
 
     /// Traces the next key frames of a stream. Returns the IDs of their traces.
-    async fn trace(&self, stream: String, frames: u32) -> Result<String, NotFollowed> {
+    async fn trace(&self, stream: String, frames: u32) -> Result<Value, Error> {
+        if !(1..=TRACE_FRAMES_MAX).contains(&frames) {
+            let why = format!("frames: {frames} is not a number from 1 to {TRACE_FRAMES_MAX}");
+            return Err(Error::Invalid(why));
+        }
         if !node::telemetry::is_traced() {
             let why =
                 "this edge exports no traces: set trace.endpoint, or OTEL_EXPORTER_OTLP_ENDPOINT";
-            return Err(NotFollowed::Wrong(why.into()));
-        }
-        if !(1..=TRACE_FRAMES_MAX).contains(&frames) {
-            let why = format!("frames: {frames} is not a number from 1 to {TRACE_FRAMES_MAX}");
-            return Err(NotFollowed::Wrong(why));
+            return Err(Error::Refused(why.into()));
         }
         let (sender, mut ids) = mpsc::unbounded_channel();
         let stream: Arc<str> = stream.into();
@@ -344,7 +354,7 @@ impl Operators {
                  origin says where each stream is published",
                 self.id
             );
-            return Err(NotFollowed::Unknown(why));
+            return Err(Error::NotFound(why));
         }
         let mut traces = Vec::new();
         let all = async {
@@ -362,9 +372,8 @@ impl Operators {
                 Ok(()) => format!("the publisher of {stream} has left"),
                 Err(_) => format!("no key frame of {stream} in {TRACE_TIMEOUT:?}"),
             };
-            return Err(NotFollowed::Late(why));
+            return Err(Error::Unavailable(why));
         }
-        let text = json!({"stream": &*stream, "traces": traces});
-        Ok(format!("{text}\n"))
+        Ok(json!({"stream": &*stream, "traces": traces}))
     }
 }

@@ -6,7 +6,6 @@
 mod attending;
 mod dismissal;
 mod link;
-mod operators;
 mod pipe;
 mod table;
 mod visitors;
@@ -26,7 +25,6 @@ use tokio::time::Instant;
 
 pub(crate) use self::dismissal::Dismissal;
 use self::link::{FromLink, Links};
-use self::operators::Origins;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
 pub(crate) use self::visitors::{Verdict, Visitor};
@@ -140,7 +138,6 @@ pub(crate) struct Apps {
     visitors: Visitors,
     /// Whether an origin has said which applications there are.
     is_known: watch::Receiver<bool>,
-    origins: Origins,
 }
 
 /// The receiving end, for [`Task::new`].
@@ -148,7 +145,6 @@ pub(crate) struct Inbox {
     requests: mpsc::UnboundedReceiver<(u64, Request)>,
     visitors: Visitors,
     is_known: watch::Sender<bool>,
-    origins: Origins,
 }
 
 pub(crate) fn channel() -> (Apps, Inbox) {
@@ -158,13 +154,11 @@ pub(crate) fn channel() -> (Apps, Inbox) {
         inbox,
         visitors: Visitors::default(),
         is_known,
-        origins: Origins::default(),
     };
     let inbox = Inbox {
         requests,
         visitors: apps.visitors.clone(),
         is_known: sender,
-        origins: apps.origins.clone(),
     };
     (apps, inbox)
 }
@@ -205,11 +199,7 @@ impl Task {
     ) -> Self {
         Self {
             table: Table::new(PATIENCE),
-            links: Links::new(
-                setup,
-                addresses,
-                (connector, inbox.origins.clone(), witness),
-            ),
+            links: Links::new(setup, addresses, connector, witness),
             inbox,
             clients,
             on_scripts,

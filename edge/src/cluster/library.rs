@@ -3,10 +3,10 @@
 //! Each origin has some pieces of a recording, so all are asked, and the answers are joined. Pieces that are played are
 //! kept in memory for others. All of that happens in a thread of its own: live streams do not wait for recordings.
 
+mod compat;
 mod files;
 mod kept;
 mod listing;
-mod operators;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,6 +17,7 @@ use bytes::BytesMut;
 use fabric::v1::PieceQuery;
 use fabric::v1::recordings_client::RecordingsClient;
 use model::{Epoch, StreamKey};
+use node::admin::{ApiCall, ApiReply};
 use node::link::Address;
 use node::metrics::Timed;
 use node::resolve::Addresses;
@@ -35,6 +36,7 @@ use self::files::Files;
 use self::kept::Pieces;
 use self::listing::Listing;
 use super::channels::{Channels, Dialling};
+use super::operate::{self, CALL_TIMEOUT, Origin};
 use crate::limits::RECORDINGS_KNOWN;
 use crate::observe::trace::Fault;
 
@@ -289,6 +291,26 @@ impl Library {
         Ok(Arc::new(content.until(piece.next)))
     }
 
+    /// Deletes a recording, by the admin API of an origin. `None` if the edge ends.
+    pub(crate) async fn delete(&self, key: &StreamKey) -> Option<ApiReply> {
+        let target = format!("/recordings/{}", model::url::encode(&key.path()));
+        let (library, key) = (self.clone(), key.clone());
+        self.run(async move {
+            let call = ApiCall::new("DELETE", &target, "");
+            let delete = async { Origin::choose(&library.0.channels).await?.call(call).await };
+            let reply = operate::within(CALL_TIMEOUT, delete).await;
+            library.forget(&key);
+            reply
+        })
+        .await
+    }
+
+    /// Drops what is in memory of a recording that may have been deleted. Otherwise the URLs of its segments would still work.
+    pub(crate) fn forget(&self, key: &StreamKey) {
+        lock(&self.0.known).remove(key);
+        self.0.pieces.forget(key);
+    }
+
     /// Runs something in the library's thread. `None` if it ends.
     async fn run<T: Send + 'static>(
         &self,
@@ -317,10 +339,6 @@ impl Library {
         let mut channels = self.0.channels.all();
         channels.sort_by_cached_key(|(address, _)| preference(&text, &address.to_string()));
         channels.into_iter().map(client).collect()
-    }
-
-    fn all_origins(&self) -> Vec<Client> {
-        self.0.channels.all().into_iter().map(client).collect()
     }
 
     /// Loads a piece from the first origin with a file that can be read.

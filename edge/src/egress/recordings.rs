@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node::admin::{NotFollowed, RecordingCommand};
+use node::admin::ApiReply;
 use recording::{Content, Format, Piece, Version};
 
 use crate::access::{Delete, Grant, Play};
@@ -66,15 +66,8 @@ impl Recordings {
         self.0.export_earlier(key, (format, version), found).await
     }
 
-    /// Deletes a recording at all origins.
-    ///
-    /// # Errors
-    /// There is none, or the origins do not answer.
-    pub(crate) async fn delete(&self, grant: &Grant<Delete>) -> Result<(), NotFollowed> {
-        let stream = grant.stream().path();
-        self.0
-            .follow(RecordingCommand::Delete { stream })
-            .await
-            .map(drop)
+    /// See [`Library::delete`].
+    pub(crate) async fn delete(&self, grant: &Grant<Delete>) -> Option<ApiReply> {
+        self.0.delete(grant.stream()).await
     }
 }

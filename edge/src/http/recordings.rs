@@ -18,7 +18,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use futures_util::stream;
 use model::{StreamKey, VhostName};
-use node::admin::NotFollowed;
+use node::admin::plain_status;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::{Format, Timeline};
@@ -237,14 +237,14 @@ impl Recordings {
             Ok(grant) => grant,
             Err(refusal) => return sender.deny("delete", &refusal),
         };
-        let response = match self.store.delete(&grant).await {
-            Ok(()) => {
+        let reply = self.store.delete(&grant).await;
+        let response = match reply.map(|it| (it.status, it.value())) {
+            Some((_, Ok(_))) => {
                 info!(peer = %sender.peer, stream = %grant.stream(), "recording deleted over HTTP");
                 StatusCode::NO_CONTENT.into_response()
             }
-            Err(NotFollowed::Wrong(why)) => refuse(StatusCode::BAD_REQUEST, &why),
-            Err(NotFollowed::Unknown(why)) => refuse(StatusCode::NOT_FOUND, &why),
-            Err(NotFollowed::Late(why)) => refuse(StatusCode::GATEWAY_TIMEOUT, &why),
+            Some((status, Err(why))) => refuse(plain_status(status), &why),
+            None => refuse(StatusCode::GATEWAY_TIMEOUT, "this edge ends"),
         };
         if let Some(fault) = response.extensions().get::<Fault>() {
             let (status, file) = (response.status().as_u16(), "");

@@ -27,12 +27,14 @@ pub(super) enum Role {
 /// A request whose token was checked.
 #[derive(Clone, Debug, Default)]
 pub struct ApiCall {
-    /// `GET`, `POST` or `DELETE`.
+    /// As in HTTP.
     pub method: String,
     /// Path and query, without `/api/v1`.
     pub target: String,
-    /// JSON, or nothing.
+    /// JSON, the file of a recording segment, or nothing.
     pub body: Bytes,
+    /// Whether the token allows reading the media of recordings.
+    pub may_export: bool,
 }
 
 /// The response to an [`ApiCall`].
@@ -40,29 +42,46 @@ pub struct ApiCall {
 pub struct ApiReply {
     /// As in HTTP.
     pub status: u16,
-    /// JSON.
+    /// JSON, unless `is_segment`.
     pub body: Bytes,
+    /// Whether the body is the file of a recording segment.
+    pub is_segment: bool,
 }
 
 /// Answers the API.
 pub type Api = Arc<dyn Fn(ApiCall) -> Boxed<'static, ApiReply> + Send + Sync>;
 
-/// Bytes of a request's body.
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Bytes of a request's body, except for the two kinds below.
 const BODY_MAX: usize = 16 << 10;
+
+/// Bytes of the files of a deployment, as JSON. Origins refuse more.
+pub(super) const FILES_MAX: usize = 8 << 20;
+
+/// Bytes of a recording segment.
+pub const SEGMENT_MAX: usize = 48 << 20;
 
 /// Clients that follow events at one node, and how often the cluster is asked for each.
 const FOLLOWERS_MAX: usize = 64;
 const EVENTS_EVERY: Duration = Duration::from_secs(1);
 
 impl ApiCall {
+    /// A request that exports nothing.
+    pub fn new(method: &str, target: &str, body: impl Into<Bytes>) -> Self {
+        Self {
+            method: method.to_owned(),
+            target: target.to_owned(),
+            body: body.into(),
+            may_export: false,
+        }
+    }
+
     /// A request that changes nothing.
     #[must_use]
     pub fn get(target: &str) -> Self {
-        Self {
-            method: "GET".to_owned(),
-            target: target.to_owned(),
-            body: Bytes::new(),
-        }
+        Self::new("GET", target, "")
     }
 }
 
@@ -71,7 +90,42 @@ impl ApiReply {
     #[must_use]
     pub fn new(status: u16, value: &Value) -> Self {
         let body = format!("{value}\n").into();
-        Self { status, body }
+        Self {
+            status,
+            body,
+            is_segment: false,
+        }
+    }
+
+    /// A response with the file of a recording segment.
+    #[must_use]
+    pub const fn segment(body: Bytes) -> Self {
+        Self {
+            status: 200,
+            body,
+            is_segment: true,
+        }
+    }
+
+    /// A response with a value, or with the status, the code and the message of an error.
+    #[must_use]
+    pub fn of(outcome: Result<Value, (u16, &str, String)>) -> Self {
+        match outcome {
+            Ok(value) => Self::new(200, &value),
+            Err((status, code, message)) => Self::error(status, code, &message),
+        }
+    }
+
+    pub(super) fn invalid(message: &str) -> Self {
+        Self::error(400, "invalid", message)
+    }
+
+    pub(super) fn only(methods: &str) -> Self {
+        Self::error(
+            405,
+            "method_not_allowed",
+            &format!("this path takes: {methods}"),
+        )
     }
 
     /// An error with a code for programs and a message for people.
@@ -99,8 +153,13 @@ impl ApiReply {
 impl IntoResponse for ApiReply {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
+        let kind = if self.is_segment {
+            "video/x-flv"
+        } else {
+            "application/json"
+        };
         let headers = [
-            (header::CONTENT_TYPE, "application/json"),
+            (header::CONTENT_TYPE, kind),
             (header::CACHE_CONTROL, "no-store"),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         ];
@@ -115,57 +174,73 @@ impl IntoResponse for ApiReply {
 
 /// The routes below `prefix`, which does not end with a slash.
 pub(super) fn routes(prefix: &str, node: &str, api: Api) -> Router {
-    let skipped = prefix.len() + "/api/v1".len();
-    let (node, followers) = (node.to_owned(), Arc::new(Semaphore::new(FOLLOWERS_MAX)));
-    let answer = move |request: Request| {
-        let (api, followers) = (api.clone(), followers.clone());
-        crate::task::boxed(answer(api, followers, (node.clone(), skipped), request))
+    let port = Port {
+        api,
+        node: node.to_owned(),
+        skipped: prefix.len() + "/api/v1".len(),
+        followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
     };
+    let answer = move |request: Request| crate::task::boxed(port.clone().answer(request));
     Router::new().route(&format!("{prefix}/api/v1/{{*rest}}"), any(answer))
 }
 
-async fn answer(
+/// The API at one port.
+#[derive(Clone)]
+struct Port {
     api: Api,
+    node: String,
+    /// Bytes of a path before its target.
+    skipped: usize,
     followers: Arc<Semaphore>,
-    (node, skipped): (String, usize),
-    request: Request,
-) -> Response {
-    let (head, body) = request.into_parts();
-    let target = head.uri.path_and_query().map_or("", |it| it.as_str());
-    let target = target.get(skipped..).unwrap_or_default();
-    match (
-        model::url::without_query(target),
-        head.method == Method::GET,
-    ) {
-        ("/events" | "/role", false) => {
-            ApiReply::error(405, "method_not_allowed", "this path takes: GET").into_response()
-        }
-        ("/events", true) => match followers.try_acquire_owned() {
-            Ok(place) => events(api, place),
-            Err(_) => {
-                let why = format!("{FOLLOWERS_MAX} clients follow events at this node already");
-                ApiReply::error(503, "unavailable", &why).into_response()
+}
+
+impl Port {
+    async fn answer(self, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        let target = head.uri.path_and_query().map_or("", |it| it.as_str());
+        let target = target.get(self.skipped..).unwrap_or_default();
+        let is_admin = head.extensions.get() == Some(&Role::Admin);
+        match (
+            model::url::without_query(target),
+            head.method == Method::GET,
+        ) {
+            ("/events" | "/role", false) => ApiReply::only("GET").into_response(),
+            ("/events", true) => match self.followers.try_acquire_owned() {
+                Ok(place) => events(self.api, place),
+                Err(_) => {
+                    let why = format!("{FOLLOWERS_MAX} clients follow events at this node already");
+                    ApiReply::error(503, "unavailable", &why).into_response()
+                }
+            },
+            ("/role", true) => {
+                let role = if is_admin { "admin" } else { "reader" };
+                let answer = json!({"role": role, "node": self.node, "version": VERSION});
+                ApiReply::new(200, &answer).into_response()
             }
-        },
-        ("/role", true) => {
-            let is_admin = head.extensions.get() == Some(&Role::Admin);
-            let role = if is_admin { "admin" } else { "reader" };
-            ApiReply::new(200, &json!({"role": role, "node": node})).into_response()
+            (path, _) => {
+                let most = body_max(&head.method, path);
+                let Ok(body) = axum::body::to_bytes(body, most).await else {
+                    let why = format!("a body has at most {most} bytes");
+                    return ApiReply::invalid(&why).into_response();
+                };
+                let call = ApiCall {
+                    may_export: is_admin,
+                    ..ApiCall::new(head.method.as_str(), target, body)
+                };
+                (self.api)(call).await.into_response()
+            }
         }
-        _ => {
-            let Ok(body) = axum::body::to_bytes(body, BODY_MAX).await else {
-                let why = format!("a body has at most {BODY_MAX} bytes");
-                return ApiReply::error(400, "invalid", &why).into_response();
-            };
-            let (method, target) = (head.method.to_string(), target.to_owned());
-            api(ApiCall {
-                method,
-                target,
-                body,
-            })
-            .await
-            .into_response()
-        }
+    }
+}
+
+/// Only methods that need the admin token have large bodies.
+fn body_max(method: &Method, path: &str) -> usize {
+    if method == Method::PUT && path.starts_with("/segments/") {
+        SEGMENT_MAX
+    } else if method == Method::POST && path.starts_with("/apps/") && path.ends_with("/deploy") {
+        FILES_MAX + BODY_MAX
+    } else {
+        BODY_MAX
     }
 }
 

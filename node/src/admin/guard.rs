@@ -16,7 +16,7 @@ use crate::config::Secret;
 use crate::http::{ClientAddr, has_local_host, is_forwarded};
 use crate::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
 
-/// The routes outside the API that readers may use. Commands do.
+/// The routes outside the API that readers may use.
 const LISTS: [&str; 5] = ["/status", "/keys", "/recordings", "/apps", "/apps/log"];
 
 /// The tokens of the admin interface.

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use api::{ClientId, Error, NewKey};
+use api::{ClientId, Error, KeyChange};
 use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{AccessBan, AccessChange, SessionPage};
-use node::admin::KeyCommand;
-use node::config::Secret;
 use serde_json::{Value, json};
 use tonic::Request;
 
@@ -83,67 +81,16 @@ impl Running {
         }
     }
 
-    pub(super) async fn issue_key(&self, key: NewKey) -> Result<Value, Error> {
-        let NewKey {
-            name,
-            may,
-            on,
-            public,
-            seconds,
-            at_once,
-        } = key;
-        self.with_new_secret(name, |name, secret| KeyCommand::Issue {
-            name,
-            secret,
-            may,
-            on,
-            public,
-            time: seconds.map(Duration::from_secs),
-            at_once,
-        })
-        .await
+    pub(super) async fn keys(&self) -> Value {
+        self.catch_up().await;
+        let keys: Value = serde_json::from_str(&self.access.list()).unwrap_or_default();
+        json!({ "keys": keys })
     }
 
-    pub(super) async fn with_new_secret(
-        &self,
-        name: String,
-        command: impl FnOnce(String, Secret) -> KeyCommand,
-    ) -> Result<Value, Error> {
-        let secret = node::admin::new_key().map_err(Error::Unavailable)?;
-        self.keys(command(name.clone(), Secret::new(&secret)))
-            .await?;
-        Ok(json!({"name": name, "key": secret}))
-    }
-
-    /// Carries out a command about keys. Only a list has an answer: an array.
-    pub(super) async fn keys(&self, command: KeyCommand) -> Result<Value, Error> {
-        let named = |name, secret: &Secret| (name, access::issued::hash(secret.expose()));
-        let asked = match command {
-            KeyCommand::List => {
-                self.catch_up().await;
-                return Ok(serde_json::from_str(&self.access.list()).unwrap_or_default());
-            }
-            KeyCommand::Issue {
-                name,
-                secret,
-                may,
-                on,
-                public,
-                time,
-                at_once,
-            } => {
-                let limits = (time.map(|time| time.as_secs()), at_once);
-                let asked = fabric::access::issue(named(name, &secret), &may, (on, public), limits);
-                asked.map_err(Error::Invalid)?
-            }
-            KeyCommand::Rotate {
-                name,
-                secret,
-                grace,
-            } => fabric::access::rotate(named(name, &secret), grace.as_secs()),
-            KeyCommand::Revoke { name } => fabric::access::revoke(name),
-        };
-        self.change(asked).await.map(|()| Value::Null)
+    pub(super) async fn change_key(&self, change: KeyChange) -> Result<Value, Error> {
+        let prepared = change.prepare(node::admin::new_key)?;
+        self.change(prepared.change).await?;
+        Ok(prepared.response)
     }
 
     async fn change(&self, asked: AccessChange) -> Result<(), Error> {

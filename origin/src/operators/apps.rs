@@ -8,13 +8,12 @@ use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::apps_client::AppsClient;
 use fabric::v1::apps_server::Apps as _;
 use fabric::v1::{AppDeployment, AppReload, AppsReport};
-use node::admin::AppCommand;
 use node::task::boxed;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, refusal};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
 
 /// The log stores a deployment in steps.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,19 +22,13 @@ const DEPLOY_TIMEOUT: Duration = Duration::from_secs(30);
 const SPREAD_AGAIN: Duration = Duration::from_millis(200);
 
 impl Running {
-    pub(super) async fn follow_apps(&self, command: AppCommand) -> Result<Value, Error> {
-        match command {
-            AppCommand::List => Ok(api::apps::list(&self.reports(&BTreeMap::new()).await)),
-            AppCommand::Log { after } => {
-                let known = api::apps::places(&after).map_err(Error::Invalid)?;
-                Ok(api::apps::log(&self.reports(&known).await))
-            }
-            AppCommand::Reload { app } => self.reload(app).await,
-            AppCommand::Deploy {
-                files: Some(files), ..
-            } if files.is_empty() => Err(Error::Invalid("there are no files".into())),
-            AppCommand::Deploy { app, files } => self.deploy(&app, files.unwrap_or_default()).await,
-        }
+    pub(super) async fn applications(&self) -> Value {
+        api::apps::list(&self.reports(&BTreeMap::new()).await)
+    }
+
+    pub(super) async fn app_log(&self, after: &str) -> Result<Value, Error> {
+        let known = api::apps::places(after).map_err(Error::Invalid)?;
+        Ok(api::apps::log(&self.reports(&known).await))
     }
 
     /// The reports of the origins that answer, with the lines after those that are known.
@@ -53,7 +46,7 @@ impl Running {
             .collect()
     }
 
-    async fn reload(&self, app: String) -> Result<Value, Error> {
+    pub(super) async fn reload(&self, app: String) -> Result<Value, Error> {
         let reload = AppReload {
             name: app.clone(),
             ..AppReload::default()
@@ -69,7 +62,7 @@ impl Running {
                 Ok(reloaded) => *instances.get_or_insert(0) += reloaded.into_inner().instances,
                 // An origin may lack an application that others have.
                 Err(status) if status.code() == Code::NotFound => {}
-                Err(status) => return Err(refusal(status)),
+                Err(status) => return Err(status.into()),
             }
         }
         let instances =
@@ -77,11 +70,11 @@ impl Running {
         Ok(json!({ "instances": instances }))
     }
 
-    /// Puts a version into the log, and waits until all origins know it.
-    async fn deploy(&self, app: &str, files: String) -> Result<Value, Error> {
+    /// Puts a version into the log, and waits until all origins know it. Without `files`, it goes back one version.
+    pub(super) async fn deploy(&self, app: &str, files: Option<String>) -> Result<Value, Error> {
         let deployment = Request::new(AppDeployment {
             name: app.to_owned(),
-            files,
+            files: files.unwrap_or_default(),
         });
         let deployed = decided(DEPLOY_TIMEOUT, self.apps.deploy(deployment)).await?;
         let until = Instant::now() + CHANGE_TIMEOUT;

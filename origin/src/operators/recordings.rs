@@ -1,29 +1,82 @@
 //! What operators do with recordings at an origin.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::Error;
+use api::recordings::{incomplete, nothing};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
 use fabric::v1::{
-    RecordingList, RecordingOrder, RecordingOrders, RecordingQuery, RecordingSummary,
+    RecordingList, RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery,
+    RecordingSummary,
 };
+use futures_util::TryStreamExt as _;
 use model::StreamKey;
 use node::task::boxed;
 use serde_json::{Value, json};
 use tonic::Request;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided, refusal};
+use super::running::{CHANGE_TIMEOUT, Running, decided};
 
 /// An origin waits 1.5 s for its object store.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long an origin may take to name its recordings: an object store lists a thousand segments at a time.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(15);
+
 impl Running {
-    pub(super) async fn summaries(&self) -> Result<Vec<RecordingSummary>, Error> {
-        let all = self.recordings.summarize().await;
-        let all = all.map_err(|status| Error::Unavailable(status.message().to_owned()))?;
-        Ok(all.into_iter().flat_map(|it| it.recordings).collect())
+    /// The catalog is incomplete for a moment in a new cluster, and until a new store has been read. Then this fails, unless `scan`.
+    pub(super) async fn summaries(&self, scan: bool) -> Result<Vec<RecordingSummary>, Error> {
+        match self.recordings.summarize().await {
+            Ok(all) => Ok(all.into_iter().flat_map(|it| it.recordings).collect()),
+            Err(_) if scan => self.scan().await,
+            Err(status) => Err(Error::Unavailable(status.message().to_owned())),
+        }
+    }
+
+    /// Asks every origin about every recording.
+    async fn scan(&self) -> Result<Vec<RecordingSummary>, Error> {
+        let others = self.others(NAMES_TIMEOUT, |channel| {
+            boxed(async move {
+                let mut origin =
+                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                origin
+                    .names(RecordingNamesQuery {})
+                    .await?
+                    .into_inner()
+                    .try_collect()
+                    .await
+            })
+        });
+        let own = async {
+            let names = self.recordings.names(Request::new(RecordingNamesQuery {}));
+            names.await?.into_inner().try_collect::<Vec<_>>().await
+        };
+        let (own, others) = tokio::join!(own, others);
+        let mut keys = BTreeSet::new();
+        for names in others.into_iter().map(|(_, names)| names).chain([own]) {
+            let names = names
+                .map_err(|_| incomplete())?
+                .into_iter()
+                .flat_map(|it| it.keys);
+            keys.extend(names.filter_map(|key| StreamKey::try_from(key).ok()));
+        }
+        let mut all = Vec::new();
+        for key in keys {
+            let (lists, _) = self.lists(&key, 0).await?;
+            let (timeline, is_recorded) = (
+                api::recordings::join(&lists),
+                lists.iter().any(|it| it.recording),
+            );
+            all.extend(api::recordings::summarize(
+                key.path(),
+                &timeline,
+                is_recorded,
+            ));
+        }
+        Ok(all)
     }
 
     /// A recording with its sessions. The catalog has only the newest ones, so they are made of the segments.
@@ -85,7 +138,7 @@ impl Running {
         self.raft
             .tables()
             .enabled()
-            .ok_or_else(|| refusal(crate::raft::not_enabled()))?;
+            .ok_or_else(crate::raft::not_enabled)?;
         let query = RecordingQuery {
             key: Some(key.into()),
             ..RecordingQuery::default()
@@ -126,7 +179,7 @@ impl Running {
             })
         });
         let (own, others) = tokio::join!(self.recordings.lists(key, &query), others);
-        let (mut lists, mut silent) = (own.map_err(refusal)?, Vec::new());
+        let (mut lists, mut silent) = (own?, Vec::new());
         for (origin, answer) in others {
             match answer {
                 Ok(more) => lists.extend(more),
@@ -135,8 +188,4 @@ impl Running {
         }
         Ok((lists, silent))
     }
-}
-
-pub(super) fn nothing() -> Error {
-    Error::NotFound("nothing is recorded of it".into())
 }

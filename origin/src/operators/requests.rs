@@ -1,27 +1,33 @@
 //! Answers the requests of the admin API.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use api::live::Live;
 use api::{Error, Request, Whom};
+use bytes::Bytes;
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{SessionPage, StatusRequest};
-use node::admin::{AppCommand, KeyCommand};
+use node::admin::{ApiReply, VERSION};
 use node::task::{Boxed, boxed};
 use serde_json::{Value, json};
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, refusal};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
 
 impl Running {
-    pub(super) fn answer(&self, request: Request) -> Boxed<'_, Result<Value, Error>> {
+    /// `body` is that of the request.
+    pub(super) fn answer(
+        &self,
+        request: Request,
+        body: Bytes,
+    ) -> Boxed<'_, Result<ApiReply, Error>> {
         let done = |()| json!({});
         boxed(async move {
-            match request {
+            let answer = match request {
                 Request::Document => Ok(serde_json::from_str(api::OPENAPI).unwrap_or_default()),
                 Request::Overview { names } => {
                     let mut overview = self.live(&|live| Ok(live.overview(names))).await?;
-                    let status = self.raft.status(false).await.map_err(refusal)?;
+                    let status = self.raft.status(false).await?;
                     api::cluster::add_origins(&mut overview, &status);
                     overview["at_ms"] = node::clock::now_ms().into();
                     Ok(overview)
@@ -50,37 +56,32 @@ impl Running {
                     self.kick_client(id, seconds).await.map(done)
                 }
                 Request::Kick(Whom::Named(whom), seconds) => {
-                    self.ban(whom, seconds, false).await.map(done)
+                    self.ban(whom, seconds, false).await?;
+                    Ok(json!({"closed": 0}))
                 }
                 Request::Bans => Ok(self.bans().await),
                 Request::LiftBan(whom) => self.lift_ban(whom).await.map(done),
-                Request::Keys => Ok(json!({"keys": self.keys(KeyCommand::List).await?})),
-                Request::IssueKey(key) => self.issue_key(key).await,
-                Request::RotateKey(name, seconds) => {
-                    let grace = Duration::from_secs(seconds);
-                    let rotate = |name, secret| KeyCommand::Rotate {
-                        name,
-                        secret,
-                        grace,
-                    };
-                    self.with_new_secret(name, rotate).await
-                }
-                Request::RevokeKey(name) => self
-                    .keys(KeyCommand::Revoke { name })
-                    .await
-                    .map(drop)
-                    .map(done),
-                Request::Recordings(page) => {
-                    Ok(api::recordings::list(&self.summaries().await?, &page))
+                Request::Keys => Ok(self.keys().await),
+                Request::ChangeKey(change) => self.change_key(change).await,
+                Request::Recordings { page, scan } => {
+                    Ok(api::recordings::list(&self.summaries(scan).await?, &page))
                 }
                 Request::Recording(key) => self.recording(&key).await,
                 Request::Record(key, record) => self.record(&key, record).await,
                 Request::DeleteRecording(key) => {
-                    self.delete_recording(&key).await.map(drop).map(done)
+                    Ok(json!({"segments": self.delete_recording(&key).await?}))
                 }
-                Request::Apps => self.follow_apps(AppCommand::List).await,
-                Request::AppLog(after) => self.follow_apps(AppCommand::Log { after }).await,
-                Request::ReloadApp(app) => self.follow_apps(AppCommand::Reload { app }).await,
+                Request::Segments(key) => self.segments(&key).await,
+                Request::Segment(key, piece) => {
+                    return self.read(&key, piece).await.map(ApiReply::segment);
+                }
+                Request::StoreSegment(key, piece) => {
+                    Ok(json!({"copies": self.store(&key, piece, body).await?}))
+                }
+                Request::Apps => Ok(self.applications().await),
+                Request::AppLog(after) => self.app_log(&after).await,
+                Request::ReloadApp(app) => self.reload(app).await,
+                Request::Deploy { app, files } => self.deploy(&app, files).await,
                 Request::Jobs => {
                     self.catch_up().await;
                     Ok(self.jobs.list().await)
@@ -103,7 +104,8 @@ impl Running {
                     self.objects(Box::new(move |it| api::state::object(it, &name, &page)))
                         .await
                 }
-            }
+            };
+            Ok(ApiReply::new(200, &answer?))
         })
     }
 
@@ -115,7 +117,7 @@ impl Running {
             self.raft.streams(usize::MAX),
             self.edges(Wanted::Summary(true))
         );
-        show(&Live::new(&published.map_err(refusal)?, &edges))
+        show(&Live::new(&published?, &edges))
     }
 
     async fn nodes(&self) -> Result<Value, Error> {
@@ -127,17 +129,19 @@ impl Running {
             })
         });
         let (others, edges) = tokio::join!(others, self.edges(Wanted::Summary(true)));
-        let up = others
+        let mut versions: BTreeMap<_, _> = others
             .into_iter()
-            .filter_map(|(name, status)| status.is_ok().then_some(name));
-        let status = self.raft.status(false).await.map_err(refusal)?;
-        Ok(api::cluster::nodes(&status, &up.collect(), &edges))
+            .filter_map(|(name, status)| Some((name, status.ok()?.into_inner().version)))
+            .collect();
+        let status = self.raft.status(false).await?;
+        versions.insert(status.name.clone(), VERSION.to_owned());
+        Ok(api::cluster::nodes(&status, &versions, &edges))
     }
 
     /// There may be millions of objects, so they are read on another thread.
     async fn objects(&self, show: ShowObjects) -> Result<Value, Error> {
         self.catch_up().await;
-        let state = self.raft.state().await.map_err(refusal)?;
+        let state = self.raft.state().await?;
         let shown = node::task::spawn_blocking(move || show(state.ledger())).await;
         shown.map_err(|error| Error::Unavailable(error.to_string()))?
     }

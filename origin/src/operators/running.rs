@@ -10,8 +10,8 @@ use fabric::v1::{EdgeQuestion, SessionQuestion};
 use futures_util::future::join_all;
 use node::metrics::Timed;
 use node::task::Boxed;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::fms::Witnesses;
 use crate::hub::Hub;
@@ -78,20 +78,6 @@ impl Running {
     }
 }
 
-/// What a refusal of a service means for an operator.
-pub(super) fn refusal(status: Status) -> Error {
-    let (code, why) = (status.code(), status.message().to_owned());
-    if code == Code::NotFound {
-        Error::NotFound(why)
-    } else if code == Code::InvalidArgument {
-        Error::Invalid(why)
-    } else if [Code::Unavailable, Code::DeadlineExceeded, Code::Internal].contains(&code) {
-        Error::Unavailable(why)
-    } else {
-        Error::Refused(why)
-    }
-}
-
 /// Waits for what needs a majority of the origins.
 pub(super) async fn decided<T>(
     timeout: Duration,
@@ -99,12 +85,14 @@ pub(super) async fn decided<T>(
 ) -> Result<T, Error> {
     let late = |_| Error::Unavailable("the cluster does not decide in time".to_owned());
     let done = tokio::time::timeout(timeout, change).await;
-    done.map_err(late)?.map_err(|status| match refusal(status) {
+    done.map_err(late)?.map_err(|status| match status.into() {
         Error::Unavailable(why) => {
             Error::Unavailable(format!("{why}; a change needs a majority of the origins"))
         }
-        error @ (Error::Invalid(_) | Error::NotFound(_) | Error::Method(_) | Error::Refused(_)) => {
-            error
-        }
+        error @ (Error::Invalid(_)
+        | Error::Forbidden(_)
+        | Error::NotFound(_)
+        | Error::Method(_)
+        | Error::Refused(_)) => error,
     })
 }

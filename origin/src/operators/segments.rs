@@ -1,8 +1,9 @@
-//! The route `/recordings` at an origin, with the single segments that `selvage record export` and `import` transfer.
+//! The single segments of recordings, which `selvage record export` and `import` transfer.
 
 use std::time::Duration;
 
 use api::Error;
+use api::recordings::{check_segment, incomplete};
 use bytes::{Bytes, BytesMut};
 use fabric::pieces;
 use fabric::v1::piece_query::Purpose;
@@ -11,56 +12,21 @@ use fabric::v1::recordings_server::Recordings as _;
 use fabric::v1::{PieceData, PieceQuery};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use model::{StreamKey, VhostName};
-use node::admin::{RecordingAnswer, RecordingCommand};
+use model::StreamKey;
+use recording::Piece;
 use recording::limits::FILE_BYTES_MAX;
-use recording::{Content, Piece};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tonic::{Code, Request, Status};
 
-use super::recordings::nothing;
 use super::running::{Running, decided};
 
 /// How long one origin may take to send or store a segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Running {
-    pub(super) async fn follow_recordings(
-        &self,
-        command: RecordingCommand,
-    ) -> Result<RecordingAnswer, Error> {
-        let answer = match command {
-            RecordingCommand::List => {
-                let all = self.summaries().await?;
-                let all: Vec<_> = all.iter().map(api::recordings::summary).collect();
-                json!({ "recordings": all })
-            }
-            RecordingCommand::Order { stream, record } => {
-                self.record(&key(&stream)?, record).await?
-            }
-            RecordingCommand::Delete { stream } => {
-                json!({"pieces": self.delete_recording(&key(&stream)?).await?})
-            }
-            RecordingCommand::Read { path } => match split(&path) {
-                Some((stream, piece)) => {
-                    return self
-                        .read(&key(stream)?, piece)
-                        .await
-                        .map(RecordingAnswer::Part);
-                }
-                None => self.names(&key(&path)?).await?,
-            },
-            RecordingCommand::Store { path, file } => {
-                let valid = split(&path).filter(|(_, piece)| is_whole(piece, &file));
-                let expected = "expected the path of a stream, and the name and the file of a part";
-                let (stream, piece) = valid.ok_or_else(|| Error::Invalid(expected.into()))?;
-                json!({"copies": self.store(&key(stream)?, piece, file).await?})
-            }
-        };
-        Ok(RecordingAnswer::Text(format!("{answer}\n")))
-    }
+const _: () = assert!(node::admin::SEGMENT_MAX as u64 == FILE_BYTES_MAX);
 
-    async fn names(&self, key: &StreamKey) -> Result<Value, Error> {
+impl Running {
+    pub(super) async fn segments(&self, key: &StreamKey) -> Result<Value, Error> {
         let (lists, silent) = self.lists(key, 0).await?;
         let timeline = api::recordings::join(&lists);
         let has_failed = lists
@@ -71,19 +37,17 @@ impl Running {
         {
             return Err(incomplete());
         }
-        let parts: Vec<_> = timeline
-            .entries()
-            .iter()
-            .map(|it| it.piece.to_string())
-            .collect();
-        match parts.is_empty() {
-            true => Err(nothing()),
-            false => Ok(json!({"parts": parts, "recording": lists.iter().any(|it| it.recording)})),
-        }
+        api::recordings::segments(&timeline, lists.iter().any(|it| it.recording))
     }
 
     /// Stores a segment here, and at as many other origins as keep copies. Returns how many have it.
-    async fn store(&self, key: &StreamKey, piece: Piece, file: Bytes) -> Result<usize, Error> {
+    pub(super) async fn store(
+        &self,
+        key: &StreamKey,
+        piece: Piece,
+        file: Bytes,
+    ) -> Result<usize, Error> {
+        check_segment(&piece, &file)?;
         let kept = self
             .recordings
             .keep(key.clone(), piece, file.clone(), Purpose::Unspecified);
@@ -111,7 +75,7 @@ impl Running {
     }
 
     /// The file of a segment, from the first origin that has it whole.
-    async fn read(&self, key: &StreamKey, piece: Piece) -> Result<Bytes, Error> {
+    pub(super) async fn read(&self, key: &StreamKey, piece: Piece) -> Result<Bytes, Error> {
         let query = PieceQuery {
             key: Some(key.into()),
             piece: piece.to_string(),
@@ -144,7 +108,7 @@ impl Running {
                 collect(messages, piece.bytes.min(FILE_BYTES_MAX)).await
             };
             match tokio::time::timeout(SEGMENT_TIMEOUT, read).await {
-                Ok(Ok(file)) if is_whole(&piece, &file) => return Ok(file),
+                Ok(Ok(file)) if check_segment(&piece, &file).is_ok() => return Ok(file),
                 Ok(Ok(_)) => {}
                 Ok(Err(status)) if status.code() == Code::NotFound => {}
                 Ok(Err(_)) | Err(_) => is_complete = false,
@@ -169,25 +133,4 @@ async fn collect(
         file.extend_from_slice(&message?.data);
     }
     Ok(file.freeze())
-}
-
-fn key(path: &str) -> Result<StreamKey, Error> {
-    let key = StreamKey::at_path(VhostName::default_vhost(), path);
-    key.map_err(|why| Error::Invalid(why.to_string()))
-}
-
-/// The stream and the segment in a path that names one.
-fn split(path: &str) -> Option<(&str, Piece)> {
-    let (stream, name) = path.rsplit_once('/')?;
-    Some((stream, name.parse().ok()?))
-}
-
-fn is_whole(piece: &Piece, file: &[u8]) -> bool {
-    piece.bytes <= FILE_BYTES_MAX && Content::read(piece, BytesMut::from(file)).is_ok()
-}
-
-fn incomplete() -> Error {
-    Error::Unavailable(
-        "an origin or the object store does not answer, and may have a segment: try again".into(),
-    )
 }

@@ -124,6 +124,7 @@ impl Cluster for Service {
         let copies = self.repair.copies(fresh_copies).await;
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
+        node::admin::VERSION.clone_into(&mut status.version);
         if live {
             status.streams = self.hub.live(STREAMS_MAX);
             let edges = self.hub.links().edges().into_iter();

@@ -1,12 +1,12 @@
 //! The nodes of a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use fabric::v1::{ClusterStatus, Member};
 use serde_json::{Value, json};
 
 use crate::live::Edges;
-use crate::some;
+use crate::{compat, some};
 
 /// Adds the origins to an overview.
 pub fn add_origins(overview: &mut Value, status: &ClusterStatus) {
@@ -15,20 +15,26 @@ pub fn add_origins(overview: &mut Value, status: &ClusterStatus) {
     overview["leader"] = json!(leader.map(|it| &it.name));
 }
 
-/// All nodes, as the origin with this status sees them. `up` names the other origins that have answered.
+/// `leader`, `voter` or `learner`.
 #[must_use]
-pub fn nodes(status: &ClusterStatus, up: &BTreeSet<String>, edges: &Edges) -> Value {
+pub const fn role(status: &ClusterStatus, member: &Member) -> &'static str {
+    match (member.node == status.leader, member.voter) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "learner",
+    }
+}
+
+/// All nodes, as the origin with this status sees them. `versions` has those of the origins that have answered, by name.
+#[must_use]
+pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges: &Edges) -> Value {
     let origin = |member: &Member| {
-        let role = match (member.node == status.leader, member.voter) {
-            (true, _) => "leader",
-            (false, true) => "voter",
-            (false, false) => "learner",
-        };
         json!({
             "name": member.name,
             "address": some(&member.address),
-            "role": role,
-            "up": member.node == status.node || up.contains(&member.name),
+            "role": role(status, member),
+            "up": versions.contains_key(&member.name),
+            "version": versions.get(&member.name).map(|it| compat::version(it)),
         })
     };
     let answered = edges.answers.iter().map(|(name, it)| (name, Some(it)));
@@ -42,7 +48,7 @@ pub fn nodes(status: &ClusterStatus, up: &BTreeSet<String>, edges: &Edges) -> Va
         json!({
             "name": name,
             "up": answer.is_some(),
-            "version": site.map(|it| &it.version),
+            "version": site.map(|it| compat::version(&it.version)),
             "publishers": answer.map(|it| it.sessions.len()),
             "viewers": answer.map(|it| it.viewers.iter().map(|it| it.count).sum::<u64>()),
             "rtmp_port": site.and_then(|it| port(it.rtmp_port)),

@@ -10,15 +10,15 @@ pub fn request(input: &[u8]) {
     let mut parts = input.splitn(2, |byte| *byte == b'\n');
     let target = String::from_utf8_lossy(parts.next().unwrap_or_default());
     let body = parts.next().unwrap_or_default();
-    for method in ["GET", "HEAD", "POST", "DELETE"] {
+    for method in ["GET", "HEAD", "POST", "PUT", "DELETE"] {
         if let Ok(request) = Request::parse(method, &target, body) {
             let is_change = matches!(
                 request,
                 Request::Kick(..)
                     | Request::LiftBan(_)
-                    | Request::IssueKey(_)
-                    | Request::RotateKey(..)
-                    | Request::RevokeKey(_)
+                    | Request::ChangeKey(_)
+                    | Request::StoreSegment(..)
+                    | Request::Deploy { .. }
                     | Request::Record(..)
                     | Request::DeleteRecording(_)
                     | Request::ReloadApp(_)
@@ -26,7 +26,7 @@ pub fn request(input: &[u8]) {
                     | Request::RemoveRule(_)
                     | Request::RestartRule(_)
             );
-            assert_eq!(is_change, matches!(method, "POST" | "DELETE"));
+            assert_eq!(is_change, matches!(method, "POST" | "PUT" | "DELETE"));
         }
     }
 }

@@ -7,19 +7,31 @@
 
 pub mod apps;
 pub mod cluster;
+mod compat;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
 mod health;
 pub mod jobs;
+mod keys;
 pub mod live;
 mod page;
 pub mod recordings;
 mod request;
 pub mod state;
 
-pub use page::Page;
-pub use request::{ClientId, NewKey, Request, Whom};
+use tonic::{Code, Status};
+
+pub use self::keys::{KeyChange, NewKey, Prepared};
+pub use self::page::Page;
+pub use self::request::{ClientId, Request, Whom};
+
+/// Bytes of a request or a response on its way between an edge and an origin. The largest is a recording segment.
+#[allow(
+    clippy::cast_possible_truncation,
+    reason = "a segment is kept in memory"
+)]
+pub const MESSAGE_MAX: usize = recording::limits::FILE_BYTES_MAX as usize + (1 << 20);
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -29,6 +41,8 @@ pub const OPENAPI: &str = include_str!("../openapi.json");
 pub enum Error {
     /// The request is malformed.
     Invalid(String),
+    /// The token does not allow the request.
+    Forbidden(String),
     /// There is no such route or thing.
     NotFound(String),
     /// The route has only these methods.
@@ -45,10 +59,35 @@ impl Error {
     pub fn into_parts(self) -> (u16, &'static str, String) {
         match self {
             Self::Invalid(why) => (400, "invalid", why),
+            Self::Forbidden(why) => (403, "forbidden", why),
             Self::NotFound(why) => (404, "not_found", why),
             Self::Method(all) => (405, "method_not_allowed", format!("this path takes: {all}")),
             Self::Refused(why) => (409, "refused", why),
             Self::Unavailable(why) => (503, "unavailable", why),
+        }
+    }
+}
+
+/// What the refusal of an origin's service means for an operator.
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let (code, why) = (status.code(), status.message().to_owned());
+        // A connection that breaks gives Unknown or Cancelled.
+        let transient = [
+            Code::Unavailable,
+            Code::DeadlineExceeded,
+            Code::Internal,
+            Code::Unknown,
+            Code::Cancelled,
+        ];
+        if code == Code::NotFound {
+            Self::NotFound(why)
+        } else if code == Code::InvalidArgument {
+            Self::Invalid(why)
+        } else if transient.contains(&code) {
+            Self::Unavailable(why)
+        } else {
+            Self::Refused(why)
         }
     }
 }

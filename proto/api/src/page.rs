@@ -14,6 +14,8 @@ pub struct Page {
 impl Page {
     pub(crate) const LIMIT: usize = 100;
     pub(crate) const LIMIT_MAX: usize = 1_000;
+    /// Each page of recordings walks the whole catalog, so one page may hold about 10 MB of them.
+    pub(crate) const RECORDINGS_MAX: usize = 100_000;
 
     /// The response with this page of `all`, which have unique names and any order.
     pub(crate) fn of<T>(

@@ -3,10 +3,11 @@
 use fabric::v1::{CatalogRow, RecordingList, RecordingSummary};
 use ledger::tables::Schema as _;
 use model::Epoch;
-use recording::{Catalog, LogStart, Recording, Timeline, packed};
+use recording::limits::FILE_BYTES_MAX;
+use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed};
 use serde_json::{Value, json};
 
-use crate::Page;
+use crate::{Error, Page};
 
 /// A recording in a list.
 #[must_use]
@@ -27,16 +28,26 @@ pub fn list(all: &[RecordingSummary], page: &Page) -> Value {
     page.of("recordings", named, |_, it| summary(it))
 }
 
-/// A recording with its sessions, the oldest first. `None` if nothing is recorded.
+/// The figures of a recording, from its segments. `None` if nothing is recorded.
 #[must_use]
-pub fn sessions(stream: String, timeline: &Timeline, is_recorded: bool) -> Option<Value> {
-    let mut shown = summary(&RecordingSummary {
+pub fn summarize(
+    stream: String,
+    timeline: &Timeline,
+    is_recorded: bool,
+) -> Option<RecordingSummary> {
+    Some(RecordingSummary {
         stream,
         began_ms: timeline.entries().first()?.piece.wall_ms,
         duration_ms: timeline.duration_ms(),
         bytes: timeline.bytes(),
         recording: is_recorded,
-    });
+    })
+}
+
+/// A recording with its sessions, the oldest first. `None` if nothing is recorded.
+#[must_use]
+pub fn sessions(stream: String, timeline: &Timeline, is_recorded: bool) -> Option<Value> {
+    let mut shown = summary(&summarize(stream, timeline, is_recorded)?);
     let sessions = timeline.sessions().map(|session| {
         let first = session.entries().first().map(|it| it.piece);
         json!({
@@ -48,6 +59,49 @@ pub fn sessions(stream: String, timeline: &Timeline, is_recorded: bool) -> Optio
     });
     shown["sessions"] = sessions.collect();
     Some(shown)
+}
+
+/// The names of a recording's segments, in order.
+///
+/// # Errors
+/// Nothing is recorded.
+pub fn segments(timeline: &Timeline, is_recorded: bool) -> Result<Value, Error> {
+    let names: Vec<_> = timeline
+        .entries()
+        .iter()
+        .map(|it| it.piece.to_string())
+        .collect();
+    match names.is_empty() {
+        true => Err(nothing()),
+        false => Ok(json!({"segments": names, "recording": is_recorded})),
+    }
+}
+
+/// Checks that a file is the whole segment with this name.
+///
+/// # Errors
+/// The file is damaged, or belongs to another name.
+pub fn check_segment(piece: &Piece, file: &[u8]) -> Result<(), Error> {
+    match piece.bytes <= FILE_BYTES_MAX && Content::read(piece, file.into()).is_ok() {
+        true => Ok(()),
+        false => Err(Error::Invalid(
+            "the body is not the file of the segment with this name".into(),
+        )),
+    }
+}
+
+/// The error for a stream without a recording.
+#[must_use]
+pub fn nothing() -> Error {
+    Error::NotFound("nothing is recorded of it".into())
+}
+
+/// The error for segments that may exist, but cannot be found now.
+#[must_use]
+pub fn incomplete() -> Error {
+    Error::Unavailable(
+        "an origin or the object store does not answer, and may have a segment: try again".into(),
+    )
 }
 
 /// The catalog that an origin has reported.

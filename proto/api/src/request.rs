@@ -9,9 +9,10 @@ use std::fmt;
 use jobs::ladder::Renditions;
 use jobs::{Definition, Kind};
 use model::{StreamKey, VhostName, url};
+use recording::Piece;
 
 use self::fields::{Body, Query};
-use crate::{Error, Page};
+use crate::{Error, KeyChange, NewKey, Page};
 
 /// A valid request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,26 +47,41 @@ pub enum Request {
     LiftBan(String),
     /// The issued keys.
     Keys,
-    /// Issues a key.
-    IssueKey(NewKey),
-    /// Replaces the secret of a key; the old one is valid for these seconds, too.
-    RotateKey(String, u64),
-    /// Revokes a key.
-    RevokeKey(String),
+    /// Issues, rotates or revokes a key.
+    ChangeKey(KeyChange),
     /// The recordings.
-    Recordings(Page),
+    Recordings {
+        /// Which of them.
+        page: Page,
+        /// Whether the stores are asked about each recording while the catalog is incomplete.
+        scan: bool,
+    },
     /// A recording with its sessions.
     Recording(StreamKey),
     /// Starts or stops recording a stream.
     Record(StreamKey, bool),
     /// Deletes a recording.
     DeleteRecording(StreamKey),
+    /// The names of a recording's segments.
+    Segments(StreamKey),
+    /// The file of a segment.
+    Segment(StreamKey, Piece),
+    /// Stores the request's body as a segment.
+    StoreSegment(StreamKey, Piece),
     /// The applications.
     Apps,
     /// What scripts have traced after these places.
     AppLog(String),
     /// Restarts the instances of an application.
     ReloadApp(String),
+    /// Puts another version of an application in force.
+    Deploy {
+        /// The name of the application.
+        app: String,
+        /// As in the Raft log: a JSON object with a text for each path, in which each character stands for one byte. `None`
+        /// goes back to the version before.
+        files: Option<String>,
+    },
     /// The rules for pushes, pulls and renditions, with their jobs.
     Jobs,
     /// Adds such a rule, or replaces the one with its name.
@@ -98,25 +114,11 @@ pub struct ClientId {
     pub number: u64,
 }
 
-/// See `selvage key new`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewKey {
-    /// Its name.
-    pub name: String,
-    /// What it allows, separated by commas.
-    pub may: String,
-    /// The streams or objects that it is about, or empty.
-    pub on: String,
-    /// The stream that it stands for, or empty.
-    pub public: String,
-    /// How long it is valid.
-    pub seconds: Option<u64>,
-    /// 0 if there is no limit.
-    pub at_once: u32,
-}
+/// The longest ban, grace period and validity.
+const SECONDS_MAX: u64 = u32::MAX as u64;
 
-/// The longest ban, grace period and validity: ten years.
-const SECONDS_MAX: u64 = 315_360_000;
+/// Bytes of a secret that an operator brings.
+const SECRET_MAX: usize = 1024;
 
 impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -162,8 +164,14 @@ impl Request {
             decoded
                 .ok_or_else(|| invalid("expected UTF-8, and two hexadecimal digits after each %"))
         };
-        let named_stream =
-            || stream(&name()?).map_err(|_| Error::NotFound("there is no such stream".into()));
+        let named_stream = || {
+            let key = StreamKey::at_path(VhostName::default_vhost(), &name()?);
+            key.map_err(|why| Error::NotFound(format!("there is no such stream: {why}")))
+        };
+        let named_segment = || {
+            let piece = name()?.parse();
+            piece.map_err(|_| invalid("expected the name of a segment, as /segments lists it"))
+        };
         let request = match (method, kind, rest) {
             ("GET", "openapi.json", _) => Self::Document,
             ("GET", "overview", _) => Self::Overview {
@@ -187,19 +195,34 @@ impl Request {
             ("DELETE", "bans", _) => Self::LiftBan(name()?),
             ("GET", "keys", _) => Self::Keys,
             ("POST", "keys", None) => Body::read(body, new_key)?,
-            ("POST", "keys", Some(_)) => {
-                let grace = Body::read(body, |body| body.number("grace", 0..=SECONDS_MAX))?;
-                Self::RotateKey(name()?, grace.unwrap_or_default())
-            }
-            ("DELETE", "keys", _) => Self::RevokeKey(name()?),
-            ("GET", "recordings", None) => Self::Recordings(query.page()?),
+            ("POST", "keys", Some(_)) => Body::read(body, |body| rotation(name()?, body))?,
+            ("DELETE", "keys", _) => Self::ChangeKey(KeyChange::Revoke(name()?)),
+            ("GET", "recordings", None) => Self::Recordings {
+                page: query.page_of(Page::RECORDINGS_MAX)?,
+                scan: query.flag("scan")?,
+            },
             ("GET", "recordings", Some(_)) => Self::Recording(named_stream()?),
             ("POST", "recordings", _) => {
                 Self::Record(named_stream()?, Body::read(body, |it| it.flag("record"))?)
             }
             ("DELETE", "recordings", _) => Self::DeleteRecording(named_stream()?),
+            ("GET", "segments", None) => Self::Segments(required_stream(&mut query)?),
+            ("GET", "segments", Some(_)) => {
+                Self::Segment(required_stream(&mut query)?, named_segment()?)
+            }
+            ("PUT", "segments", _) => {
+                Self::StoreSegment(required_stream(&mut query)?, named_segment()?)
+            }
             ("GET", "apps", None) => Self::Apps,
             ("GET", "apps", Some(_)) => Self::AppLog(query.text("after")?.unwrap_or_default()),
+            ("POST", "apps", Some(rest)) if rest.ends_with("/deploy") => Self::Deploy {
+                app: name()?,
+                files: Some(Body::read(body, files)?),
+            },
+            ("POST", "apps", Some(rest)) if rest.ends_with("/rollback") => Self::Deploy {
+                app: name()?,
+                files: None,
+            },
             ("POST", "apps", _) => Self::ReloadApp(name()?),
             ("GET", "jobs", _) => Self::Jobs,
             ("POST", "jobs", None) => Body::read(body, new_rule)?,
@@ -212,6 +235,19 @@ impl Request {
         query.finish()?;
         Ok(request)
     }
+
+    /// The node that checks the token lets the read-only token send any `GET`, but that token must not export recordings.
+    ///
+    /// # Errors
+    /// The request is part of an export, and the token does not allow that.
+    pub fn check_export(&self, may_export: bool) -> Result<(), Error> {
+        match matches!(self, Self::Segments(_) | Self::Segment(..)) && !may_export {
+            true => Err(Error::Forbidden(
+                "segments need the admin token, at a node of release 0.4.0 or later".into(),
+            )),
+            false => Ok(()),
+        }
+    }
 }
 
 /// The methods of a path, whose first segment is `kind`.
@@ -222,7 +258,8 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
     Some(match (kind, rest, action) {
         (_, Some(""), _) => return None,
         (
-            "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings",
+            "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings"
+            | "segments",
             None,
             _,
         )
@@ -230,10 +267,11 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         | ("apps", Some("log"), _) => "GET",
         ("kicks", None, _)
         | ("keys", _, Some("rotate"))
-        | ("apps", _, Some("reload"))
+        | ("apps", _, Some("reload" | "deploy" | "rollback"))
         | ("jobs", _, Some("restart")) => "POST",
         ("keys" | "jobs", None, _) => "GET, POST",
         ("bans", Some(_), _) | ("keys" | "jobs", Some(_), None) => "DELETE",
+        ("segments", Some(_), None) => "GET, PUT",
         ("recordings", Some(_), _) => "GET, POST, DELETE",
         _ => return None,
     })
@@ -275,16 +313,53 @@ fn kick(body: &mut Body) -> Result<Request, Error> {
 fn new_key(body: &mut Body) -> Result<Request, Error> {
     let at_once = body.number("at_once", 1..=100)?.unwrap_or_default();
     let may = body.words("may", &["publish", "play", "read", "write", "peer"])?;
-    Ok(Request::IssueKey(NewKey {
+    Ok(Request::ChangeKey(KeyChange::Issue(NewKey {
         name: body
             .text("name")?
             .ok_or_else(|| invalid("name is missing"))?,
         may: may.map_or_else(|| "publish".to_owned(), |may| may.join(",")),
         on: body.text("on")?.unwrap_or_default(),
         public: body.text("as")?.unwrap_or_default(),
-        seconds: body.number("seconds", 1..=SECONDS_MAX)?,
+        seconds: body.number("seconds", 0..=SECONDS_MAX)?,
         at_once: at_once.try_into().unwrap_or(u32::MAX),
+        secret: secret(body)?,
+    })))
+}
+
+fn rotation(name: String, body: &mut Body) -> Result<Request, Error> {
+    Ok(Request::ChangeKey(KeyChange::Rotate {
+        name,
+        grace: body.number("grace", 0..=SECONDS_MAX)?.unwrap_or_default(),
+        secret: secret(body)?,
     }))
+}
+
+fn secret(body: &mut Body) -> Result<Option<String>, Error> {
+    let is_special = |c: char| c.is_whitespace() || c.is_control() || "&?=/\\\"%#+".contains(c);
+    match body.text("key")? {
+        Some(secret) if secret.len() > SECRET_MAX => Err(Error::Invalid(format!(
+            "a key has at most {SECRET_MAX} bytes"
+        ))),
+        Some(secret) if secret.contains(is_special) => Err(invalid(
+            "a key has no spaces, lines, &, ?, = and /, because clients add it to an address",
+        )),
+        secret => Ok(secret),
+    }
+}
+
+/// The files of a deployment, as the Raft log has them.
+fn files(body: &mut Body) -> Result<String, Error> {
+    let mut files = body.texts("files")?;
+    match body.text("encoding")?.as_deref() {
+        None | Some("utf-8") => {
+            for text in files.values_mut() {
+                *text = text.bytes().map(char::from).collect();
+            }
+        }
+        Some("latin1") => {}
+        Some(_) => return Err(invalid("encoding: expected utf-8 or latin1")),
+    }
+    serde_json::to_string(&files).map_err(|why| Error::Invalid(why.to_string()))
 }
 
 fn new_rule(body: &mut Body) -> Result<Request, Error> {
@@ -311,6 +386,14 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
             ..Renditions::default()
         },
     })))
+}
+
+fn required_stream(query: &mut Query<'_>) -> Result<StreamKey, Error> {
+    stream(
+        &query
+            .text("stream")?
+            .ok_or_else(|| invalid("stream is missing"))?,
+    )
 }
 
 fn stream(path: &str) -> Result<StreamKey, Error> {

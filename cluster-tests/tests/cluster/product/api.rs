@@ -300,14 +300,14 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
         &url,
     ]);
     python.args(["--header", &format!("Authorization: Bearer {TOKEN}")]);
-    // Events never end. Names have rules that no schema states, and wrong tokens are rate-limited.
-    let options = "--exclude-path /events --checks all --exclude-checks positive_data_acceptance,ignored_auth \
+    // Events never end, and a drain ends the edge. Names have rules that no schema states, and wrong tokens are rate-limited.
+    let options = "--exclude-path /events --exclude-operation-id drain --checks all --exclude-checks positive_data_acceptance,ignored_auth \
                    --phases examples,coverage,fuzzing --max-examples 5 --seed 35 --request-timeout 60 \
                    --suppress-health-check all --generation-database none --no-color";
     python.args(options.split_whitespace());
     let done = Process::spawn("schemathesis", &python).wait(PLAYER * 4);
     assert!(
-        done.status.success() && done.stdout.contains("Tested: 26"),
+        done.status.success() && done.stdout.contains("Tested: 34"),
         "{}{}",
         done.stdout,
         done.stderr

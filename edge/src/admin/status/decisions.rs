@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Network;
+use api::Error;
 use fabric::v1::access_change::Change;
 use fabric::v1::{AccessBan, AccessChange};
-use node::admin::{KeyCommand, NotFollowed};
-use node::config::Secret;
+use node::admin::ApiReply;
 use serde_json::json;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -17,31 +17,10 @@ use tracing::{info, warn};
 use super::{Query, Status};
 use crate::session::client::Target;
 
-/// An operator's request that an origin answers.
-pub(crate) enum ToOrigin {
-    /// Lists the keys, as JSON.
-    List(oneshot::Sender<Result<String, Refused>>),
-    /// Changes keys or bans.
-    Change(AccessChange, oneshot::Sender<Result<String, Refused>>),
-}
-
-/// Why a request was refused.
-pub(crate) struct Refused {
-    /// Whether the stream or key is unknown.
-    pub(crate) is_unknown: bool,
-    /// Why, for people.
-    pub(crate) why: String,
-}
-
-impl Refused {
-    /// It may be possible later.
-    pub(crate) fn now(why: &str) -> Self {
-        let why = why.to_owned();
-        Self {
-            is_unknown: false,
-            why,
-        }
-    }
+/// A change of keys or bans that waits for an origin.
+pub(crate) struct ToOrigin {
+    pub(crate) change: AccessChange,
+    pub(crate) reply: oneshot::Sender<Result<(), Error>>,
 }
 
 /// Whom a ban is about.
@@ -69,7 +48,7 @@ impl Whom {
 
 impl Status {
     /// Disconnects clients here and at all other edges, and refuses them for a time.
-    pub(super) async fn ban(&self, what: &str, time: Duration) -> Result<String, NotFollowed> {
+    pub(super) async fn ban(&self, what: &str, time: Duration) -> Result<ApiReply, Error> {
         let whom = Whom::of(what);
         let closed = match &whom {
             Whom::Network(_) | Whom::Stream(_) => {
@@ -93,20 +72,23 @@ impl Status {
         };
         let closed = closed.len();
         match told {
-            Ok(()) => Ok(format!(
-                "{}\n",
-                json!({"closed": closed, "everywhere": true})
-            )),
-            Err(refused) if closed == 0 && refused.is_unknown => {
-                Err(NotFollowed::Unknown(refused.why))
-            }
-            Err(Refused { why, .. }) if closed == 0 => Err(NotFollowed::Late(format!(
+            Ok(()) => Ok(ApiReply::new(200, &json!({ "closed": closed }))),
+            Err(Error::Unavailable(why)) if closed == 0 => Err(Error::Unavailable(format!(
                 "no client of this edge is meant, and the other edges were not told: {why}"
             ))),
-            Err(Refused { why, .. }) => {
+            Err(error) if closed == 0 => Err(error),
+            Err(error) => {
+                let (_, _, why) = error.into_parts();
                 warn!(what, why, "the other edges were not told of a ban");
-                let text = json!({"closed": closed, "everywhere": false, "why": why});
-                Ok(format!("{text}\n"))
+                let clients = if closed == 1 { "client" } else { "clients" };
+                let message = format!(
+                    "disconnected {closed} {clients}, but the other edges do not know: {why}"
+                );
+                let error = json!({"code": "unavailable", "message": message});
+                Ok(ApiReply::new(
+                    503,
+                    &json!({"error": error, "closed": closed, "why": why}),
+                ))
             }
         }
     }
@@ -142,10 +124,11 @@ impl Status {
                 "disconnected by an operator"
             );
             if let Whom::Stream(_) = whom
-                && let Err(Refused { why, .. }) = status
+                && let Err(error) = status
                     .refuse_everywhere(closed.iter().flatten(), time)
                     .await
             {
+                let (_, _, why) = error.into_parts();
                 warn!(
                     whom = ban.whom,
                     why, "the other edges were not told of a ban"
@@ -199,7 +182,7 @@ impl Status {
         &self,
         addresses: impl Iterator<Item = &IpAddr>,
         time: Duration,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Error> {
         if time.is_zero() {
             return Ok(());
         }
@@ -214,7 +197,7 @@ impl Status {
         whom: String,
         time: Duration,
         newcomers_only: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Error> {
         let ban = AccessBan {
             whom,
             at: 0,
@@ -224,69 +207,29 @@ impl Status {
         let change = AccessChange {
             change: Some(Change::Ban(ban)),
         };
-        self.ask_origin(|reply| ToOrigin::Change(change, reply))
-            .await
-            .map(drop)
+        self.ask_origin(change).await
     }
 
-    /// Passes a request to an origin.
-    async fn ask_origin(
-        &self,
-        request: impl FnOnce(oneshot::Sender<Result<String, Refused>>) -> ToOrigin,
-    ) -> Result<String, Refused> {
+    /// Has an origin make a change.
+    pub(super) async fn ask_origin(&self, change: AccessChange) -> Result<(), Error> {
         let (reply, answer) = oneshot::channel();
-        if self.to_origins.try_send(request(reply)).is_err() {
-            return Err(Refused::now("too many requests wait for an origin"));
+        if self
+            .to_origins
+            .try_send(ToOrigin { change, reply })
+            .is_err()
+        {
+            return Err(Error::Unavailable(
+                "too many requests wait for an origin".into(),
+            ));
         }
         match tokio::time::timeout(ORIGIN_TIMEOUT, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => {
                 let why = "there is no connection to an origin that knows keys and bans";
-                Err(Refused::now(why))
+                Err(Error::Unavailable(why.into()))
             }
         }
     }
-
-    /// Carries out an operator's command about keys.
-    pub(super) async fn keys(&self, command: KeyCommand) -> Result<String, NotFollowed> {
-        let asked = if matches!(command, KeyCommand::List) {
-            self.ask_origin(ToOrigin::List).await
-        } else {
-            let change = change(command).map_err(NotFollowed::Wrong)?;
-            self.ask_origin(|reply| ToOrigin::Change(change, reply))
-                .await
-        };
-        asked.map_err(|refused| match refused.is_unknown {
-            true => NotFollowed::Unknown(refused.why),
-            false => NotFollowed::Wrong(refused.why),
-        })
-    }
-}
-
-/// What an origin is asked for.
-fn change(command: KeyCommand) -> Result<AccessChange, String> {
-    let named = |name, secret: &Secret| (name, access::issued::hash(secret.expose()));
-    Ok(match command {
-        KeyCommand::List => AccessChange::default(),
-        KeyCommand::Issue {
-            name,
-            secret,
-            may,
-            on,
-            public,
-            time,
-            at_once,
-        } => {
-            let seconds = time.map(|time| time.as_secs());
-            fabric::access::issue(named(name, &secret), &may, (on, public), (seconds, at_once))?
-        }
-        KeyCommand::Rotate {
-            name,
-            secret,
-            grace,
-        } => fabric::access::rotate(named(name, &secret), grace.as_secs()),
-        KeyCommand::Revoke { name } => fabric::access::revoke(name),
-    })
 }
 
 /// How long an origin may take to answer.

@@ -19,7 +19,6 @@ use super::Connector;
 use super::Held;
 use super::Witness;
 use super::attending;
-use super::operators::Origins;
 use super::pipe::{self, Client};
 use super::table::{Known, LinkId};
 use crate::cluster::link::LinkSetup;
@@ -65,7 +64,7 @@ pub(super) enum FromLink {
 
 /// A message of the task of a link.
 enum Event {
-    Open(LinkId, mpsc::Sender<ToApps>, Client),
+    Open(LinkId, mpsc::Sender<ToApps>),
     Said(FromLink),
 }
 
@@ -82,7 +81,6 @@ pub(super) struct Links {
     setup: Shared,
     events: mpsc::Receiver<Event>,
     open: BTreeMap<LinkId, Link>,
-    origins: Origins,
 }
 
 #[derive(Clone)]
@@ -98,7 +96,8 @@ impl Links {
     pub(super) fn new(
         setup: LinkSetup,
         addresses: watch::Receiver<Addresses>,
-        (connector, origins, witness): (Connector, Origins, Witness),
+        connector: Connector,
+        witness: Witness,
     ) -> Self {
         let (sender, events) = mpsc::channel(64);
         let setup = Shared {
@@ -113,7 +112,6 @@ impl Links {
             setup,
             events,
             open: BTreeMap::new(),
-            origins,
         };
         links.update();
         links
@@ -132,15 +130,13 @@ impl Links {
             let room = full.map(|link| link.out.clone());
             tokio::select! {
                 Some(event) = self.events.recv() => match event {
-                    Event::Open(id, out, client) => {
-                        self.origins.add(id, client);
+                    Event::Open(id, out) => {
                         let (waiting, bytes) = (VecDeque::new(), 0);
                         self.open.insert(id, Link { out, waiting, bytes });
                     }
                     Event::Said(said) => {
                         if let FromLink::Lost(id) = said {
                             self.open.remove(&id);
-                            self.origins.remove(id);
                         }
                         return said;
                     }
@@ -308,10 +304,7 @@ async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
         client,
     } = connected;
     let closed = out.downgrade();
-    shared
-        .events
-        .send(Event::Open(id, out, client.clone()))
-        .await?;
+    shared.events.send(Event::Open(id, out)).await?;
     let room = Arc::new(Semaphore::new(ACTION_BYTES_MAX));
     let served = async {
         while let Some(FromApps { apps, actions }) = incoming.message().await? {

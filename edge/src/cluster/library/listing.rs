@@ -38,8 +38,6 @@ pub(super) struct Listing {
     pub(super) is_short: bool,
     /// An origin is still reading what is needed: ask again.
     pub(super) is_preparing: bool,
-    /// An origin that has answered with the catalog.
-    pub(super) keeper: Option<Client>,
     revision: Option<u64>,
 }
 
@@ -51,7 +49,6 @@ struct Answers {
     bytes: u64,
     newest: Option<Piece>,
     catalog: Option<(u64, Catalog)>,
-    keeper: Option<Client>,
     unanswered: usize,
     has_answer: bool,
     /// An origin may remove old segments.
@@ -96,7 +93,6 @@ impl Library {
         if !answers.has_answer && !known.is_empty() {
             return Listing {
                 is_complete: false,
-                keeper: None,
                 ..before
             };
         }
@@ -111,10 +107,10 @@ impl Library {
             follows,
             packed: true,
         };
-        let asked = self.origins(key).into_iter().map(|origin| {
-            let query = query.clone();
-            async move { (list(origin.clone(), query).await, origin) }
-        });
+        let asked = self
+            .origins(key)
+            .into_iter()
+            .map(|origin| list(origin, query.clone()));
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut answers = Answers {
             unanswered: asked.len(),
@@ -122,10 +118,10 @@ impl Library {
             ..Answers::default()
         };
         let mut until = Instant::now() + PATIENCE;
-        while let Ok(Some((answer, origin))) = tokio::time::timeout_at(until, asked.next()).await {
+        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
             match answer {
                 Ok(lists) => {
-                    answers.add(lists, origin);
+                    answers.add(lists);
                     if answers
                         .listed()
                         .is_none_or(|listed| answers.bytes >= listed.bytes)
@@ -143,7 +139,7 @@ impl Library {
 }
 
 impl Answers {
-    fn add(&mut self, lists: Vec<RecordingList>, origin: Client) {
+    fn add(&mut self, lists: Vec<RecordingList>) {
         self.unanswered -= 1;
         self.has_answer = true;
         for list in lists {
@@ -158,7 +154,6 @@ impl Answers {
             self.newest = self.newest.max(list.newest.parse().ok());
             if let Some(row) = &list.catalog {
                 self.add_catalog(row);
-                self.keeper.get_or_insert_with(|| origin.clone());
             }
             self.may_lose |= !list.keeps_all;
             let head = &mut self.head;
@@ -268,7 +263,6 @@ impl Answers {
             is_complete,
             is_short: lacks || !has_catalog,
             is_preparing: is_slow || is_empty && head.preparing,
-            keeper: self.keeper,
             revision,
         }
     }

@@ -1,6 +1,6 @@
 //! Parameters of a query, and fields of a JSON body. Those that nobody takes are refused: they may be misspelt.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use model::url;
@@ -47,11 +47,15 @@ impl<'a> Query<'a> {
     }
 
     pub(super) fn page(&mut self) -> Result<Page, Error> {
+        self.page_of(Page::LIMIT_MAX)
+    }
+
+    pub(super) fn page_of(&mut self, most: usize) -> Result<Page, Error> {
         let limit = self
             .text("limit")?
             .map_or(Some(Page::LIMIT), |it| it.parse().ok());
-        let limit = limit.filter(|limit| (1..=Page::LIMIT_MAX).contains(limit));
-        let range = || expected("limit", &format!("a number from 1 to {}", Page::LIMIT_MAX));
+        let limit = limit.filter(|limit| (1..=most).contains(limit));
+        let range = || expected("limit", &format!("a number from 1 to {most}"));
         Ok(Page {
             limit: limit.ok_or_else(range)?,
             after: self.text("after")?.unwrap_or_default(),
@@ -103,6 +107,14 @@ impl Body {
     pub(super) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
         let text = |value: &Value| value.as_str().and_then(crate::some).map(str::to_owned);
         self.take(name, "a text that is not empty", text)
+    }
+
+    /// An object whose values are texts.
+    pub(super) fn texts(&mut self, name: &str) -> Result<BTreeMap<String, String>, Error> {
+        let texts = self.0.remove(name).map(serde_json::from_value);
+        texts
+            .and_then(Result::ok)
+            .ok_or_else(|| expected(name, "an object whose values are texts"))
     }
 
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Error> {

@@ -46,6 +46,25 @@ fn a_refusal_names_its_cause() {
         ),
         ("POST /keys name=a", 400, "JSON"),
         ("POST /recordings/live/a", 400, "record: expected true"),
+        (
+            r#"POST /keys {"name":"a","key":"two words"}"#,
+            400,
+            "no spaces",
+        ),
+        ("GET /recordings?limit=100001", 400, "from 1 to 100000"),
+        ("GET /segments", 400, "stream is missing"),
+        (
+            "PUT /segments/a.flv?stream=live/a",
+            400,
+            "name of a segment",
+        ),
+        ("POST /apps/chat/deploy", 400, "files: expected"),
+        (r#"POST /apps/chat/deploy {"files":{"a":1}}"#, 400, "texts"),
+        (
+            r#"POST /apps/chat/deploy {"files":{},"encoding":"x"}"#,
+            400,
+            "latin1",
+        ),
     ] {
         let (found, _, message) = parse(request).unwrap_err().into_parts();
         assert!(
@@ -56,19 +75,30 @@ fn a_refusal_names_its_cause() {
 }
 
 #[test]
+fn the_files_of_a_deployment_become_bytes() {
+    for (body, stored) in [
+        (r#"{"files":{"a":"é"}}"#, r#"{"a":"Ã©"}"#),
+        (r#"{"files":{"a":"é"},"encoding":"latin1"}"#, r#"{"a":"é"}"#),
+    ] {
+        let (app, files) = ("chat".to_owned(), Some(stored.to_owned()));
+        let parsed = parse(&format!("POST /apps/chat/deploy {body}"));
+        assert_eq!(parsed, Ok(Request::Deploy { app, files }));
+    }
+}
+
+#[test]
 fn the_document_has_the_methods_of_each_path() {
     let document: Value = serde_json::from_str(crate::OPENAPI).unwrap();
     let paths = document["paths"].as_object().unwrap();
     // Each node answers these by itself.
-    for (path, item) in paths
-        .iter()
-        .filter(|(path, _)| !["/events", "/role"].contains(&path.as_str()))
-    {
+    for (path, item) in paths.iter().filter(|(path, _)| {
+        !["/events", "/role", "/node", "/node/drain", "/node/traces"].contains(&path.as_str())
+    }) {
         let Err(Error::Method(allowed)) = parse(&format!("TRACE {}", path.replace(['{', '}'], "")))
         else {
             panic!("{path} is no route");
         };
-        let listed = ["GET", "POST", "DELETE"].into_iter();
+        let listed = ["GET", "POST", "PUT", "DELETE"].into_iter();
         let listed: Vec<_> = listed
             .filter(|it| item.get(it.to_lowercase()).is_some())
             .collect();
@@ -80,8 +110,8 @@ proptest! {
     #![proptest_config(Config { rng_seed: RngSeed::Fixed(35), ..Config::default() })]
 
     #[test]
-    fn only_post_and_delete_change_anything(
-        path in "/(keys|kicks|bans|apps|recordings|streams|clients)(/(log|rotate|reload|a|%2F|%FF|)){0,3}(\\?\\PC{0,12})?",
+    fn get_and_head_change_nothing(
+        path in "/(keys|kicks|bans|apps|recordings|segments|streams|clients)(/(log|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?\\PC{0,12})?",
         body in r#"\PC{0,8}|\{"(name|key|record|grace)":(true|1|"a")\}"#,
     ) {
         crate::fuzzing::request(format!("{path}\n{body}").as_bytes());
