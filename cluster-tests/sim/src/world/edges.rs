@@ -181,7 +181,9 @@ impl World {
                         self.send_up(conn, message.encode());
                     }
                 }
-                ToShell::Update { to, key, update } => {
+                ToShell::Update {
+                    to, key, update, ..
+                } => {
                     self.trace(format_args!(
                         "e{place} updates {key} for {to:?}: {update:?}"
                     ));
