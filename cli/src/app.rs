@@ -13,7 +13,7 @@ use node::admin::bodies;
 use serde_json::{Value, json};
 
 use crate::exit::{self, Failure};
-use crate::inspect::items;
+use crate::json::items;
 use crate::operate::Admin;
 
 /// List, deploy and reload applications with scripts, and read what they say.

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::columns::{table, text};
 use crate::exit::{self, Failure};
+use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
 
@@ -126,10 +127,6 @@ impl Flags {
             &silent.fold(table.to_owned(), |all, line| all + &line),
         )
     }
-}
-
-pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 pub(crate) fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {

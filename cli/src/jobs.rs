@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::columns::{table, text};
 use crate::exit::{self, Failure};
-use crate::inspect::{Flags, cells, items};
+use crate::inspect::{Flags, cells};
+use crate::json::items;
 use crate::operate::Admin;
 
 /// The commands of one kind of rule. `A` has the arguments of `add`.

@@ -17,7 +17,7 @@ pub(crate) use self::admin::Admin;
 use self::admin::{HttpRequest, NODE_TIMEOUT};
 use crate::columns::text as plain;
 use crate::exit::{self, Failure};
-use crate::inspect::items;
+use crate::json::items;
 
 /// Check the health of a node: exit code 0 if it is healthy, else 1 with the reason.
 #[derive(Clone, Debug, clap::Args)]

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::{Setting, optional, optional_address, path_of};
 use crate::exit::{self, Failure};
-use crate::inspect::items;
+use crate::json::items;
 
 /// The flags of every command that uses the admin API.
 #[derive(Clone, Debug, clap::Args)]

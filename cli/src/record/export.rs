@@ -15,7 +15,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure};
-use crate::inspect::items;
+use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
 

@@ -12,7 +12,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::exit::Failure;
-use crate::inspect::items;
+use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::{Progress, clock};
 use crate::tags::Tags;

@@ -42,7 +42,15 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("fabric", &["media", "model"]),
     (
         "api",
-        &["amf", "fabric", "jobs", "ledger", "model", "recording"],
+        &[
+            "access",
+            "amf",
+            "fabric",
+            "jobs",
+            "ledger",
+            "model",
+            "recording",
+        ],
     ),
     // Processes. `node` has what they share, and no protocol.
     ("node", &["ledger", "model"]),
@@ -107,6 +115,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         "cli",
         &[
             "amf",
+            "api",
             "client",
             "edge",
             "fabric",

@@ -315,7 +315,7 @@ pub enum Reply {
     /// Call: an error with this description.
     Failed(String),
     /// Call: an error with this description, and a cause whose code clients with a session get.
-    FailedBy(crate::numbered::Cause, String),
+    FailedBy(crate::cause::Cause, String),
 }
 
 /// Why a request was refused. Determines the status that the peer gets.

@@ -112,6 +112,7 @@
 //! client come in by [`ServerSession::handle_object`].
 
 mod arguments;
+mod cause;
 pub mod client;
 mod command;
 mod connect;

@@ -12,13 +12,10 @@
 //! | `selvage.answer(instance, request, isResult, value, tag)` | client | the response to a call of the script |
 //! | `_error({…, selvageCause})` | edge | a call has failed; the [`Cause`] says whether it may be repeated |
 
-mod cause;
-pub mod compat;
-
 use amf::Value;
 use model::SessionId;
 
-pub use self::cause::Cause;
+pub use crate::cause::{Cause, compat};
 
 /// The origin's call that offers a connection for numbered calls.
 pub const OFFER: &str = "selvage.offer";

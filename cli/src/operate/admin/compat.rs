@@ -1,4 +1,6 @@
-//! Sends the requests that the API of a 0.3.0 node lacks to that node's routes outside `/api`. Last needed for release 0.3.0.
+//! Sends the requests that the API of a 0.3.0 node lacks to that node's routes outside `/api`.
+//!
+//! Last needed for release 0.3.0.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Answers the requests that the API of a 0.3.0 origin lacks, with the other services of the origins. Last needed for release
-//! 0.3.0.
+//! Answers the requests that the API of a 0.3.0 origin lacks, with the other services of the origins.
+//!
+//! Last needed for release 0.3.0.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! Reads segments for exports, and lists the stores, while the origins' API cannot. Last needed for release 0.3.0.
+//! Reads segments for exports, and lists the stores, while the origins' API cannot.
+//!
+//! Last needed for release 0.3.0.
 
 use std::collections::BTreeSet;
 

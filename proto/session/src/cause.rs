@@ -1,10 +1,9 @@
 //! Why a call to a script has failed, or a client was rejected.
 
+pub mod compat;
+
 use amf::Value;
 use bytes::Bytes;
-
-use super::compat;
-use crate::client::Status;
 
 /// The cause of a failure. Nodes and clients decide by its [code](Self::code), never by a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,12 +71,12 @@ impl Cause {
         known.unwrap_or(Self::Application)
     }
 
-    /// The cause of a failed call, as its client learns it.
+    /// The cause of a failed call, from the info object and the description of its status.
     #[must_use]
-    pub fn of(status: &Status) -> Option<Self> {
-        match status.info.get(Self::PROPERTY).and_then(Value::as_str) {
+    pub fn of(info: &Value, description: &str) -> Option<Self> {
+        match info.get(Self::PROPERTY).and_then(Value::as_str) {
             Some(code) => Some(Self::from_code(code)),
-            None => compat::cause_of(&status.description),
+            None => compat::cause_of(description),
         }
     }
 
