@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use model::url::{ServerError, Url, without_query};
+use model::url::{ServerError, Url, split_query, without_query};
 
 /// The address of a stream: `rtmp://host[:port]/app[/instance]/stream[?query]`, or the same with
 /// `rtmps`, `rtmfp` or `rtmfps`.
@@ -271,8 +271,7 @@ impl FromStr for Target {
             .ok_or_else(|| UrlError::Scheme(repeatable(url)))?;
         let (host, port) = host_and_port(parts, scheme).map_err(|error| {
             // The character that ended the host may be part of a password, which the error must not repeat.
-            let after_host = parts.rest.get(1..).unwrap_or_default();
-            match without_query(after_host).contains('@') {
+            match parts.rest.contains('@') {
                 true => UrlError::UserInfo,
                 false => error,
             }
@@ -306,13 +305,14 @@ impl fmt::Display for Target {
 
 /// An invalid address for an error message, without its query and credentials.
 fn repeatable(text: &str) -> String {
-    let text = without_query(text);
+    let (text, query) = split_query(text);
     let (scheme, rest) = match text.find("://") {
         Some(at) => text.split_at(at + 3),
         None => ("", text),
     };
-    let rest = rest.rsplit('@').next().unwrap_or_default();
-    format!("{scheme}{rest}")
+    // With an `@` after it, the question mark may be part of a password.
+    let rest = rest.rsplit('@').next().filter(|_| !query.contains('@'));
+    format!("{scheme}{}", rest.unwrap_or("..."))
 }
 
 fn host_and_port(url: Url<'_>, scheme: Scheme) -> Result<(String, u16), UrlError> {
@@ -450,6 +450,9 @@ mod tests {
         assert_eq!(chat.shown(), "rtmp://h/chat/room");
         for url in [
             "http://u:s3cret@h/live/a",
+            "rtmp://u:s3cret/x?k=v@h/live/a",
+            "rtmp://u:s3cret?v@h/live/a",
+            "rtmp:/u:s3cret?v@h/live/a",
             "http://h/live/a?token=s3cret",
             "u:s3cret@h/live/a",
             "rtmp://u:s3/cret@h/live/a",

@@ -198,6 +198,8 @@ mod tests {
             assert!(refusal(&whole[..length]).contains("incomplete"), "{length}");
         }
         assert!(refusal(&[b"x", &whole[1..]].concat()).contains("damaged"));
+        let lost_header = [&whole[..1536], &[0; 512], &whole[512..]].concat();
+        assert!(refusal(&lost_header).contains("damaged"));
         assert!(refusal(&archive(root, &["-z", "main.asc"])).contains("compressed"));
         std::os::unix::fs::symlink("main.asc", root.join("link.asc")).unwrap();
         assert!(refusal(&archive(root, &["."])).contains("no regular file"));

@@ -40,9 +40,17 @@ pub(super) fn read(
             visit(&path, Entry::Other)?;
         }
     }
-    // The writer of a pipe fails if its padding is not read.
-    let mut padding = archive.into_inner().input.take(HEADERS_MAX);
-    io::copy(&mut padding, &mut io::sink()).map(drop)
+    // The crate stops at the first block of zeros, which may be a damaged header. Reading on also keeps the writer of a pipe
+    // from failing.
+    let mut padding = Vec::new();
+    let mut rest = archive.into_inner().input.take(HEADERS_MAX);
+    rest.read_to_end(&mut padding)?;
+    match padding.iter().all(|byte| *byte == 0) {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            "the tar archive is damaged: it has data after its end",
+        )),
+    }
 }
 
 /// The crate's own errors quote the bytes that it could not parse.

@@ -221,7 +221,7 @@ impl Request {
             },
             ("POST", "apps", Some(rest)) if rest.ends_with("/rollback") => Self::Deploy {
                 app: name()?,
-                files: None,
+                files: Body::read(body, |_| Ok(None))?,
             },
             ("POST", "apps", _) => Self::ReloadApp(name()?),
             ("GET", "jobs", _) => Self::Jobs,
@@ -367,12 +367,18 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
     let kind = body
         .text("kind")?
         .and_then(|name| kinds.into_iter().find(|it| it.name() == name));
+    let streams = body.text("streams")?;
+    let streams = streams.ok_or_else(|| invalid("streams is missing"))?;
+    // Names of streams are logged and listed, so a URL in their place would show its secrets.
+    if streams.contains("://") {
+        return Err(invalid(
+            "streams: expected a stream such as live/a, not a URL",
+        ));
+    }
     Ok(Request::AddRule(Box::new(Definition {
         kind: kind.ok_or_else(|| invalid("kind: expected push, pull or renditions"))?,
         name: body.text("name")?.unwrap_or_default(),
-        streams: body
-            .text("streams")?
-            .ok_or_else(|| invalid("streams is missing"))?,
+        streams,
         urls: body.text("url")?.into_iter().collect(),
         key: body.text("key")?.unwrap_or_default(),
         // It would name a file of the workers.

@@ -58,6 +58,16 @@ fn a_refusal_names_its_cause() {
             400,
             "name of a segment",
         ),
+        (
+            r#"POST /apps/chat/rollback {"version":1}"#,
+            400,
+            "\"version\" is unknown",
+        ),
+        (
+            r#"POST /jobs {"kind":"push","streams":"rtmp://u:p@h/live/a"}"#,
+            400,
+            "not a URL",
+        ),
         ("POST /apps/chat/deploy", 400, "files: expected"),
         (r#"POST /apps/chat/deploy {"files":{"a":1}}"#, 400, "texts"),
         (
