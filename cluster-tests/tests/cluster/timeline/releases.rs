@@ -76,6 +76,12 @@ impl Edges {
             subscribe(sent);
             if std::ptr::eq(sent, last) && last.due >= LISTED_MS {
                 names = self.compare(&folder, "low.m3u8", "#EXT-X-PART:");
+            } else if std::ptr::eq(sent, last) {
+                // An edge unsubscribes from a stream whose first frames begin no segment, and a short publish would end unseen.
+                for edge in both {
+                    let (_, text) = http::get(edge, &format!("{folder}/init-0.mp4")).unwrap();
+                    assert!(text.contains("no such segment"), "{folder}: {text}");
+                }
             }
         });
         names.extend(self.compare(&folder, "live.m3u8", "#EXT-X-ENDLIST"));
