@@ -352,7 +352,8 @@ mod tests {
             other.contains(" 403 ") && other.contains("No rule"),
             "{other}"
         );
-        assert!(right.contains(" 404 "), "{right}");
+        // The gate has allowed the request, and this edge has no origin.
+        assert!(right.contains("no origin answers"), "{right}");
         assert!(part.contains(" 404 "), "{part}");
     }
 

@@ -10,7 +10,8 @@ use selvage_cluster_tests::target::target_dir;
 #[test]
 fn the_rust_example_of_every_release_shares_a_score() {
     let cluster = Cluster::start(1, 2);
-    for Release { version, .. } in Release::all() {
+    // Release 0.1.0 had no example program.
+    for Release { version, .. } in Release::all().skip(1) {
         let name = format!("score-{}", version.replace('.', "-"));
         let program = target_dir().join("releases/examples/debug").join(&name);
         assert!(

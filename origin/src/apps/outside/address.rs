@@ -152,11 +152,6 @@ mod tests {
             (Connection("http://127.0.0.1:1935/"), "", false),
             (Connection("rtmp://other/live"), "", false),
             (Connection("rtmp://other/live"), "other:1935", true),
-            (
-                Connection("rtmp://a.example?.evil/live"),
-                "a.example",
-                false,
-            ),
             (Connection("rtmp://[::1]:9/live"), "[::1]:9", true),
             (Connection("rtmp://localhost/live"), "", true),
             (Connection("rtmp://localhost:1936/live"), "", false),
@@ -169,6 +164,8 @@ mod tests {
             let checked = Allowed::new(&[entry.to_owned()]).check(to);
             assert_eq!(checked.is_ok(), expected, "{to:?} {entry}");
         }
+        // The query ends the host, so this URL has no application, and nothing connects to it.
+        assert!(Server::parse("rtmp://a.example?.evil/live").is_err());
     }
 
     #[test]
