@@ -72,6 +72,8 @@ struct Desk {
     /// The last recorded version. Messages that arrive during a write belong to it.
     noted: u32,
     asked: Option<Asked>,
+    /// The number of the request whose fence has neither come back nor been refused.
+    open_fence: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -338,6 +340,7 @@ impl Member {
         while started.elapsed() < ANSWER {
             let look = Duration::from_millis(5);
             if let Ok(answer) = tokio::time::timeout(look, &mut answer).await {
+                self.until_fence_is_answered().await;
                 return answer.unwrap_or(Answer::Undecided);
             }
             let seems = {
@@ -349,6 +352,7 @@ impl Member {
                 && fenced.is_none_or(|at| at.elapsed() > AGAIN)
             {
                 fenced = Some(Instant::now());
+                lock(&self.desk).open_fence = Some(number);
                 // If the connection has ended, another error reports it.
                 let _ = self.so.send(FENCE, [fence(number)]).await;
             }
@@ -357,6 +361,17 @@ impl Member {
             "{text} and was not answered for {ANSWER:?}; it has seen {:?}",
             self.look(Clone::clone)
         );
+    }
+
+    /// A status names no request, so the late refusal of a fence would be taken for that of the next request. The wait has a
+    /// limit, because a fence can be refused while its own request is still open.
+    async fn until_fence_is_answered(&self) {
+        let started = Instant::now();
+        let mut looks = tokio::time::interval(Duration::from_millis(5));
+        while lock(&self.desk).open_fence.is_some() && started.elapsed() < AGAIN {
+            looks.tick().await;
+        }
+        lock(&self.desk).open_fence = None;
     }
 
     /// Examines everything received so far.
@@ -504,7 +519,7 @@ impl Reader {
         let mut desk = lock(&self.desk);
         desk.seen.over = Some(over);
         // A waiting request is undecided.
-        desk.asked = None;
+        (desk.asked, desk.open_fence) = (None, None);
         drop(desk);
         self.pen.close();
     }
@@ -543,6 +558,8 @@ impl Reader {
                 desk.asked = Some(asked);
             }
             ObjectEvent::Message { handler, args } if handler == FENCE => {
+                desk.open_fence
+                    .take_if(|number| args.first() == Some(&fence(*number)));
                 // A message for an earlier request may arrive late.
                 let own = |asked: &mut Asked| {
                     asked.seeming.is_some() && args.first() == Some(&fence(asked.number))
@@ -566,6 +583,7 @@ impl Reader {
             ObjectEvent::Status { code } => {
                 desk.seen.statuses.push(code.clone());
                 let Some(mut asked) = desk.asked.take() else {
+                    desk.open_fence = None;
                     return;
                 };
                 // The slots of a write follow in the same message.
