@@ -186,6 +186,15 @@ fn the_routes_outside_the_api_respond_as_released() {
         let pair = Pair::start(&launch, &launch);
         let import = format!("record import {} vod/a", Fixture::H264.path().display());
         pair.run(&launch, pair.at_edge, &import).well("import");
+        // The time of the import decides how many segments it makes.
+        let list = send(
+            pair.at_edge,
+            TOKEN,
+            Request::new("GET", "/recordings/vod/a"),
+        )
+        .text();
+        let segments = super::site::len(&serde_json::from_str::<Value>(&list).unwrap()["parts"]);
+        let all_segments = format!("{{\"pieces\":{segments}}}");
         let requests = [
             "POST /keys/amy?may=play&for=60 s3cret",
             "POST /keys/amy",
@@ -227,7 +236,7 @@ fn the_routes_outside_the_api_respond_as_released() {
                 format!(
                     "{request}: {} {kind:?} {}",
                     response.status,
-                    response.text()
+                    response.text().replace(&all_segments, "all segments")
                 )
             }));
         }
