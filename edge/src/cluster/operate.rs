@@ -19,7 +19,7 @@ const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the chosen origin may take: it waits for the Raft log and for other nodes.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The same for a deployment, which the Raft log stores in steps.
+/// How long the chosen origin may take for a deployment, which the Raft log stores in steps.
 pub(crate) const DEPLOY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The origin that gets a request. No other one gets it, since a change without a response may have been made.

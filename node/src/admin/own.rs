@@ -44,7 +44,7 @@ pub(super) fn serve(admin: Admin) -> Api {
     })
 }
 
-/// The API without these routes.
+/// Wraps the API for public ports, where the routes below `/node` are refused.
 pub(super) fn refuse(api: Api) -> Api {
     Arc::new(move |call| match methods(&call) {
         Some(_) => {

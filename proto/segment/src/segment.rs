@@ -37,7 +37,7 @@ pub(crate) struct Segment {
 /// How much of a segment playlists have. This only advances: a playlist must not withdraw anything (RFC 8216, 6.2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Listed {
-    /// Its tracks or the target duration may still change.
+    /// No playlist has the segment yet: its tracks or the target duration may still change.
     No,
     /// A low-latency playlist has only its parts.
     Parts,

@@ -30,7 +30,7 @@ fn fault(lines: &[impl AsRef<str>], previous: Version) -> Option<String> {
 fn compat_modules_name_a_release_that_is_still_supported() {
     let (previous, mut wrong) = (previous_release(), Vec::new());
     for path in sources() {
-        // This file has that name too.
+        // This test is in a module named `compat`, too.
         if path.ends_with(file!()) {
             continue;
         }
