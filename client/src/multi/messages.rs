@@ -93,7 +93,7 @@ impl Messages {
         let due: Vec<Bytes> = due.map(|(_, payload)| payload).collect();
         self.early_bytes -= due.iter().map(Bytes::len).sum::<usize>();
         if self.is_inexact {
-            // They may have been reported without their positions.
+            // These messages may have been reported without their positions.
             return Vec::new();
         }
         due.iter().for_each(|payload| self.keep(payload));

@@ -27,7 +27,7 @@ pub(super) enum Role {
 /// A request whose token was checked.
 #[derive(Clone, Debug, Default)]
 pub struct ApiCall {
-    /// As in HTTP.
+    /// The HTTP method.
     pub method: String,
     /// Path and query, without `/api/v1`.
     pub target: String,
@@ -40,7 +40,7 @@ pub struct ApiCall {
 /// The response to an [`ApiCall`].
 #[derive(Clone, Debug)]
 pub struct ApiReply {
-    /// As in HTTP.
+    /// The HTTP status code.
     pub status: u16,
     /// JSON, unless `is_segment`.
     pub body: Bytes,
