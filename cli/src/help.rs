@@ -8,7 +8,9 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Run a server", &["serve", "init", "dev", "origin", "edge"]),
     (
         "Manage",
-        &["streams", "clients", "kick", "key", "record", "app"],
+        &[
+            "doctor", "streams", "clients", "kick", "key", "record", "app",
+        ],
     ),
     (
         "Relay and transcode",

@@ -48,6 +48,14 @@ pub(crate) fn streams(flags: &Flags) -> ExitCode {
             for warning in items(&it["warnings"]) {
                 notes += &format!("{name}: {}\n", text(&warning["message"]));
             }
+            let others = items(&it["problems"]).filter(|it| it["subject"]["kind"] != "stream");
+            for problem in others {
+                notes += &format!(
+                    "{name}: {}: {}\n",
+                    text(&problem["code"]),
+                    text(&problem["cause"])
+                );
+            }
             let kbits = text(&it["bitrate"].as_u64().map(|bits| bits / 1_000).into());
             let audio = text(&it["audio"]["codec"]);
             rows.push(vec![
@@ -74,13 +82,13 @@ pub(crate) fn clients(Clients { stream, flags }: &Clients) -> ExitCode {
         let all = flags.admin.all_pages("clients", &query).await?;
         let fields = ["id", "role", "stream", "address", "protocol", "key"];
         let mut rows = vec![cells([
-            "ID", "ROLE", "STREAM", "ADDRESS", "PROTOCOL", "KEY", "TIME",
+            "ID", "ROLE", "STREAM", "ADDRESS", "PROTOCOL", "KEY", "TIME", "SUB",
         ])];
         let row = |it: &Value| {
             fields
                 .iter()
                 .map(|field| text(&it[field]))
-                .chain([time(it)])
+                .chain([time(it), text(&it["sub"])])
                 .collect()
         };
         rows.extend(items(&all["clients"]).map(row));

@@ -137,8 +137,8 @@ pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
             add(admin, body)
         }
         Command::List(flags) => list(flags, Some(A::KIND)),
-        Command::Restart(named) => change(named, Method::POST, "/restart"),
-        Command::Remove(named) => change(named, Method::DELETE, ""),
+        Command::Restart(named) => change(named, A::KIND, Method::POST, "/restart"),
+        Command::Remove(named) => change(named, A::KIND, Method::DELETE, ""),
     }
 }
 
@@ -153,9 +153,20 @@ fn add(admin: &Admin, body: Result<Value, Failure>) -> ExitCode {
     })
 }
 
-fn change(Named { name, admin }: &Named, method: Method, action: &str) -> ExitCode {
+fn change(Named { name, admin }: &Named, kind: &str, method: Method, action: &str) -> ExitCode {
     let target = format!("/jobs/{}{action}", url::encode(name));
-    exit::run(async { admin.print(&admin.api(method, &target, None).await?, "") })
+    exit::run(async {
+        let all = admin.api(Method::GET, "/jobs", None).await?;
+        if let Some(other) =
+            items(&all["rules"]).find(|it| it["name"] == **name && it["kind"] != kind)
+        {
+            return Err(Failure::Refused(format!(
+                "{name} is a rule of the kind {}, not {kind}",
+                text(&other["kind"])
+            )));
+        }
+        admin.print(&admin.api(method, &target, None).await?, "")
+    })
 }
 
 /// Runs `selvage jobs`, or lists one kind.
@@ -186,6 +197,13 @@ pub(crate) fn list(flags: &Flags, kind: Option<&str>) -> ExitCode {
                 ];
                 rows.push(row.map(text).into());
                 errors += &last_error(&rule["name"], job);
+                for problem in
+                    items(&job["problems"]).filter(|it| it["cause"] != job["error"]["message"])
+                {
+                    let [name, stream, cause] =
+                        [&rule["name"], &job["stream"], &problem["cause"]].map(text);
+                    errors += &format!("{name} {stream}: {cause}\n");
+                }
             }
         }
         flags.print(&json!({ "rules": rules }), &(table(&rows) + &errors))

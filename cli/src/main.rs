@@ -6,6 +6,7 @@ mod call;
 mod cluster;
 mod columns;
 mod dev;
+mod doctor;
 mod exit;
 mod group;
 mod help;
@@ -53,6 +54,7 @@ enum Command {
     Serve(serve::Flags),
     /// Write a configuration for one server or for a cluster.
     Init(init::Flags),
+    Doctor(doctor::Flags),
     /// List the live streams, with warnings about their encoders.
     Streams(inspect::Flags),
     /// List publishers and viewers.
@@ -125,6 +127,7 @@ fn main() -> ExitCode {
     match arguments.command {
         Command::Serve(flags) => serve::main(&flags),
         Command::Init(flags) => init::main(&flags),
+        Command::Doctor(flags) => doctor::main(&flags),
         Command::Streams(flags) => inspect::streams(&flags),
         Command::Clients(flags) => inspect::clients(&flags),
         Command::Nodes(flags) => inspect::nodes(&flags),

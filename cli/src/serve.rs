@@ -6,10 +6,12 @@ mod welcome;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use edge::Edge;
 use node::link::Listener;
 use node::process::{Failure, Setup};
+use node::reload::Followed;
 use node::shutdown::Drain;
 use origin::log::Folder;
 use origin::{Origin, Parts};
@@ -52,7 +54,7 @@ pub(crate) struct Flags {
 
 const HELP: &str = "\
 The first start prints the settings for OBS with a new key, the address for viewers, and the console's token.
-The file has the keys of an edge, and data, record, vod, apps and fms_admin of an origin.
+The file has the keys of an edge, and data, record, vod, apps, events and fms_admin of an origin.
 Exit code 64 is a refused configuration, 1 a failure.";
 
 /// The origin. It is named as the first one of a cluster, which it may become.
@@ -65,7 +67,10 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
         Err(error) => return node::process::refuse(&*error),
     };
     if flags.check {
-        return node::process::check(&settings, &settings.warnings(), &|| settings.check_files());
+        return node::process::check(&settings, settings.warnings(), &|findings| {
+            let settings = settings.clone();
+            Box::pin(async move { settings.check(findings).await })
+        });
     }
     let edge = &settings.edge.value;
     let setup = Setup {
@@ -80,7 +85,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 
 async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     info!("configuration: {}", settings.changes());
-    for warning in settings.warnings() {
+    for warning in [settings.warnings(), settings.edge.value.unusable()].concat() {
         warn!("{warning}");
     }
     let drain = Drain::new();
@@ -97,6 +102,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let config = origin::Config {
         id: ORIGIN.to_owned(),
         data: Some(folder),
+        problems: settings.edge.value.problems,
         ..settings.origin.value.clone()
     };
     let parts = Parts {
@@ -110,13 +116,17 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let origins = edge::Origins::Given(vec![address.into()]);
     let edge = Edge::build(settings.edge.value.clone(), origins, &drain).await?;
     edge.metrics().include(origin.metrics().clone());
-    if let Some(path) = settings.file.clone() {
-        let flags = flags.clone();
-        edge.follow_access(
-            path,
-            Box::new(move || Ok(Settings::load(&flags)?.edge.value)),
-        );
-    }
+    let reloaded = flags.clone();
+    edge.follow(Followed {
+        // The default file is also followed if it does not exist yet.
+        path: settings.file.clone().unwrap_or_else(|| FILE.into()),
+        started: settings.digest(),
+        load: Arc::new(move || {
+            let settings = Settings::load(&reloaded)?;
+            let digest = settings.digest();
+            Ok((settings.edge.value, digest))
+        }),
+    });
     let server = welcome::Server::of(&edge, &settings, origin.api());
     let (health, listeners) = (edge.health(), edge.listeners());
     origin.announce();

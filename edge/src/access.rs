@@ -20,6 +20,8 @@ use access::gate::{self, Knowledge, Now, Settings};
 pub(crate) use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
 use access::issued::IssuedKeys;
 use access::{Network, Policy, Verb};
+use node::problems::LastError;
+use problems::{Code, Inspection};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,7 +29,6 @@ pub(crate) use self::admission::{AtScript, Details, Progress};
 use self::back_end::BackEnd;
 pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;
-pub(crate) use self::loading::{READ_EVERY, read_whole};
 pub(crate) use self::places::Places;
 use self::tokens::Tokens;
 use crate::cluster::apps::Apps;
@@ -55,6 +56,8 @@ struct Inner {
     /// The grants of HTTP clients by address, to count whom a kick disconnects.
     http_clients: Mutex<HashMap<IpAddr, usize>>,
     sessions: Sessions,
+    /// Why the configured rules are not those in force.
+    not_loaded: LastError,
 }
 
 /// The rules at some time.
@@ -81,7 +84,8 @@ impl Gate {
         apps: Apps,
     ) -> Result<Self, AccessError> {
         let (config, configured) = watch::channel(Arc::new(config));
-        let mut in_force = loading::follow(configured)?;
+        let not_loaded = LastError::default();
+        let mut in_force = loading::follow(configured, not_loaded.clone())?;
         let policy = in_force.borrow_and_update().policy.clone();
         let inner = Arc::new(Inner {
             machine: Mutex::new(gate::Gate::new(policy, settings)),
@@ -94,6 +98,7 @@ impl Gate {
             apps,
             http_clients: Mutex::default(),
             sessions: Sessions::default(),
+            not_loaded,
         });
         let gate = Arc::downgrade(&inner);
         node::task::spawn(async move {
@@ -120,6 +125,21 @@ impl Gate {
     /// Loads other rules. If they cannot be used, the log says why, and those before stay in force.
     pub(crate) fn replace(&self, config: Access) {
         self.0.config.send_replace(Arc::new(config));
+    }
+
+    /// Reports rules that cannot be loaded, and the servers that they depend on.
+    pub(crate) fn inspect(&self, inspection: &mut Inspection) {
+        if let Some(cause) = self.0.not_loaded.get() {
+            inspection.find_here(Code::ConfigNotApplied, "access", &cause);
+        }
+        let rules = self.in_force();
+        let back_end = rules.back_end.as_ref();
+        if let Some(cause) = back_end.and_then(|it| it.failure(inspection.settings.remember)) {
+            inspection.find_here(Code::AuthorizationFailed, "access.ask.url", &cause);
+        }
+        if let Some(cause) = rules.tokens.as_ref().and_then(Tokens::failure) {
+            inspection.find_here(Code::AuthorizationFailed, "access.tokens.key_url", &cause);
+        }
     }
 
     /// Changes when grants must be reviewed.
@@ -251,7 +271,13 @@ impl Gate {
     fn verify_tokens(&self, caller: &mut Caller) {
         if caller.tokens().next().is_some() {
             let (rules, address, now) = (self.in_force(), caller.peer().ip(), unix_time());
-            caller.verify_tokens(|token| rules.tokens.as_ref()?.verify(token, address, now));
+            caller.verify_tokens(|token| {
+                let verified = rules.tokens.as_ref()?.verify(token, address, now);
+                Some(verified.unwrap_or_else(|fault| access::Token {
+                    fault: Some(fault),
+                    ..access::Token::default()
+                }))
+            });
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Puts an edge together: binds all listeners first, and serves when it runs.
 
+mod check;
 mod flags;
 mod parts;
 mod sockets;
+mod watching;
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,15 +18,19 @@ use model::EdgeId;
 use node::health::{Health, Server};
 use node::link::Mutual;
 use node::metrics::{Calls, Metrics};
+use node::problems::{LastError, Problems};
+use node::reload::Followed;
 use node::resolve::{Addresses, Entry};
 use node::shutdown::Drain;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+pub use self::check::check;
 pub use self::flags::{Flags, main};
 use self::parts::Parts;
 use self::sockets::Sockets;
+use self::watching::Watched;
 use crate::access::{AccessError, Gate};
 use crate::admin::api::Backend;
 use crate::admin::status::Operators;
@@ -41,6 +47,7 @@ use crate::http::{
 };
 use crate::jobs::Context;
 use crate::jobs::exchange::{self, Exchanges};
+use crate::jobs::reloading::{self, Configured};
 use crate::jobs::worker::{Running, Worker};
 use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use crate::session::shard::ToShard;
@@ -90,6 +97,10 @@ pub struct Edge {
     apps: (Apps, apps::Inbox),
     exchanges: Vec<Exchange>,
     rules: Vec<jobs::Rule>,
+    problems: Problems,
+    channels: Channels,
+    /// The configuration as its file has it now.
+    current: watch::Sender<Arc<Config>>,
 }
 
 /// Why an edge could not be built.
@@ -165,6 +176,7 @@ impl Edge {
         let sockets = Sockets::bind(&config)?;
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
+        let problems = Problems::of_edge(&config.id, config.problems, &metrics);
         let exchanges = load_exchanges(&config.groups)?;
         let rules = config.load_rules()?;
         let streams = streams::channel();
@@ -217,8 +229,9 @@ impl Edge {
         let operators = Operators::new(id.clone(), drain.clone());
         let backend = Backend {
             operators: operators.clone(),
-            channels,
+            channels: channels.clone(),
             library,
+            problems: problems.clone(),
         };
         let interface = operators.admin(backend.into_api());
         let public_admin = interface.public_routes(&config.admin)?;
@@ -241,6 +254,9 @@ impl Edge {
             metrics,
             calls,
             link_tls,
+            current: watch::Sender::new(Arc::new(config.clone())),
+            problems,
+            channels,
             config,
             gate,
             web,
@@ -256,6 +272,16 @@ impl Edge {
         if let Some(console) = &self.web.console {
             console.set_trials(trials);
         }
+    }
+
+    /// Follows the configuration file. Access rules and rules for jobs take effect at once; any other change is a problem.
+    pub fn follow(&self, file: Followed<Config>) {
+        watching::follow(
+            file,
+            self.gate.clone(),
+            self.current.clone(),
+            &self.problems,
+        );
     }
 
     /// The listeners, to print them.
@@ -292,7 +318,12 @@ impl Edge {
     async fn serve(self, drain: Drain) -> Result<(), BuildError> {
         let grace = self.config.drain_grace;
         let networks = self.config.listen.proxy_protocol.networks();
-        let Sockets { rtmp, rtmps, rtmfp } = self.sockets;
+        let Sockets {
+            rtmp,
+            rtmps,
+            identity,
+            rtmfp,
+        } = self.sockets;
         let gate = self.gate;
         let is_local = rtmp.1.ip().is_loopback();
         // Connections there are limited already.
@@ -300,7 +331,7 @@ impl Edge {
         let http = is_served.then(|| {
             let admin = self
                 .public_admin
-                .map(|it| http::admin_routes(it, &self.web.senders));
+                .map(|it| http::admin_routes(it, &self.web.senders, self.config.admin.require_tls));
             let mut routes = http::routes(&self.web, Semaphore::MAX_PERMITS);
             routes.router = admin.into_iter().fold(routes.router, Router::merge);
             routes
@@ -325,6 +356,19 @@ impl Edge {
         let readers = Readers::new(&streams, self.config.play.join_age);
         let (running, failures) = (Running::default(), Context::failures(&self.metrics));
         running.watch(&self.metrics);
+        let problems = self.problems;
+        let watched = Watched {
+            gate: gate.clone(),
+            streams: streams.clone(),
+            jobs: running.clone(),
+            health: self.health.clone(),
+            certificates: identity
+                .into_iter()
+                .chain(self.link_tls.as_ref().map(Mutual::identity))
+                .collect(),
+        };
+        watched.watch(&self.config, &problems);
+        let tokens = self.config.admin.watch_tokens(&problems);
         let dialling = Dialling {
             settings: self.config.link.clone(),
             tls: self.link_tls.as_ref().map(|tls| tls.client.clone()),
@@ -334,6 +378,7 @@ impl Edge {
         let leases = leases::start(name.clone(), dialling.clone(), addresses.clone());
         let parts = Parts::start(parts::Setup {
             id: self.id,
+            problems: problems.clone(),
             config: self.config,
             gate: gate.clone(),
             http,
@@ -351,7 +396,12 @@ impl Edge {
             pass,
             door: self.rtmfp_addr.map(exchange::reachable),
         })?;
+        let configured = Configured {
+            rules: self.rules,
+            hosts: settings.hosts.clone(),
+        };
         let context = Context {
+            problems: problems.clone(),
             settings,
             streams,
             readers,
@@ -361,13 +411,38 @@ impl Edge {
             exchanges: exchanges.clone(),
             failures,
         };
-        let worker = Worker::new(name, self.rules, context, running.clone());
+        let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);
         self.operators.start(status);
         let stop = Drain::new();
         let mut servers = JoinSet::new();
         let health = self.health.clone();
-        let working = worker.run(dialling, addresses, drain.clone());
+        let ((reloaded, rules), not_loaded) = (watch::channel(configured), LastError::default());
+        problems.watch_error(
+            problems::Code::ConfigNotApplied,
+            "jobs".to_owned(),
+            not_loaded.clone(),
+        );
+        servers.spawn(node::task::boxed(reloading::follow(
+            self.current.subscribe(),
+            reloaded,
+            not_loaded,
+        )));
+        servers.spawn(node::task::boxed(problems.clone().run()));
+        servers.spawn(node::task::boxed(tokens));
+        let mut reporting = JoinSet::new();
+        let (ready, stopped) = (health.clone(), stop.clone());
+        let reports = problems
+            .clone()
+            .report(watching::links(self.channels), stop.clone());
+        reporting.spawn(node::task::boxed(async move {
+            // Only then is its name its own.
+            tokio::select! {
+                () = ready.until_ready() => reports.await,
+                () = stopped.draining() => {}
+            }
+        }));
+        let working = worker.run(dialling, addresses, rules, drain.clone());
         servers.spawn(node::task::boxed(async move {
             // Only then is its name its own.
             health.until_ready().await;
@@ -420,6 +495,7 @@ impl Edge {
         self.health.started();
 
         drain.draining().await;
+        problems.leave();
         leases.until_released().await;
         info!(clients = parts.permits.held(), "draining");
         listeners.shutdown().await;
@@ -427,27 +503,10 @@ impl Edge {
         parts.end().await;
         stop.start();
         servers.shutdown().await;
+        reporting.join_next().await;
         gate.told().await;
         Ok(())
     }
-}
-
-/// Reads the certificates, secrets and other files that a configuration names. Must be called within a tokio runtime.
-///
-/// # Errors
-/// The first that is unusable.
-pub fn check_files(config: &Config) -> Result<(), BuildError> {
-    config.link.tls.load().map_err(BuildError::LinkTls)?;
-    config.link.check_secret()?;
-    if config.listen.rtmps.is_some() {
-        sockets::tls(config).map_err(BuildError::Tls)?;
-    }
-    load_exchanges(&config.groups)?;
-    config.load_rules()?;
-    Gate::load(config.access_rules(), config.gate(), apps::channel().0)?;
-    PlayerLibraries::load(config.http.player_libraries.as_deref())?;
-    config.admin.tokens()?;
-    Ok(())
 }
 
 /// The configured or given origins.

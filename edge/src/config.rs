@@ -73,6 +73,8 @@ pub struct Config {
     pub admin: node::admin::Settings,
     /// Metrics of single streams.
     pub metrics: node::metrics::Settings,
+    /// When a lack of progress is a problem.
+    pub problems: node::problems::Settings,
     /// Logging.
     pub log: node::telemetry::Log,
     /// Traces.
@@ -288,6 +290,7 @@ impl Default for Config {
             limits: Limits::default(),
             admin: node::admin::Settings::default(),
             metrics: node::metrics::Settings::default(),
+            problems: node::problems::Settings::default(),
             log: node::telemetry::Log::default(),
             trace: node::telemetry::Trace::default(),
         }
@@ -385,6 +388,23 @@ impl Config {
     /// The rules for jobs, with the secrets in files.
     pub(crate) fn load_rules(&self) -> Result<Vec<::jobs::Rule>, Unusable> {
         jobs::load((&self.push, &self.pull, &self.renditions))
+    }
+
+    /// The files with the keys and URLs of those rules.
+    pub(crate) fn rule_files(&self) -> Vec<PathBuf> {
+        let of_pushes = self.push.iter().flat_map(|it| [&it.url_file, &it.key_file]);
+        let of_pulls = self.pull.iter().map(|it| &it.url_file);
+        of_pushes.chain(of_pulls).flatten().cloned().collect()
+    }
+
+    /// Whether the admin token may reach a public port unencrypted. Behind a proxy, the proxy may have TLS.
+    pub(crate) fn exposes_admin_token(&self) -> bool {
+        let has_proxy = !self.listen.trusted_proxies.is_empty()
+            || self.listen.proxy_protocol.networks() != Ok(None);
+        self.admin.public
+            && self.http.streams != Some(false)
+            && !self.admin.require_tls
+            && !has_proxy
     }
 
     /// The limits of the gate.

@@ -5,6 +5,7 @@
 //! [`relay::Output`] and subscribes with [`Handle::subscribe`](crate::cluster::streams::Handle::subscribe), as
 //! [`viewers`] does.
 
+pub(crate) mod frame_traces;
 pub(crate) mod reader;
 mod recordings;
 pub(crate) mod run;

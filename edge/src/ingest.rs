@@ -5,6 +5,7 @@
 //!
 //! An RTMP session drives its ingests on its shard. Other sources use [`Ingests`], which runs each in a task.
 
+mod events;
 mod figures;
 mod meter;
 mod tasks;
@@ -17,12 +18,15 @@ use std::time::Instant;
 use bytes::Bytes;
 use fabric::v1::recorded::State as Recorded;
 use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
+use node::problems::Problems;
 use node::telemetry::frames::wall_micros;
+use problems::End;
 use relay::publisher::{Action, Cause, Input, Notice, Publisher};
 use relay::{Parting, PublicationId, Reason, ToPublisher};
 use segment::{Cut, Cutter};
 use tracing::{debug, info};
 
+use self::events::Events;
 use self::figures::Figures;
 use self::meter::Meter;
 pub(crate) use self::tasks::{Ingests, Over, Source};
@@ -42,6 +46,7 @@ pub(crate) struct Setup {
     /// Which frames are traced.
     pub(crate) trace: trace::Settings,
     pub(crate) uncarried: UncarriedTracks,
+    pub(crate) problems: Problems,
 }
 
 /// What a source asks for besides the stream.
@@ -77,6 +82,7 @@ pub(crate) struct Ingest {
     is_hinted: bool,
     tracks: TrackWatch,
     figures: Figures,
+    events: Events,
 }
 
 /// What the source of an ingest must know.
@@ -125,6 +131,7 @@ impl Ingest {
             is_hinted: false,
             tracks: setup.uncarried.watch(id),
             figures: Figures::default(),
+            events: Events::new(setup.problems.clone()),
             grant,
         }
     }
@@ -144,6 +151,9 @@ impl Ingest {
         let (class, bytes) = (frame.class, frame.payload.len());
         self.time = frame.time;
         self.tracks.note(self.grant.stream(), &frame);
+        if let Some(session) = self.grant.trace().session() {
+            session.note(&frame);
+        }
         let now_micros = wall_micros();
         if self.figures.note(&frame, now_micros / 1000) {
             self.report_figures();
@@ -189,10 +199,14 @@ impl Ingest {
         self.publisher.pause_reading(is_busy, now)
     }
 
-    /// The source ends the publish, or is lost. `word` is the reason in the span.
-    pub(crate) fn end(mut self, how: Parting, word: &'static str) {
+    /// The source ends the publish, is lost, or is disconnected. `word` is the reason in the span.
+    pub(crate) fn end(mut self, reason: End, word: &'static str) {
         self.report_figures();
-        self.publisher.end(how);
+        self.events.end(reason);
+        self.publisher.end(match reason == End::Unpublished {
+            true => Parting::Ended,
+            false => Parting::Lost,
+        });
         while let Some(action) = self.publisher.poll_output() {
             if let Action::ToPlacement(message) = action {
                 self.streams.tell(self.id, message);
@@ -202,10 +216,18 @@ impl Ingest {
             let why = "the client left before the response";
             return self.grant.trace().close(Fault::new("cancelled", why));
         }
-        let why =
-            "the publisher's connection has ended, but the publisher has not ended the stream";
-        let is_lost = matches!(how, Parting::Lost);
-        self.end_span(word, is_lost.then(|| Fault::new("publisher_lost", why)));
+        let fault = match reason {
+            End::Lost => {
+                let why = "the publisher's connection has ended, but the publisher has not ended the stream";
+                Some(Fault::new("publisher_lost", why))
+            }
+            End::Drained => Some(Fault::new(
+                "drained",
+                "the edge has shut down, and has disconnected the publisher",
+            )),
+            End::Unpublished | End::Closed | End::NoOrigin | End::EdgeLost => None,
+        };
+        self.end_span(word, fault);
     }
 
     // ----- from the cluster, the clock and operators
@@ -231,6 +253,14 @@ impl Ingest {
                 if recorded == Recorded::Recording {
                     self.publisher.handle_recording();
                     self.grant.note_recording();
+                }
+                // The origin's span is in another service, where the documented search does not look.
+                if matches!(recorded, Recorded::Full | Recorded::Failed) {
+                    let why = "The origin cannot record the stream: its disk is full, fails or is too slow.";
+                    self.grant.trace().event("publish.error", |phase| {
+                        phase.set("error.type", "not_recorded");
+                        phase.fail(why);
+                    });
                 }
                 if self.is_requested() {
                     self.recorded.clear();
@@ -279,6 +309,10 @@ impl Ingest {
                         Cause::Silent => ("silent", "publisher_lost"),
                     };
                     self.end_span(word, Some(Fault::new(kind, why_ended(cause))));
+                    self.events.end(match cause {
+                        Cause::NoOrigin => End::NoOrigin,
+                        Cause::Decided(_) | Cause::Silent => End::Closed,
+                    });
                     return Some(Event::Ended(cause));
                 }
                 Action::Ping => return Some(Event::Challenged),
@@ -291,10 +325,11 @@ impl Ingest {
                 }
             }
         }
-        match self.is_requested() {
-            true => None,
-            false => self.recorded.pop_front().map(Event::Recording),
+        if self.is_requested() {
+            return None;
         }
+        self.report_state();
+        self.recorded.pop_front().map(Event::Recording)
     }
 
     // ----- state
@@ -343,6 +378,13 @@ impl Ingest {
         self.publisher.deadline()
     }
 
+    fn report_state(&mut self) {
+        self.events.set_epoch(self.epoch(), &self.grant);
+        if let Some(session) = self.grant.trace().session() {
+            session.set_flow(self.is_standing_by(), !self.wants_frames());
+        }
+    }
+
     fn report_figures(&mut self) {
         let trace = self.grant.trace();
         trace.count(self.figures.take_bytes());
@@ -370,6 +412,7 @@ impl Ingest {
                 true => phase.set("selvage.standby", true),
                 false => phase.count("selvage.epoch", self.epoch().0),
             });
+        self.report_state();
         Event::Accepted
     }
 

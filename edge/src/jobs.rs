@@ -9,9 +9,11 @@ mod ffmpeg;
 mod job;
 mod pull;
 mod push;
+pub(crate) mod reloading;
 mod remote;
 mod transcode;
 pub(crate) mod worker;
 
+pub(crate) use self::ffmpeg::check as check_ffmpeg;
 pub use self::ffmpeg::exec_if_child;
 pub(crate) use self::job::Context;

@@ -45,7 +45,7 @@ mod session;
 mod transport;
 
 pub use self::jobs::exec_if_child;
-pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, check_files, main};
+pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, check, main};
 pub use config::{Coalesce, Config};
 pub use http::{Trials, UnreadableLibrary};
 pub use relay::route;

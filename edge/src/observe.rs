@@ -1,6 +1,7 @@
 //! Metrics, statistics and traces.
 
 pub(crate) mod metrics;
+pub(crate) mod publishes;
 pub(crate) mod sessions;
 pub(crate) mod tally;
 pub(crate) mod trace;

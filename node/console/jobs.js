@@ -6,7 +6,7 @@ import { action, attempt, badge, card, h, link, row, scaled, show, table } from 
 /** @typedef {import("./api.js").Json} Json */
 
 /** @type {Record<string, "good" | "warn" | "bad" | "dim">} */
-const COLOURS = { running: "good", connecting: "warn", waiting: "bad", idle: "dim" };
+const COLOURS = { running: "good", connecting: "warn", waiting: "bad", stalled: "bad", idle: "dim" };
 
 function form() {
   const kinds = [["push", "Push to"], ["pull", "Pull from"], ["renditions", "Transcode"]];
@@ -21,6 +21,16 @@ function form() {
     attempt(() => call("POST", "/jobs", { kind: kind.value, streams: streams.value.trim(), ...own }).then(() => element.reset()));
   };
   return element;
+}
+
+/**
+ * The cause of a job's problem, or else its last error.
+ * @param {Json} job
+ */
+function error(job) {
+  const problem = job.problems?.[0];
+  const text = problem?.cause ?? job.error?.message;
+  return text && h("span", { class: `wrapped ${problem || job.state !== "running" ? "bad" : "dim"}` }, text);
 }
 
 /**
@@ -39,7 +49,7 @@ function rows(rule) {
     badge(COLOURS[job.state] ?? "dim", job.state),
     job.edge,
     scaled(job.bytes, "B"),
-    job.error && h("span", { class: job.state === "running" ? "dim" : "bad" }, job.error.message),
+    error(job),
     row(
       action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
       !rule.configured && action("Remove", () => call("DELETE", target), `Remove ${rule.name}, and end its jobs?`),
@@ -47,12 +57,23 @@ function rows(rule) {
   ]);
 }
 
+/**
+ * @param {Json[]} rules
+ * @param {string} [stream] Shows only the jobs of this stream.
+ */
+export function jobTable(rules, stream) {
+  const heads = ["Name", "Kind", "Stream", "Target", "State", "Edge", "Media", "Last error", ""];
+  if (stream === undefined) {
+    return table(heads, rules.flatMap(rows), "No stream is pushed, pulled or transcoded.");
+  }
+  const narrowed = rules.map((rule) => /** @type {Json} */ ({ ...rule, jobs: rule.jobs.filter((/** @type {Json} */ it) => it.stream === stream) }));
+  const own = narrowed.filter((rule) => rule.jobs.length > 0 || rule.streams === stream);
+  return table(heads, own.flatMap(rows), "This stream is not pushed, pulled or transcoded.");
+}
+
 /** @returns {import("./view.js").Page} */
 export function jobs() {
   const list = h("div");
-  const heads = ["Name", "Kind", "Stream", "Target", "State", "Edge", "Media", "Last error", ""];
-  const refresh = async () => {
-    show(list, table(heads, (await get("/jobs")).rules.flatMap(rows), "No stream is pushed, pulled or transcoded."));
-  };
+  const refresh = async () => show(list, jobTable((await get("/jobs")).rules));
   return { nodes: [h("h1", {}, "Jobs"), login.role === "admin" && card("New job", form()), card("", list)], refresh };
 }

@@ -5,19 +5,22 @@ import { apps, object, objects } from "./apps.js";
 import { jobs } from "./jobs.js";
 import { keys } from "./keys.js";
 import { addSample, overview } from "./overview.js";
+import { problems, verdict } from "./problems.js";
 import { recording, recordings } from "./recordings.js";
 import { clients, stream, streams } from "./streams.js";
-import { complain, h, nodes } from "./view.js";
+import { complain, h, nodes, show } from "./view.js";
 
 /** @typedef {import("./view.js").Page} Page */
 /** @typedef {(name: string) => Page | Promise<Page>} Make */
 
 const REFRESH_MS = 2000;
+const STALE_MS = 10000;
 
 /** @type {Map<string, Make[]>} The list of each section, and the page of one item. */
 const SECTIONS = new Map(
   Object.entries({
     "": [overview],
+    problems: [problems],
     streams: [streams, stream],
     clients: [clients],
     jobs: [jobs],
@@ -28,7 +31,7 @@ const SECTIONS = new Map(
   }),
 );
 
-const [main, nav, leave] = ["main", "nav", "#leave"].map((it) => /** @type {HTMLElement} */ (document.querySelector(it)));
+const [main, nav, leave, state] = ["main", "nav", "#leave", "#verdict"].map((it) => /** @type {HTMLElement} */ (document.querySelector(it)));
 
 /** Ends the page that is shown. */
 let shown = new AbortController();
@@ -94,11 +97,31 @@ async function navigate() {
   }
 }
 
+/** @type {ReturnType<typeof setTimeout> | undefined} Replaces the verdict if the server stops sending, so that an old one is never shown. */
+let stale;
+
+/**
+ * @param {string} kind
+ * @param {import("./api.js").Json} data
+ */
+function handleEvent(kind, data) {
+  if (kind === "overview") {
+    addSample(data);
+    show(state, verdict(data.problems ?? null));
+    clearTimeout(stale);
+    stale = setTimeout(() => show(state, verdict(null)), STALE_MS);
+  } else if (kind === "unavailable") {
+    // An edge without origins still knows its own problems.
+    get("/problems?limit=1").catch(() => null).then((summary) => show(state, verdict(summary)));
+  }
+}
+
 /** @param {AbortSignal} signal */
 async function collectSamples(signal) {
   while (!signal.aborted) {
     // The page reports failures.
-    await follow(signal, (kind, data) => kind === "overview" && addSample(data)).catch(() => {});
+    await follow(signal, handleEvent).catch(() => {});
+    show(state, verdict(null));
     await pause();
   }
 }
@@ -109,7 +132,7 @@ function askForToken(why) {
   entered.abort();
   setToken(null);
   login.role = "";
-  nav.hidden = leave.hidden = true;
+  nav.hidden = leave.hidden = state.hidden = true;
   complain(why);
   const token = h("input", { type: "password", name: "token", required: "", autocomplete: "current-password" });
   const help = h("p", { class: "dim" }, "The server printed it at its first start. It is also in the file of admin.token_file.");
@@ -132,7 +155,7 @@ async function enter() {
     const why = error instanceof Error ? error.message : "";
     return askForToken(isRefused ? (hasToken() ? "This token is not valid." : "") : why);
   }
-  [nav.hidden, leave.hidden] = [false, !hasToken()];
+  [nav.hidden, state.hidden, leave.hidden] = [false, false, !hasToken()];
   entered.abort();
   entered = new AbortController();
   collectSamples(entered.signal);

@@ -1,9 +1,10 @@
 // The first page: totals, graphs since the console was opened, and the cluster.
 
-import { get } from "./api.js";
+import { find, get } from "./api.js";
 import { map } from "./map.js";
+import { problemList } from "./problems.js";
 import { streamTable } from "./streams.js";
-import { badge, card, count, h, row, scaled, show, svg } from "./view.js";
+import { card, h, scaled, show, svg } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 
@@ -46,20 +47,16 @@ function graph(title, field, format) {
 
 /** @returns {import("./view.js").Page} */
 export function overview() {
-  const [head, figures, graphs] = [row(), h("div", { class: "figures" }), h("div", { class: "columns" })];
+  const [wrong, figures, graphs] = [h("div"), h("div", { class: "figures" }), h("div", { class: "columns" })];
   const [cluster, live] = [h("div"), h("div")];
   const refresh = async () => {
+    // First, because an edge without origins answers only this.
+    const problems = await find("/problems?limit=5");
+    const isWell = !problems || (problems.total === 0 && problems.status === "ok");
+    show(wrong, !isWell && card("Problems", problemList(problems), problems.next !== null && h("a", { href: "#/problems" }, `All ${problems.total} problems`)));
     const [nodes, streams] = await Promise.all([get("/nodes"), get("/streams?limit=10")]);
     /** @type {Json} */
     const now = { received: 0, sent: 0, ...(samples.at(-1) ?? (await get("/overview"))) };
-    const down = [...nodes.origins, ...nodes.edges].filter((it) => !it.up).length;
-    const problems = [
-      now.leader === null && badge("bad", "No leader"),
-      nodes.edges.length === 0 && badge("bad", "No edge"),
-      down > 0 && badge("bad", `${count(down, "node")} without answer`),
-      now.streams_with_warnings > 0 && badge("warn", `${count(now.streams_with_warnings, "stream")} with warnings`),
-    ].filter(Boolean);
-    show(head, h("h1", {}, "Overview"), ...(problems.length > 0 ? problems : [badge("good", "All is well")]));
     const totals = [
       ["Live streams", streams.total.toLocaleString()],
       ["Viewers", now.viewers.toLocaleString()],
@@ -71,5 +68,5 @@ export function overview() {
     show(cluster, map(nodes));
     show(live, streamTable(streams), streams.next !== null && h("a", { href: "#/streams" }, `All ${streams.total} streams`));
   };
-  return { nodes: [head, figures, graphs, card("Live now", live), card("Cluster", cluster)], refresh };
+  return { nodes: [h("h1", {}, "Overview"), wrong, figures, graphs, card("Live now", live), card("Cluster", cluster)], refresh };
 }

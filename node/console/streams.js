@@ -1,7 +1,9 @@
 // The pages of live streams and their clients.
 
 import { call, find, get, pathOf, site } from "./api.js";
+import { jobTable } from "./jobs.js";
 import { map } from "./map.js";
+import { health, problemList } from "./problems.js";
 import { action, badge, card, copyable, date, duration, facts, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -13,11 +15,6 @@ const BAN_SECONDS = 3600;
 function picture(video) {
   const parts = [video?.codec, video?.width && `${video.width}×${video.height}`, video?.frame_rate && `${Math.round(video.frame_rate)} fps`];
   return parts.filter(Boolean).join(", ") || null;
-}
-
-/** @param {Json} stream */
-function health(stream) {
-  return stream.warnings.length > 0 ? badge("warn", "Check encoder") : badge("good", "Live");
 }
 
 /** @param {Json} answer A page of streams. */
@@ -42,15 +39,15 @@ function clientTable(answer) {
     it.plays_recording ? "viewer of the recording" : it.role,
     link(it.plays_recording ? "recordings" : "streams", it.stream),
     it.protocol,
-    it.key,
+    it.key ?? it.sub,
     it.edge,
     duration(it.seconds),
     row(
       action("Kick", () => call("POST", "/kicks", { client: it.id }), `Disconnect ${it.id} at ${it.address}? It may connect again.`),
-      action("Ban", () => call("POST", "/kicks", { client: it.id, seconds: BAN_SECONDS }), `Disconnect ${it.id}, and refuse ${it.address} for an hour?`),
+      it.protocol !== "pull" && action("Ban", () => call("POST", "/kicks", { client: it.id, seconds: BAN_SECONDS }), `Disconnect ${it.id}, and refuse ${it.address} for an hour?`),
     ),
   ];
-  const heads = ["Address", "Role", "Stream", "Protocol", "Key", "Edge", "Connected for", ""];
+  const heads = ["Address", "Role", "Stream", "Protocol", "Key or user", "Edge", "Connected for", ""];
   return table(heads, answer.clients.map(cells), "Nobody publishes or watches. Clients appear here as soon as they do.");
 }
 
@@ -123,10 +120,13 @@ export async function stream(name) {
     ["Embed", copyable(embed)],
   ]);
   const player = h("iframe", { src: `${web}/${path}`, title: "Player", allow: "autoplay; fullscreen" });
-  const [head, figures, route] = [row(), h("div"), h("div")];
+  const [head, wrong, figures, work, route] = [row(), h("div"), h("div"), h("div"), h("div")];
   const list = paged(`/clients?stream=${target}&`, clientTable);
   const refresh = async () => {
-    const [live, nodes] = await Promise.all([find(`/streams/${target}`), get("/nodes"), list.refresh()]);
+    const asked = [find(`/streams/${target}`), get("/nodes"), find(`/problems?stream=${target}`), get("/jobs")];
+    const [live, nodes, problems, jobs] = await Promise.all([...asked, list.refresh().then(() => null)]);
+    show(wrong, problems && problems.total > 0 && card("Problems", problemList(problems)));
+    show(work, jobTable(jobs?.rules ?? [], name));
     const record = () => call("POST", `/recordings/${target}`, { record: !live?.recording });
     show(
       head,
@@ -137,13 +137,15 @@ export async function stream(name) {
       live && action("Disconnect publisher", () => call("POST", "/kicks", { stream: name }), `Disconnect the publisher of ${name}?`),
     );
     show(figures, ...encoder(name, live));
-    show(route, map(nodes, live ?? { viewers_by_edge: {} }));
+    show(route, map(nodes ?? {}, live ?? { viewers_by_edge: {} }));
   };
   const columns = (/** @type {Node[]} */ ...children) => h("div", { class: "columns" }, ...children);
   return {
     nodes: [
       head,
+      wrong,
       columns(player, card("Encoder", figures)),
+      card("Jobs", work),
       card("Clients", list.element),
       columns(card("Watch", addresses), card("Settings for OBS", settings)),
       card("Path through the cluster", route),

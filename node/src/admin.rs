@@ -14,7 +14,9 @@
 mod adapters;
 mod api;
 pub mod bodies;
+mod call;
 mod console;
+mod events;
 mod guard;
 mod keys;
 mod own;
@@ -25,17 +27,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
+use problems::Code;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::adapters::plain_status;
-pub use self::api::{Api, ApiCall, ApiReply, SEGMENT_MAX, VERSION};
+pub use self::api::{SEGMENT_MAX, VERSION};
+pub use self::call::{Api, ApiCall, ApiReply};
 use self::guard::Guard;
 pub use self::guard::Tokens;
 pub use self::keys::new_key;
 use crate::config::{Invalid, Secret, Validate};
 use crate::http::Server;
 use crate::limits::TOKEN_FILE;
+use crate::problems::{LastError, Problems};
 use crate::shutdown::Drain;
 use crate::task::Boxed;
 
@@ -55,6 +60,8 @@ pub struct Settings {
     /// Whether an edge serves the console and the API to everybody with a token, as `/selvage/admin/` at its
     /// ports for RTMP and RTMPS.
     pub public: bool,
+    /// Whether `/selvage/admin/` refuses requests that come neither over TLS nor through a trusted proxy.
+    pub require_tls: bool,
     /// The address of Jaeger's web pages, for links in the console. Read at edges.
     pub trace_url: Option<String>,
 }
@@ -83,6 +90,35 @@ impl Settings {
         }
     }
 }
+
+impl Settings {
+    /// Reports token files that no longer have the tokens in use: they are read only at the start. Must be called within a tokio
+    /// runtime. The future runs until it is dropped.
+    pub fn watch_tokens(&self, problems: &Problems) -> impl Future<Output = ()> + use<> {
+        let (settings, error) = (self.clone(), LastError::default());
+        let (started, is_used) = (self.tokens().ok(), self.listen.is_some() || self.public);
+        problems.watch_error(
+            Code::ConfigNotApplied,
+            "admin.token_file".to_owned(),
+            error.clone(),
+        );
+        async move {
+            while is_used && settings.token_file.is_some() {
+                tokio::time::sleep(TOKEN_CHECK).await;
+                let reading = settings.clone();
+                let now = crate::task::spawn_blocking(move || reading.tokens().ok()).await;
+                let cause = "A file with an admin token has changed or is gone. The old token stays valid until a restart.";
+                error.set(
+                    now.is_ok_and(|now| now != started)
+                        .then(|| cause.to_owned()),
+                );
+            }
+        }
+    }
+}
+
+/// How often the files of the tokens are compared with the tokens in use.
+const TOKEN_CHECK: std::time::Duration = std::time::Duration::from_secs(3);
 
 impl Validate for Settings {
     fn validate(&self) -> Result<(), Invalid> {

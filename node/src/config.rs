@@ -44,6 +44,7 @@
 //! key has a dot: `SELVAGE_LOG__FILTER` is `log.filter`. A list may be written `a,b,c`. An empty
 //! variable counts as unset, except for lists, and texts that may be empty.
 
+mod digest;
 mod path;
 mod secret;
 mod source;
@@ -51,6 +52,7 @@ mod units;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 
 use figment::error::Kind;
@@ -58,6 +60,7 @@ use figment::value::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use digest::Digest;
 pub use path::{parse_path, path};
 pub(crate) use secret::REDACTED;
 pub use secret::Secret;
@@ -199,7 +202,7 @@ impl Error {
                 value,
                 expected,
             } if !key.contains('.')
-                && (value.starts_with('{') || expected.starts_with("struct")) =>
+                && (value.starts_with('{') || expected.starts_with("a table")) =>
             {
                 (origin, key)
             }
@@ -243,6 +246,8 @@ pub struct Loaded<T> {
     /// The configuration itself.
     pub value: T,
     origins: BTreeMap<String, Origin>,
+    /// A hash of each value as it is written, because [`Secret`]s all look the same afterwards.
+    written: BTreeMap<String, u64>,
 }
 
 impl<T> Loaded<T> {
@@ -271,6 +276,20 @@ impl<T> Loaded<T> {
 }
 
 impl<T: Serialize> Loaded<T> {
+    /// The effective values, to compare them with those of a later load.
+    pub fn digest(&self) -> Digest {
+        let mut lines = Vec::new();
+        if let Ok(tree) = Value::serialize(&self.value) {
+            flatten("", &tree, &mut lines);
+        }
+        let hashes = lines.into_iter().map(|(key, shown)| {
+            let secret = self.written.get(&key).filter(|_| shown.contains(REDACTED));
+            let hash = secret.copied().unwrap_or_else(|| hash(&shown));
+            (key, hash)
+        });
+        Digest(hashes.collect())
+    }
+
     /// The keys that a source sets, in one line for the log.
     pub fn changes(&self) -> String {
         let mut lines = Vec::new();
@@ -358,7 +377,15 @@ impl Sources {
                 Ok(value) => {
                     let mut origins = BTreeMap::new();
                     self.collect_origins(&figment, "", &merged, &mut origins);
-                    let loaded = Loaded { value, origins };
+                    let mut written = BTreeMap::new();
+                    each_leaf("", &merged, &mut |key, value| {
+                        written.insert(key.to_owned(), hash(&render(value)));
+                    });
+                    let loaded = Loaded {
+                        value,
+                        origins,
+                        written,
+                    };
                     let Err(invalid) = loaded.value.validate() else {
                         return Ok(loaded);
                     };
@@ -407,6 +434,8 @@ impl Sources {
         let origin = error.metadata.as_ref().map_or(Origin::Default, |metadata| {
             self.origin_of(&metadata.name, &key)
         });
+        let tree = figment.find_value("").ok();
+        let written = tree.as_ref().and_then(|tree| walk(tree, &error.path));
         let expected = match error.kind {
             Kind::UnknownField(_, known) => {
                 let known = known.iter().map(|&k| k.to_owned()).collect();
@@ -420,7 +449,7 @@ impl Sources {
             }
             Kind::InvalidType(_, expected)
             | Kind::InvalidValue(_, expected)
-            | Kind::InvalidLength(_, expected) => plainly(&expected),
+            | Kind::InvalidLength(_, expected) => plainly(&expected, &error.path, written),
             Kind::UnknownVariant(_, known) => format!("one of {}", known.join(", ")),
             // The standard library's message for an invalid address.
             Kind::Message(text) if text.contains("socket address") => {
@@ -433,11 +462,7 @@ impl Sources {
             | Kind::Unsupported(_)
             | Kind::UnsupportedKey(..)) => format!("something else ({other})"),
         };
-        let value = figment
-            .find_value("")
-            .ok()
-            .and_then(|tree| walk(&tree, &error.path).map(render))
-            .unwrap_or_else(|| "unreadable".into());
+        let value = written.map_or_else(|| "unreadable".into(), outline);
         Error::BadValue {
             origin,
             value: redact(&key, value),
@@ -447,17 +472,53 @@ impl Sources {
     }
 }
 
-/// The name of a Rust type for people.
-fn plainly(expected: &str) -> String {
+/// The form that a key needs, in place of the name of a Rust type.
+fn plainly(expected: &str, path: &[String], written: Option<&Value>) -> String {
+    let names = path.iter().filter(|step| step.parse::<usize>().is_err());
+    let key = names.map(String::as_str).collect::<Vec<_>>().join(".");
+    let is_in_list = path
+        .last()
+        .is_some_and(|step| step.parse::<usize>().is_ok());
+    let is_table = matches!(written, Some(Value::Dict(..)));
     match expected {
-        "u8" => "a whole number from 0 to 255",
-        "u16" => "a whole number from 0 to 65535",
-        "u32" | "u64" | "usize" => "a whole number",
-        "f64" => "a number",
-        "a boolean" => "true or false",
-        other => other,
+        "u8" => "a whole number from 0 to 255".into(),
+        "u16" => "a whole number from 0 to 65535".into(),
+        "u32" | "u64" | "usize" => "a whole number".into(),
+        "f64" => "a number".into(),
+        "a boolean" => "true or false".into(),
+        "a string" => "a text in quotes".into(),
+        "a sequence" if is_table => format!("a list of tables: write [[{key}]], with two brackets"),
+        "a sequence" => format!(
+            r#"a list in brackets, such as {} = ["a", "b"]"#,
+            path.last().map_or("", String::as_str)
+        ),
+        _ if expected.starts_with("struct ") && is_in_list => {
+            format!("a table: write [[{key}]], and its keys below")
+        }
+        _ if expected.starts_with("struct ") => {
+            format!("a table: write [{key}], and its keys below")
+        }
+        other => other.into(),
     }
-    .into()
+}
+
+/// A refused value for a message. Of a table it has only the keys, since any of its values may be a secret.
+fn outline(value: &Value) -> String {
+    match value {
+        Value::Dict(_, dict) => {
+            let keys: Vec<_> = dict.keys().map(|key| format!("{key} = …")).collect();
+            format!("{{ {} }}", keys.join(", "))
+        }
+        Value::Array(_, items) => format!(
+            "[{}]",
+            items.iter().map(outline).collect::<Vec<_>>().join(", ")
+        ),
+        Value::String(..)
+        | Value::Char(..)
+        | Value::Bool(..)
+        | Value::Num(..)
+        | Value::Empty(..) => render(value),
+    }
 }
 
 fn join(table: &str, key: &str) -> String {
@@ -508,10 +569,17 @@ fn collect_tables(path: &str, value: &Value, tables: &mut Vec<String>) {
 }
 
 fn flatten(path: &str, value: &Value, lines: &mut Vec<(String, String)>) {
+    each_leaf(path, value, &mut |key, value| {
+        lines.push((key.to_owned(), redact(key, render(value))));
+    });
+}
+
+/// Calls `visit` with the key and the value of everything that is no table.
+fn each_leaf(path: &str, value: &Value, visit: &mut dyn FnMut(&str, &Value)) {
     match value {
         Value::Dict(_, dict) => {
             for (key, value) in dict {
-                flatten(&join(path, key), value, lines);
+                each_leaf(&join(path, key), value, visit);
             }
         }
         Value::Empty(..) => {}
@@ -519,8 +587,12 @@ fn flatten(path: &str, value: &Value, lines: &mut Vec<(String, String)>) {
         | Value::Char(..)
         | Value::Bool(..)
         | Value::Num(..)
-        | Value::Array(..) => lines.push((path.to_owned(), redact(path, render(value)))),
+        | Value::Array(..) => visit(path, value),
     }
+}
+
+fn hash(text: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
 /// A value as an operator would write it in the file.

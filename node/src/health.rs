@@ -125,7 +125,8 @@ impl Health {
         }
     }
 
-    fn conditions(&self) -> Verdict {
+    /// Whether the node has started and each [`Condition`] holds, draining or not.
+    pub fn conditions(&self) -> Verdict {
         self.read(|state| {
             let unmet = state
                 .conditions

@@ -25,12 +25,15 @@
 //! | module | content |
 //! |---|---|
 //! | [`config`] | values in layers, each with its source |
+//! | [`reload`] | following the configuration file while the node runs |
 //! | [`telemetry`] | logs, traces, and the context passed between processes |
 //! | [`tls`] | certificates that are replaced at run time |
 //! | [`certificate`] | a self-signed certificate for development, kept on disk |
 //! | [`admin`] | the interface for operators |
 //! | [`health`] | health for orchestrators |
 //! | [`http`] | the HTTP server and the HTTP client |
+//! | [`problems`](mod@problems) | the problems and events of this node |
+//! | [`check`] | trying folders and ports for `--check` |
 //! | [`metrics`] | metrics for Prometheus |
 //! | [`moderation`] | fewer wake-ups of threads that pass on many frames |
 //! | [`process`] | runtime, telemetry and exit code around a role |
@@ -80,6 +83,7 @@
 pub mod admin;
 pub mod announce;
 pub mod certificate;
+pub mod check;
 pub mod clock;
 pub mod config;
 pub mod descriptors;
@@ -92,8 +96,10 @@ pub mod link;
 pub mod metrics;
 pub mod moderation;
 mod pem;
+pub mod problems;
 pub mod process;
 pub mod rate;
+pub mod reload;
 pub mod resolve;
 pub mod shutdown;
 pub mod task;

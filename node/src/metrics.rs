@@ -9,8 +9,8 @@
 //! * Values that exist anyway are read at each scrape: [`Metrics::on_scrape`].
 //!
 //! Names begin with `selvage_`, include the unit, and end in `_total` for counters. Metrics have a
-//! small, fixed set of labels. Client input is never a label, except for the names of streams if
-//! [`PerStream`] is enabled, which limits their number.
+//! small, fixed set of labels. Client input is never a label, except for a limited number of names of
+//! streams: in [`PerStream`], and in the metric of problems.
 
 mod calls;
 mod single;
@@ -58,6 +58,9 @@ pub const SECONDS: &[f64] = &[
 
 /// Timeout for functions that are called at a scrape. The scrape continues without them.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// The one family to which both roles of a process add series.
+const PROBLEMS: &str = "selvage_problems";
 
 type Asked = Box<dyn Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
@@ -188,9 +191,20 @@ impl Metrics {
             }
         }
         let mut families = self.inner.registry.gather();
-        for other in included.iter().flat_map(|it| it.inner.registry.gather()) {
-            if families.iter().all(|own| own.name() != other.name()) {
-                families.push(other);
+        for mut other in included.iter().flat_map(|it| it.inner.registry.gather()) {
+            match families.iter_mut().find(|own| own.name() == other.name()) {
+                None => families.push(other),
+                // Both roles find problems. Other families that both have are about the process.
+                Some(own) if own.name() == PROBLEMS => {
+                    let mut series = other.take_metric();
+                    series.retain(|it| {
+                        own.get_metric()
+                            .iter()
+                            .all(|own| own.get_label() != it.get_label())
+                    });
+                    own.mut_metric().extend(series);
+                }
+                Some(_) => {}
             }
         }
         let mut text = Vec::new();

@@ -6,6 +6,8 @@ use std::future::Future;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use crate::check::Findings;
+use crate::task::Boxed;
 use crate::telemetry::{self, Log, Trace};
 
 pub use crate::failure::{Failure, chain};
@@ -66,28 +68,39 @@ pub fn refuse(error: &dyn Error) -> ExitCode {
     ExitCode::from(BAD_CONFIG)
 }
 
-/// Runs `--check`: prints the settings and the warnings, or why `read_files` fails.
+/// Runs `--check`: prints the settings and the warnings, or what `try_out` finds unusable.
 #[allow(clippy::print_stderr, reason = "there is no log")]
 pub fn check(
     settings: &dyn Display,
-    warnings: &[String],
-    read_files: &dyn Fn() -> Result<(), Failure>,
+    warnings: Vec<String>,
+    try_out: &dyn for<'a> Fn(&'a mut Findings) -> Boxed<'a, Result<(), Failure>>,
 ) -> ExitCode {
     crate::tls::install_provider();
-    // Reading may start tasks that watch files or ask servers. They never run.
-    let read = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let _entered = runtime.enter();
-        read_files()
+    let mut findings = Findings {
+        warnings,
+        ..Findings::default()
     };
-    if let Err(error) = read() {
-        return refuse(&*error);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let tried = runtime.map_err(Failure::from).and_then(|runtime| {
+        let tried = runtime.block_on(try_out(&mut findings));
+        // Reading has started tasks that watch files or ask servers.
+        runtime.shutdown_background();
+        tried
+    });
+    findings
+        .errors
+        .extend(tried.err().map(|error| chain(&*error)));
+    if !findings.errors.is_empty() {
+        for error in &findings.errors {
+            complain("configuration refused", error);
+        }
+        return ExitCode::from(BAD_CONFIG);
     }
     // The reader of a pipe may have left.
     let _ = writeln!(std::io::stdout(), "{settings}");
-    for warning in warnings {
+    for warning in &findings.warnings {
         complain("warning", warning);
     }
     eprintln!("the configuration is valid");

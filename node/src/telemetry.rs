@@ -111,8 +111,8 @@ pub struct Trace {
     /// The OTLP/gRPC collector, such as `http://collector:4317`. Without one, traces are exported
     /// only if the `OTEL_*` variables say so.
     pub endpoint: Option<String>,
-    /// The share of traces that start here and are exported, 0 to 1. A trace that a caller
-    /// started follows the caller's choice.
+    /// The share of successful plays, writes and calls whose traces are exported, 0 to 1. Publishes, jobs and failures always
+    /// are. A trace that a caller started follows the caller's choice.
     pub sample: f64,
     /// Whether clients may set the trace of their requests, which is then exported. Not for public
     /// edges.

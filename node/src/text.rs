@@ -4,6 +4,7 @@
 
 use std::io::{self, Read as _};
 use std::path::Path;
+use std::time::Duration;
 
 /// Reads a text file of at most `most` bytes.
 ///
@@ -64,6 +65,41 @@ pub(crate) fn unmarked(bytes: Vec<u8>) -> Vec<u8> {
         [0, 1..=255, 0, 1..=255, ..] => wide(0, u16::from_be_bytes),
         _ => bytes,
     }
+}
+
+/// How often configuration and key files are read again. A key that was removed is refused within a second or two.
+pub const READ_EVERY: Duration = Duration::from_secs(1);
+
+/// A file that does not change for this long is complete.
+const WRITTEN_AFTER: Duration = Duration::from_millis(100);
+
+/// Reads what may have changed. An editor may just be writing it, so a change counts when it is read twice.
+///
+/// # Errors
+/// Those of `read`.
+pub async fn read_settled<T, E>(
+    before: &T,
+    read: impl Fn() -> Result<T, E> + Clone + Send + 'static,
+) -> Result<T, E>
+where
+    T: PartialEq + Send + 'static,
+    E: Send + 'static,
+{
+    // The disk may be slow.
+    let read = || async {
+        let reading = crate::task::spawn_blocking(read.clone());
+        reading.await.unwrap_or_else(|_| read())
+    };
+    let mut now = read().await?;
+    while now != *before {
+        tokio::time::sleep(WRITTEN_AFTER).await;
+        let again = read().await?;
+        if again == now {
+            break;
+        }
+        now = again;
+    }
+    Ok(now)
 }
 
 #[cfg(test)]

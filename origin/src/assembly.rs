@@ -9,9 +9,12 @@ use std::sync::Arc;
 
 use model::{NameError, NodeId, OriginId};
 use node::admin::Admin;
+use node::check::Findings;
 use node::health::{Health, Server};
 use node::link::{Address, Admission, Listener, Mutual};
 use node::metrics::{Calls, Metrics};
+use node::problems::Problems;
+use node::reload::Followed;
 use node::resolve::Entry;
 use node::shutdown::Drain;
 use tokio::sync::watch;
@@ -23,6 +26,7 @@ use crate::log::{Disk, Folder, Log, Owner, Recovered};
 use crate::operators::Operators;
 use crate::raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
 use crate::status::Exposure;
+use crate::webhook::Webhook;
 use crate::{metrics, raft, status};
 
 /// An origin whose listeners are bound, and that does not serve yet.
@@ -53,6 +57,10 @@ pub struct Origin {
     log: (Log, Recovered),
     lead: watch::Receiver<Leadership>,
     metrics: Metrics,
+    problems: Problems,
+    webhook: Option<Webhook>,
+    /// Keeps the follower of the configuration file running.
+    followed: Option<watch::Receiver<Option<()>>>,
 }
 
 /// The parts of an origin, for programs that choose them themselves.
@@ -107,6 +115,9 @@ pub enum BuildError {
     /// The secret of links is unusable.
     #[error(transparent)]
     Secret(#[from] node::link::SecretError),
+    /// The secret of the event webhook is unusable.
+    #[error("events.secret_file: {0}")]
+    Webhook(node::failure::Failure),
     /// The log cannot be used.
     #[error("the log in {folder}")]
     Log {
@@ -234,6 +245,9 @@ impl Origin {
         }
         let hub = Arc::new(Hub::new(config.limits.clone(), config.publish_grace));
         let metrics = Metrics::new("origin", &config.id);
+        let webhook = Webhook::new(&config.events).map_err(BuildError::Webhook)?;
+        let problems =
+            Problems::of_origin(&config.id, webhook.is_some(), config.problems, &metrics);
         metrics::of_hub(&metrics, &hub);
         metrics::of_streams(&metrics, config.metrics, &hub);
         let discovery = Discovery { founders, join };
@@ -293,6 +307,9 @@ impl Origin {
             log,
             lead,
             metrics,
+            problems,
+            webhook,
+            followed: None,
         })
     }
 
@@ -321,6 +338,11 @@ impl Origin {
         self.fms_admin = Port::bind(&self.config.fms_admin).await?;
         self.fms_admin_addr = self.fms_admin.as_ref().map(|port| port.addr);
         Ok(self)
+    }
+
+    /// Follows the configuration file. An origin reloads nothing, so every change is a problem until a restart.
+    pub fn follow(&mut self, file: Followed<()>) {
+        self.followed = Some(file.follow(&[], &self.problems));
     }
 
     /// Names the address of a listener in this process. The origin reads its own recordings there.
@@ -373,11 +395,22 @@ impl Origin {
     }
 }
 
-/// Reads the certificates, secrets and passwords that a configuration names.
+/// Tries the folders that a configuration names, and reads its certificates, secrets and passwords.
 ///
 /// # Errors
-/// The first that is unusable.
-pub fn check_files(config: &Config) -> Result<(), BuildError> {
+/// The first file that is unusable.
+pub fn check(config: &Config, findings: &mut Findings) -> Result<(), BuildError> {
+    let written = [
+        ("data", Some(config.folder())),
+        ("record.folder", config.record.folder.clone()),
+    ];
+    for (key, folder) in written.into_iter().filter_map(|(key, it)| Some((key, it?))) {
+        findings.folder(key, &folder, node::check::writable(&folder));
+    }
+    for (key, folder, check) in config.other_folders() {
+        findings.folder(key, &folder, check(&folder));
+    }
+    Webhook::new(&config.events).map_err(BuildError::Webhook)?;
     config.link.tls.load().map_err(BuildError::Tls)?;
     config.link.check_secret()?;
     config.admin.tokens()?;

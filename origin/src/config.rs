@@ -1,13 +1,14 @@
 //! The configuration of an origin.
 
 mod apps;
+mod events;
 mod fms_admin;
 mod record;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::{NodeId, OriginId};
@@ -18,10 +19,14 @@ use node::telemetry::{Log, Trace};
 use serde::{Deserialize, Serialize};
 
 pub use self::apps::{Apps, Takeover};
+pub use self::events::Events;
 pub use self::fms_admin::FmsAdmin;
 pub use self::record::{Files, Record, RuleFiles, RuleSettings, Time, Vod};
 pub(crate) use self::record::{Rules, parse_store};
 use crate::limits::Limits;
+
+/// Checks that a folder can be used.
+pub(crate) type TryFolder = fn(&Path) -> std::io::Result<()>;
 
 /// The configuration of one origin. Every key has a default.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,6 +68,10 @@ pub struct Config {
     pub fms_admin: FmsAdmin,
     /// Optional metrics.
     pub metrics: node::metrics::Settings,
+    /// When a lack of progress is a problem.
+    pub problems: node::problems::Settings,
+    /// The webhook for events.
+    pub events: Events,
     /// Logging.
     pub log: Log,
     /// Export of traces.
@@ -235,7 +244,7 @@ impl Validate for Cluster {
 }
 
 impl Config {
-    /// A sentence for each setting that has no effect.
+    /// A sentence for each setting that has no effect, or is probably a mistake.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let (admin, files) = (&self.admin, &self.record.files);
@@ -259,6 +268,24 @@ impl Config {
         let ineffective = all.into_iter().filter(|(_, is_so, _)| *is_so);
         ineffective
             .map(|(key, _, why)| format!("{key} has no effect {why}"))
+            .chain(self.record.warnings())
+            .collect()
+    }
+
+    /// The folders besides those of the Raft log and the recordings: the key, the path, and how to try it.
+    pub(crate) fn other_folders(&self) -> Vec<(&'static str, PathBuf, TryFolder)> {
+        let (reads, writes): (TryFolder, TryFolder) = (node::check::readable, |it| {
+            node::check::writable(it).map(drop)
+        });
+        let of_rules = self.record.rules.iter();
+        let of_rules = of_rules.map(|it| ("record.rules.files.folder", &it.files.folder, writes));
+        let all = [
+            ("vod.folder", &self.vod.folder, reads),
+            ("apps.folder", &self.apps.folder, reads),
+            ("record.files.folder", &self.record.files.folder, writes),
+        ];
+        let all = all.into_iter().chain(of_rules);
+        all.filter_map(|(key, folder, check)| Some((key, folder.clone()?, check)))
             .collect()
     }
 
@@ -279,7 +306,7 @@ impl Config {
     /// The folder of its log.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
-        let default = || std::path::Path::new("selvage-data").join(&self.id);
+        let default = || Path::new("selvage-data").join(&self.id);
         self.data.clone().unwrap_or_else(default)
     }
 }
@@ -303,6 +330,8 @@ impl Default for Config {
             admin: node::admin::Settings::default(),
             fms_admin: FmsAdmin::default(),
             metrics: node::metrics::Settings::default(),
+            problems: node::problems::Settings::default(),
+            events: Events::default(),
             log: Log::default(),
             trace: Trace::default(),
         }
@@ -354,6 +383,12 @@ impl Validate for Config {
         self.metrics
             .validate()
             .map_err(|invalid| invalid.within("metrics"))?;
+        self.problems
+            .validate()
+            .map_err(|invalid| invalid.within("problems"))?;
+        self.events
+            .validate()
+            .map_err(|invalid| invalid.within("events"))?;
         self.log
             .validate()
             .map_err(|invalid| invalid.within("log"))?;

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use node::config::{Loaded, Sources};
 use node::process::Setup;
+use node::reload::Followed;
 use node::shutdown::{Drain, on_signals};
 use tracing::{info, warn};
 
@@ -99,8 +101,17 @@ pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
     };
     let warnings = loaded.value.warnings();
     if flags.check {
-        return node::process::check(&loaded, &warnings, &|| {
-            Ok(crate::check_files(&loaded.value)?)
+        return node::process::check(&loaded, warnings, &|findings| {
+            let config = &loaded.value;
+            findings.tcp_ports(&[
+                ("listen", Some(config.listen)),
+                ("http", Some(config.http)),
+                ("admin.listen", config.admin.listen),
+                ("fms_admin.listen", config.fms_admin.listen),
+            ]);
+            Box::pin(std::future::ready(
+                crate::check(config, findings).map_err(Into::into),
+            ))
         });
     }
     let setup = Setup {
@@ -117,7 +128,17 @@ pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
         }
         let drain = Drain::new();
         on_signals(drain.clone())?;
-        let origin = Origin::build(loaded.value).await?;
+        let started = loaded.digest();
+        let mut origin = Origin::build(loaded.value).await?;
+        if let Some(path) = flags.config.clone().filter(|it| !it.as_os_str().is_empty()) {
+            let flags = flags.clone();
+            let load = Arc::new(move || Ok(((), flags.load()?.digest())));
+            origin.follow(Followed {
+                path,
+                started,
+                load,
+            });
+        }
         origin.announce();
         Ok(origin.run(drain).await?)
     })

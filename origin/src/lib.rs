@@ -9,7 +9,8 @@
 //! * [`stream`] has the state machine of one stream. Links to edges implement [`stream::Output`], and so does
 //!   `recorder`, which keeps recordings.
 //! * `apps` runs the scripts of applications.
-//! * `assembly` builds and runs the origin; `status` and `metrics` report its state.
+//! * `assembly` builds and runs the origin; `status` and `metrics` report its state, `watching` finds its problems, and
+//!   `webhook` sends the cluster's events.
 //! * [`hub`] holds all streams and the limits on all of them together.
 //! * [`outbox`] is the output that sends streams to an edge.
 //! * [`directory`] knows which edge has which RTMFP peer.
@@ -53,9 +54,11 @@ mod recorder;
 pub mod service;
 mod status;
 pub mod stream;
+mod watching;
+mod webhook;
 
 pub use apps::check_application;
-pub use assembly::{BuildError, Origin, Parts, RunError, check_files};
+pub use assembly::{BuildError, Origin, Parts, RunError, check};
 pub use config::Config;
 pub use flags::{Flags, main};
 pub use fms::Error as FmsAdminError;

@@ -294,7 +294,11 @@ pub(crate) fn of_jobs(
     );
     metrics.on_scrape(move || {
         let is_leader = lead.borrow().here;
-        unserved.set(level(if is_leader { jobs.without_worker() } else { 0 }));
+        unserved.set(level(if is_leader {
+            jobs.without_worker().len()
+        } else {
+            0
+        }));
         std::future::ready(())
     });
 }

@@ -95,6 +95,19 @@ impl Operators {
 
 #[tonic::async_trait]
 impl Operate for Operators {
+    async fn report(
+        &self,
+        request: tonic::Request<v1::ProblemMessage>,
+    ) -> Result<tonic::Response<v1::ProblemMessage>, tonic::Status> {
+        let running = self
+            .running
+            .get()
+            .ok_or_else(|| tonic::Status::unavailable("this origin is starting"))?;
+        let json = running.problems.handle_report(&request.get_ref().json);
+        let json = json.ok_or_else(|| tonic::Status::invalid_argument("it is no report"))?;
+        Ok(tonic::Response::new(v1::ProblemMessage { json }))
+    }
+
     async fn call(
         &self,
         request: tonic::Request<v1::ApiCall>,

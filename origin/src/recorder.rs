@@ -19,6 +19,7 @@ mod files;
 mod folder;
 mod notices;
 mod orders;
+mod progress;
 mod reading;
 mod repair;
 mod stores;
@@ -39,6 +40,8 @@ use bytes::Bytes;
 use fabric::v1::recorded::State;
 use media::Cursor;
 use model::{Epoch, RecordMode, StreamKey};
+use node::problems::{LastError, Problems};
+use problems::{Code, Inspection};
 use recording::{Finished, Piece, Session};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -54,6 +57,7 @@ pub(crate) use self::folder::Folder;
 use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
 pub(crate) use self::orders::{Order, from_wire, to_wire};
+use self::progress::{Counts, Outcomes};
 use self::reading::Reader;
 pub(crate) use self::repair::Repair;
 use self::stores::Stores;
@@ -124,6 +128,7 @@ struct Shared {
     last: AtomicU32,
     is_over: AtomicBool,
     reader: Mutex<Option<Thread>>,
+    outcomes: Outcomes,
 }
 
 /// A stream that is recorded.
@@ -139,12 +144,15 @@ struct Entry {
     /// The publication that is told about it, and what it was told.
     by: OnLink,
     told: State,
+    counts: Counts,
 }
 
 #[derive(Default)]
 struct Ready {
     streams: HashMap<SubscriptionNumber, Arc<SharedStream>>,
     ids: Vec<SubscriptionNumber>,
+    /// How often each stream has had something to read.
+    reads: HashMap<SubscriptionNumber, u64>,
 }
 
 impl Recorder {
@@ -154,7 +162,13 @@ impl Recorder {
         hub: &Arc<Hub>,
         raft: &RaftHandle,
         lead: &watch::Receiver<Leadership>,
+        problems: &Problems,
     ) -> io::Result<Self> {
+        let watched = |code, key: &str| {
+            let error = LastError::default();
+            problems.watch_error(code, key.to_owned(), error.clone());
+            error
+        };
         let folder = Folder::new(config.recordings());
         let bucket = config.record.store.as_deref().map(Bucket::open);
         let bucket = bucket.transpose().map_err(bucket::plain)?.map(Arc::new);
@@ -170,10 +184,16 @@ impl Recorder {
             rules: rules.clone(),
             copies: config.record.copies,
             after: config.record.repair_after,
+            error: watched(Code::RepairFailed, "repair"),
         });
         let remote = bucket.map(|bucket| {
-            let uploading =
-                Uploading::start(raft.clone(), folder.clone(), bucket.clone(), repair.clone());
+            let uploading = Uploading::start(
+                raft.clone(),
+                folder.clone(),
+                bucket.clone(),
+                repair.clone(),
+                watched(Code::UploadFailed, "record.store"),
+            );
             let uploading = Arc::new(uploading);
             Remote { bucket, uploading }
         });
@@ -204,12 +224,14 @@ impl Recorder {
             last: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             reader: Mutex::default(),
+            outcomes: Outcomes::new(problems.clone()),
         });
         let (files, writer_of_files) = Files::start(
             rules.clone(),
             config.folder().join("record-files"),
             Elsewhere::new(raft.clone()),
             notices,
+            watched(Code::FileFailed, "record.files"),
         )?;
         let told = Teller {
             files,
@@ -219,6 +241,7 @@ impl Recorder {
             notes,
             repair: repair.clone(),
             remote: remote.clone(),
+            retention: watched(Code::RepairFailed, "retention"),
         };
         let (storing, writer) = Storing::start(folder.clone(), config.record.clone(), rules, told)?;
         let reader = Reader {
@@ -248,6 +271,27 @@ impl Recorder {
         lock(&this.tasks).spawn(node::task::boxed(follow));
         this.repair.run(&mut lock(&this.tasks));
         Ok(this)
+    }
+
+    /// Compares the progress of recordings and of their copies with the clock.
+    pub(crate) fn inspect(&self, hub: &Hub, inspection: &mut Inspection) {
+        let shared = &self.shared;
+        shared
+            .outcomes
+            .inspect(|key| hub.publication(key).is_some(), inspection);
+        self.repair.inspect(inspection);
+        let mut registry = lock(&shared.registry);
+        let reads = lock(&shared.ready).reads.clone();
+        let unwritten = lock(&shared.unwritten);
+        for (key, entry) in registry.iter_mut().filter(|(_, it)| !it.is_stopped) {
+            let (reads, waiting) = (reads.get(&entry.id), unwritten.get(key));
+            entry.counts.inspect(
+                key,
+                *reads.unwrap_or(&0),
+                *waiting.unwrap_or(&0),
+                inspection,
+            );
+        }
     }
 
     /// Keeps the stores and the catalog equal.
@@ -302,6 +346,12 @@ impl Recorder {
             return;
         }
         let shared = &self.shared;
+        match shared.orders.about(key) == Some(false)
+            && (wanted.is_some() || shared.rules.of(key).is_recorded)
+        {
+            true => shared.outcomes.turned_off(key),
+            false => shared.outcomes.reconsider(key),
+        }
         let mut registry = lock(&shared.registry);
         let ordered = shared.orders.about(key);
         let is_listed = ordered.unwrap_or_else(|| shared.rules.of(key).is_recorded);
@@ -342,6 +392,8 @@ impl Recorder {
             Ok(_) => State::Recording,
             Err(refusal) => {
                 warn!(stream = %key, why = refusal.text, "cannot record");
+                drop(registry);
+                shared.outcomes.refused(key, refusal.text);
                 return hub.links().notify_recorded(by, State::Failed);
             }
         };
@@ -354,6 +406,7 @@ impl Recorder {
             modes: BTreeMap::from([(epoch, mode)]),
             by,
             told: state,
+            counts: Counts::default(),
         };
         registry.insert(key.clone(), entry);
         shared.notify(key, epoch, Event::Begin);
@@ -485,12 +538,14 @@ impl Shared {
         }
     }
 
-    /// Tells a publisher whether it is recorded, if that has changed.
-    fn tell(&self, hub: &Hub, key: &StreamKey, state: State) {
+    /// Tells a publisher whether it is recorded, if that has changed. `failure` says why it is not.
+    fn tell(&self, hub: &Hub, key: &StreamKey, state: State, failure: Option<String>) {
         let mut registry = lock(&self.registry);
-        if let Some(entry) = registry.get_mut(key)
-            && std::mem::replace(&mut entry.told, state) != state
-        {
+        let Some(entry) = registry.get_mut(key) else {
+            return;
+        };
+        entry.counts.failure = failure;
+        if std::mem::replace(&mut entry.told, state) != state {
             hub.links().notify_recorded(entry.by, state);
         }
     }
@@ -517,6 +572,10 @@ impl Shared {
 
     /// Such a piece is written, or cannot be.
     fn note_handled(&self, key: &StreamKey) {
+        let mut registry = lock(&self.registry);
+        if let Some(entry) = registry.get_mut(key) {
+            entry.counts.handled += 1;
+        }
         let mut unwritten = lock(&self.unwritten);
         match unwritten.get_mut(key) {
             Some(count @ 2..) => *count -= 1,
@@ -592,11 +651,17 @@ impl Shared {
 
 impl Output for Shared {
     fn attached(&self, id: u32, stream: Arc<SharedStream>) {
-        lock(&self.ready).streams.insert(id, stream);
+        let mut ready = lock(&self.ready);
+        ready.streams.insert(id, stream);
+        ready.reads.insert(id, 0);
     }
 
     fn ready(&self, id: u32) {
-        lock(&self.ready).ids.push(id);
+        let mut ready = lock(&self.ready);
+        ready.ids.push(id);
+        if let Some(reads) = ready.reads.get_mut(&id) {
+            *reads += 1;
+        }
     }
 
     fn hurry(&self) {
@@ -604,7 +669,9 @@ impl Output for Shared {
     }
 
     fn detached(&self, id: u32) {
-        lock(&self.ready).streams.remove(&id);
+        let mut ready = lock(&self.ready);
+        ready.streams.remove(&id);
+        ready.reads.remove(&id);
     }
 }
 

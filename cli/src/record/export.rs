@@ -61,7 +61,13 @@ pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(
     admin.print(
         &answer,
         &format!("exported {stream}: {}\n", exported.text()),
-    )
+    )?;
+    match exported.missing {
+        0 => Ok(()),
+        lost => Err(Failure::Unhealthy(format!(
+            "the recording is damaged: the export lacks {lost} of its segments, which no origin has whole"
+        ))),
+    }
 }
 
 /// The result of an export.

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use node::config::{Error, Loaded, Sources};
+use node::check::Findings;
+use node::config::{Digest, Error, Loaded, Sources};
 use node::process::Failure;
 
 use super::Flags;
@@ -14,7 +15,7 @@ pub(crate) const DATA: &str = "selvage-data";
 pub(crate) const TOKEN: &str = "admin.token";
 
 /// The keys that configure the origin.
-const ORIGIN_KEYS: &[&str] = &["data", "record", "vod", "apps", "fms_admin"];
+const ORIGIN_KEYS: &[&str] = &["data", "record", "vod", "apps", "events", "fms_admin"];
 
 /// Keys of an edge that make no sense without a cluster.
 const CLUSTER_KEYS: &[&str] = &["origins", "link"];
@@ -25,6 +26,7 @@ const LIVE: [&str; 1] = ["live/*"];
 /// The origin's log lines about elections and links say nothing on one server.
 const LOG: &str = "info,selvage_origin::raft=warn,selvage_origin::service::media=warn,selvage_edge::cluster::link=warn,node::link=warn";
 
+#[derive(Clone)]
 pub(super) struct Settings {
     pub(super) file: Option<PathBuf>,
     pub(super) edge: Loaded<edge::Config>,
@@ -90,13 +92,18 @@ impl Settings {
         }
     }
 
-    pub(super) fn check_files(&self) -> Result<(), Failure> {
+    pub(super) fn digest(&self) -> Digest {
+        self.edge.digest().join(self.origin.digest())
+    }
+
+    pub(super) async fn check(&self, findings: &mut Findings) -> Result<(), Failure> {
         let mut edge = self.edge.value.clone();
         if self.own_token().is_some_and(|path| !path.exists()) {
             edge.admin.token_file = None;
         }
-        edge::check_files(&edge)?;
-        Ok(origin::check_files(&self.origin.value)?)
+        findings.tcp_ports(&[("fms_admin.listen", self.origin.value.fms_admin.listen)]);
+        origin::check(&self.origin.value, findings)?;
+        edge::check(&edge, findings).await
     }
 }
 

@@ -38,6 +38,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model"]),
     ("jobs", &["access", "flv", "media", "model", "segment"]),
+    ("problems", &["model"]),
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
     (
@@ -49,11 +50,12 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "jobs",
             "ledger",
             "model",
+            "problems",
             "recording",
         ],
     ),
     // Processes. `node` has what they share, and no protocol.
-    ("node", &["ledger", "model"]),
+    ("node", &["ledger", "model", "problems"]),
     ("script", &["amf"]),
     (
         "client",
@@ -76,6 +78,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "media",
             "model",
             "node",
+            "problems",
             "proxy",
             "recording",
             "relay",
@@ -103,6 +106,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "member",
             "model",
             "node",
+            "problems",
             "recording",
             "rtmp",
             "script",

@@ -207,8 +207,13 @@ impl Gate {
                     None => trace.connect(),
                 }
                 let session = grant.media().map(|(verb, stream)| {
+                    let is_publish = verb == access::Verb::Publish;
+                    let subject = grant.caller().subject(&stream.path(), self.now().unix);
+                    let is_concealed = is_publish && self.has_key_in(stream);
                     self.sessions().prepare(About {
-                        is_publish: verb == access::Verb::Publish,
+                        is_publish,
+                        is_concealed,
+                        subject: subject.map(str::to_owned),
                         stream: stream.clone(),
                         address: grant.caller().peer().ip(),
                         protocol: trace.protocol(),

@@ -52,6 +52,8 @@ struct Inner {
     memory: Option<Memory>,
     /// When the log said last that there is no answer.
     complained: Mutex<Option<Instant>>,
+    /// When and why the last question had no usable answer; `None` after one that had.
+    failed: Mutex<Option<(Instant, String)>>,
     /// Where notices are sent: the threads of clients may end earlier.
     runtime: Handle,
 }
@@ -162,6 +164,7 @@ impl BackEnd {
             lines: Lines::default(),
             memory: config.remember.map(Memory::new),
             complained: Mutex::default(),
+            failed: Mutex::default(),
             runtime: Handle::current(),
         })))
     }
@@ -249,6 +252,14 @@ impl BackEnd {
             .unwrap_or(Said::Nothing("webhook_unreachable", SILENT))
     }
 
+    /// Why the last question had no usable answer, if it was asked within this time.
+    pub(super) fn failure(&self, within: Duration) -> Option<String> {
+        let failed = self.0.failed().clone();
+        failed
+            .filter(|(at, _)| at.elapsed() < within)
+            .map(|(_, cause)| cause)
+    }
+
     /// Resolves when the back end has taken all notices, or after its time for an answer.
     pub(crate) async fn told(&self) {
         let all = self.0.notices.acquire_many(NOTICES_MAX);
@@ -314,6 +325,7 @@ impl Inner {
             }
         };
         let location = location.as_ref().and_then(|value| value.to_str().ok());
+        *self.failed() = None;
         match self.style.answer(question, code, location, &body) {
             Answer::Allowed { path, lasts } => Said::Yes { path, lasts },
             Answer::Refused { why } => {
@@ -373,16 +385,27 @@ impl Inner {
         address.post(body, signature).await
     }
 
+    fn failed(&self) -> std::sync::MutexGuard<'_, Option<(Instant, String)>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Says in the log that there is no answer, but not for each of many questions.
     fn complain(&self, failure: impl Into<Failure>) {
-        let now = Instant::now();
+        let (now, host, failure) = (
+            Instant::now(),
+            self.addresses.publish.host(),
+            failure.into(),
+        );
+        let cause = format!(
+            "The authorization webhook at {host} gives no usable answer, so clients are refused: {failure}."
+        );
+        *self.failed() = Some((now, cause));
         let mut last = self
             .complained
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if last.is_none_or(|last| now >= last + COMPLAIN_EVERY) {
             *last = Some(now);
-            let (host, failure) = (self.addresses.publish.host(), failure.into());
             warn!(host, %failure, "the back end for access gives no answer");
         }
     }

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
-use access::gate::{self, Sharing};
+use access::gate::{self, Disclosure, Redaction, Sharing};
 use access::{AtOnce, Refused, Verb};
+use api::live::PULL;
 use futures_util::future::OptionFuture;
 use model::StreamKey;
 use tokio::task::AbortHandle;
@@ -16,7 +17,7 @@ use super::places::{News, Place};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
 use crate::cluster::apps::Visitor;
 use crate::observe::sessions::About;
-use crate::observe::trace::{Fault, RequestTrace};
+use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::runtime::timer::sleep_until;
 
 /// A [grant of the gate](gate::Grant). Whatever it has opened keeps a clone. When the last one is dropped, its slot is
@@ -221,18 +222,29 @@ impl Grant<Publish> {
     /// The same for a pull, which operators see as a publisher with the protocol `pull`.
     pub(crate) fn publish_as_pull(gate: &Gate, stream: StreamKey) -> Self {
         let granted = gate::Grant::publish_as_server(stream.clone());
+        let is_concealed = gate.has_key_in(&stream);
+        let source = Source {
+            protocol: PULL,
+            ..Source::default()
+        };
+        let trace = RequestTrace::begin(source, || Disclosure {
+            action: "publish",
+            peer: None,
+            app: Some(stream.at.app.clone()),
+            stream: None,
+            redaction: Redaction::default(),
+        });
+        trace.grant((!is_concealed).then_some(&stream));
         let session = gate.sessions().prepare(About {
             is_publish: true,
+            is_concealed,
             stream,
             address: granted.caller().peer().ip(),
-            protocol: "pull",
+            protocol: PULL,
             key: None,
+            subject: None,
         });
-        Self::with(
-            granted,
-            Held::default(),
-            RequestTrace::default().with_session(Some(session)),
-        )
+        Self::with(granted, Held::default(), trace.with_session(Some(session)))
     }
 
     /// The public name of the stream.

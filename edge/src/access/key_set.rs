@@ -39,6 +39,7 @@ struct Fetches {
     wanted: Notify,
     started: AtomicU64,
     finished: watch::Sender<u64>,
+    error: node::problems::LastError,
 }
 
 /// Downloads the text of the set.
@@ -66,6 +67,11 @@ impl KeySet {
 
     pub(super) fn keys(&self) -> Arc<[TokenKey]> {
         self.keys.borrow().clone()
+    }
+
+    /// Why the last fetch has failed.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.fetches.error.get()
     }
 
     /// Resolves when the keys have changed since the last call.
@@ -100,7 +106,14 @@ async fn keep_fetching(
     let (mut last, mut is_reported) = (String::new(), false);
     loop {
         let number = fetches.started.fetch_add(1, Ordering::SeqCst) + 1;
-        let pause = match fetch(download).await {
+        let fetched = fetch(download).await;
+        let cause = |why| {
+            format!(
+                "The keys for tokens cannot be read from {host}, so new keys are unknown: {why}."
+            )
+        };
+        fetches.error.set(fetched.as_ref().err().map(cause));
+        let pause = match fetched {
             Ok((text, fetched)) => {
                 if text != last || is_reported {
                     info!(host, "keys for tokens were read");

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use access::keys_in;
 use node::config::Invalid;
+use node::problems::LastError;
+use node::text::{READ_EVERY, read_settled};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -16,12 +17,6 @@ use super::back_end::BackEnd;
 use super::key_set::KeySet;
 use super::tokens::Tokens;
 use crate::config::{Access, KeyFileError, read_file};
-
-/// How often files with keys are read again. A key that was removed is refused within a second or two.
-pub(crate) const READ_EVERY: Duration = Duration::from_secs(1);
-
-/// A file that does not change for this long is complete.
-const WRITTEN_AFTER: Duration = Duration::from_millis(100);
 
 /// Why the rules cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +50,7 @@ struct Servers {
 /// They cannot be used as they are configured.
 pub(super) fn follow(
     mut configured: watch::Receiver<Arc<Access>>,
+    not_loaded: LastError,
 ) -> Result<watch::Receiver<Arc<InForce>>, AccessError> {
     let mut config = configured.borrow_and_update().clone();
     let mut files = read(&config)?;
@@ -76,11 +72,21 @@ pub(super) fn follow(
             }
             let next = configured.borrow_and_update().clone();
             let reading = next.clone();
-            let loaded = match read_whole(&files, move || read(&reading)).await {
-                Ok(now) if now == files && next == config && !has_new_keys => continue,
+            let loaded = match read_settled(&files, move || read(&reading)).await {
+                Ok(now) if now == files && next == config && !has_new_keys => {
+                    not_loaded.set(None);
+                    continue;
+                }
                 Ok(now) => load(&next, now, (&config, &servers)),
                 Err(error) => Err(error.into()),
             };
+            let cause = |error: &AccessError| {
+                format!(
+                    "The earlier access rules stay in effect: {}",
+                    node::failure::chain(error)
+                )
+            };
+            not_loaded.set(loaded.as_ref().err().map(cause));
             match loaded {
                 Ok((rules, now)) => {
                     (config, (files, servers), is_reported) = (next, now, false);
@@ -114,32 +120,6 @@ fn load(
     };
     let rules = in_force(config, &files, &servers)?;
     Ok((rules, (files, servers)))
-}
-
-/// Reads what may have changed. An editor may just be writing it, so a change counts when it is read twice.
-pub(crate) async fn read_whole<T, E>(
-    before: &T,
-    read: impl Fn() -> Result<T, E> + Clone + Send + 'static,
-) -> Result<T, E>
-where
-    T: PartialEq + Send + 'static,
-    E: Send + 'static,
-{
-    // The disk may be slow.
-    let read = || async {
-        let reading = node::task::spawn_blocking(read.clone());
-        reading.await.unwrap_or_else(|_| read())
-    };
-    let mut now = read().await?;
-    while now != *before {
-        tokio::time::sleep(WRITTEN_AFTER).await;
-        let again = read().await?;
-        if again == now {
-            break;
-        }
-        now = again;
-    }
-    Ok(now)
 }
 
 fn read(config: &Access) -> Result<Files, KeyFileError> {

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Network, Pattern, Token, Verb};
+use access::{Network, Pattern, Token, TokenFault, Verb};
 use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::key_set::KeySet;
 use super::token_keys::{self, Family, TokenKey};
@@ -42,7 +43,12 @@ struct Claims {
     from: Option<Texts>,
     /// How many streams it may have at a time.
     at_once: Option<u32>,
+    /// Signers also put numbers there.
+    sub: Option<Value>,
 }
+
+/// Characters of `sub` that are shown.
+const SUBJECT_MAX: usize = 128;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -110,6 +116,14 @@ impl Tokens {
         family != Family::Secret && !set.keys().iter().any(is_for_token)
     }
 
+    /// Why a published key set cannot be fetched.
+    pub(super) fn failure(&self) -> Option<String> {
+        match &self.keys {
+            Keys::Published(set) => set.failure(),
+            Keys::File(_) => None,
+        }
+    }
+
     /// Fetches a published key set again; see [`KeySet::refresh`].
     pub(crate) async fn refresh_keys(&self) {
         if let Keys::Published(set) = &self.keys {
@@ -117,58 +131,79 @@ impl Tokens {
         }
     }
 
-    /// What a token allows a client at this address; `None` if it is not valid, or not yet.
-    pub(crate) fn verify(&self, token: &str, address: IpAddr, now: Duration) -> Option<Token> {
-        let algorithm = header(token)?.alg;
+    /// What a token allows a client at this address.
+    ///
+    /// # Errors
+    /// It is not valid, or not yet.
+    pub(crate) fn verify(
+        &self,
+        token: &str,
+        address: IpAddr,
+        now: Duration,
+    ) -> Result<Token, TokenFault> {
+        let algorithm = header(token).ok_or(TokenFault::Malformed)?.alg;
         let keys = match &self.keys {
             Keys::File(keys) => keys.clone(),
             Keys::Published(set) => set.keys(),
         };
-        let claims = keys.iter().find_map(|key| claims(token, algorithm, key))?;
-        let grant = self.grant(&claims, address, now)?;
+        let claims = keys.iter().find_map(|key| claims(token, algorithm, key));
+        let claims = Claims::deserialize(claims.ok_or(TokenFault::Signature)?);
+        let grant = self.grant(&claims.map_err(|_| TokenFault::Claims)?, address, now)?;
         let id = token.to_owned();
-        Some(Token { id, ..grant })
+        Ok(Token { id, ..grant })
     }
 
-    fn grant(&self, claims: &Claims, address: IpAddr, now: Duration) -> Option<Token> {
-        let time = |seconds: f64| Duration::try_from_secs_f64(seconds).ok();
+    fn grant(&self, claims: &Claims, address: IpAddr, now: Duration) -> Result<Token, TokenFault> {
+        let time =
+            |seconds: f64| Duration::try_from_secs_f64(seconds).map_err(|_| TokenFault::Claims);
         if let Some(wanted) = &self.audience
-            && !claims.aud.as_ref()?.all().contains(wanted)
+            && !claims
+                .aud
+                .as_ref()
+                .is_some_and(|it| it.all().contains(wanted))
         {
-            return None;
+            return Err(TokenFault::Audience);
         }
         // Clocks differ.
         if let Some(begin) = claims.nbf
             && time(begin)? > now + LEEWAY
         {
-            return None;
+            return Err(TokenFault::Early);
         }
         if let Some(from) = &claims.from {
             let mut networks = from.all().iter().map(|from| from.parse::<Network>());
             if !networks.any(|from| from.is_ok_and(|from| from.has(address))) {
-                return None;
+                return Err(TokenFault::Address);
             }
         }
-        let on = claims.on.as_ref()?.all().iter();
+        let on = claims.on.as_ref().ok_or(TokenFault::Claims)?.all().iter();
         let on: Result<Vec<Pattern>, ()> = on.map(|on| on.parse()).collect();
         let named = claims.may.as_ref().map(|may| match may {
             Verbs::One(may) => std::slice::from_ref(may),
             Verbs::Many(may) => may,
         });
         let until = match claims.exp {
-            Some(end) => Some(time(end)? + LEEWAY),
+            Some(end) => Some(time(end)?.saturating_add(LEEWAY)),
             None => None,
         };
-        Some(Token {
+        let subject = claims.sub.as_ref().map(|sub| {
+            let text = sub.as_str().map_or_else(|| sub.to_string(), str::to_owned);
+            text.chars()
+                .filter(|it| !it.is_control())
+                .take(SUBJECT_MAX)
+                .collect()
+        });
+        Ok(Token {
             may: named.map_or_else(|| self.about.clone(), May::verbs),
             // Links to play, which do not say what they allow, must not allow this.
             deletes: named.is_some_and(|may| may.contains(&May::Delete)),
-            on: on.ok()?,
+            on: on.map_err(|()| TokenFault::Claims)?,
             until,
             at_once: claims
                 .at_once
                 .map(|most| most.clamp(1, access::AT_ONCE_MAX)),
-            id: String::new(),
+            subject,
+            ..Token::default()
         })
     }
 }
@@ -178,7 +213,7 @@ fn header(token: &str) -> Option<jsonwebtoken::Header> {
 }
 
 /// The claims of a token that is signed with this key.
-fn claims(token: &str, algorithm: Algorithm, key: &TokenKey) -> Option<Claims> {
+fn claims(token: &str, algorithm: Algorithm, key: &TokenKey) -> Option<Value> {
     if key.family != Family::of(algorithm) {
         return None;
     }
@@ -247,7 +282,7 @@ mod tests {
             (json!([]), false),
         ] {
             let bound = signed(&json!({"on": "live", "from": from}));
-            assert_eq!(tokens.verify(&bound, AT, NOW).is_some(), is_valid, "{from}");
+            assert_eq!(tokens.verify(&bound, AT, NOW).is_ok(), is_valid, "{from}");
         }
     }
 
@@ -256,11 +291,11 @@ mod tests {
         let checked = Tokens::new(SECRET, Some("tv".to_owned()), vec![Verb::Play]).unwrap();
         let open = json!({"on": "live"});
         assert!(
-            checked.verify(&signed(&open), AT, NOW).is_none(),
+            checked.verify(&signed(&open), AT, NOW).is_err(),
             "no audience"
         );
         let ours = signed(&json!({"on": "live", "aud": ["radio", "tv"]}));
-        assert!(checked.verify(&ours, AT, NOW).is_some());
+        assert!(checked.verify(&ours, AT, NOW).is_ok());
         let tokens = tokens(SECRET);
         let good = signed(&open);
         let (head, rest) = good.split_once('.').unwrap();
@@ -276,7 +311,7 @@ mod tests {
             .into_iter()
             .chain(rubbish)
         {
-            assert!(tokens.verify(wrong, AT, NOW).is_none(), "{wrong}");
+            assert!(tokens.verify(wrong, AT, NOW).is_err(), "{wrong}");
         }
         assert!(Tokens::new("\u{feff}\r\n", None, Vec::new()).is_err());
         assert!(Tokens::new("-----BEGIN PUBLIC KEY-----\nAAAA", None, Vec::new()).is_err());
@@ -313,9 +348,9 @@ mod tests {
             assert!(tokens.lacks_key_for(token));
             signer.lock().unwrap().0.clone_from(set);
             tokens.refresh_keys().await;
-            assert!(!tokens.lacks_key_for(token) && tokens.verify(token, AT, NOW).is_some());
+            assert!(!tokens.lacks_key_for(token) && tokens.verify(token, AT, NOW).is_ok());
         }
-        assert!(tokens.verify(&old.0, AT, NOW).is_none());
+        assert!(tokens.verify(&old.0, AT, NOW).is_err());
         assert!(!tokens.lacks_key_for("a.b.c") && !tokens.lacks_key_for(&signed(&json!({}))));
         let (began, before) = (tokio::time::Instant::now(), signer.lock().unwrap().1);
         for _ in 0..10 {
@@ -333,9 +368,9 @@ mod tests {
         let claims = json!({"on": "live"});
         let key = EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap();
         let good = encode(&Header::new(Algorithm::ES256), &claims, &key).unwrap();
-        assert!(tokens.verify(&good, AT, NOW).is_some());
+        assert!(tokens.verify(&good, AT, NOW).is_ok());
         let key = EncodingKey::from_secret(pair.public_key_pem().as_bytes());
         let forged = encode(&Header::new(Algorithm::HS256), &claims, &key).unwrap();
-        assert!(tokens.verify(&forged, AT, NOW).is_none());
+        assert!(tokens.verify(&forged, AT, NOW).is_err());
     }
 }

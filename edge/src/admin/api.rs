@@ -1,14 +1,18 @@
-//! The admin API at an edge. An origin answers, except in two cases:
+//! The admin API at an edge. An origin answers, except in these cases:
 //!
 //! * Changes of keys go to the origin as hashes, so that no secret crosses a link, and return when the edge knows them.
 //! * A kick closes the edge's own clients first, which also works without an origin.
+//! * Without an origin that knows problems and events, the edge lists its own.
 
 mod compat;
 
 use std::sync::Arc;
 
+use api::problems::Known;
 use api::{Error, Request, Whom};
 use node::admin::{Api, ApiCall, ApiReply};
+
+use node::problems::Problems;
 
 use super::status::Operators;
 use crate::cluster::channels::Channels;
@@ -21,6 +25,7 @@ pub(crate) struct Backend {
     pub(crate) operators: Operators,
     pub(crate) channels: Channels,
     pub(crate) library: Library,
+    pub(crate) problems: Problems,
 }
 
 impl Backend {
@@ -48,6 +53,27 @@ impl Backend {
                 self.library.forget(&key);
                 reply
             }
+            Ok(Request::Problems(stream, page)) => match self.ask_current(call).await {
+                Some(reply) => reply,
+                None => {
+                    let known = Known {
+                        problems: self.problems.with(|node, now| node.problems(now)),
+                        unreported: vec!["origins".to_owned()],
+                    };
+                    ApiReply::new(200, &known.list(stream.as_ref(), page))
+                }
+            },
+            Ok(Request::EventLog(wanted)) => match self.ask_current(call).await {
+                Some(reply) => reply,
+                // The edge knows no other node's events, so it would count them as lost.
+                None if wanted.resumes => ApiReply::error(503, "unavailable", "no origin answers"),
+                None => ApiReply::new(
+                    200,
+                    &self
+                        .problems
+                        .with(|node, _| api::events::list(node, wanted.clone())),
+                ),
+            },
             Ok(Request::Deploy { .. }) => {
                 operate::within(DEPLOY_TIMEOUT, self.pass_on(request, call)).await
             }
@@ -56,12 +82,21 @@ impl Backend {
         }
     }
 
+    /// The response of an origin that has problems and events.
+    async fn ask_current(&self, call: ApiCall) -> Option<ApiReply> {
+        let origin = Origin::choose(&self.channels, |it| !compat::is_needed(it))
+            .await
+            .ok()?;
+        let reply = operate::within(CALL_TIMEOUT, origin.call(call)).await;
+        (reply.status != 503).then_some(reply)
+    }
+
     async fn pass_on(
         &self,
         request: Result<Request, Error>,
         call: ApiCall,
     ) -> Result<ApiReply, Error> {
-        let origin = Origin::choose(&self.channels).await?;
+        let origin = Origin::choose(&self.channels, |_| true).await?;
         match compat::is_needed(&origin) {
             true => node::task::boxed(compat::answer(self, origin, request?, call)).await,
             false => origin.call(call).await,

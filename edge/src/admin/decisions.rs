@@ -9,7 +9,7 @@ use access::gate::Knowledge;
 use access::issued::{Hash, IssuedKey};
 use access::{Pattern, Verb};
 use fabric::v1::access_client::AccessClient;
-use fabric::v1::{AccessKey, AccessState, AccessWatch};
+use fabric::v1::{AccessChanged, AccessKey, AccessState, AccessWatch};
 use node::failure::Failure;
 use node::link::{Address, Backoff, Reconnect};
 use node::metrics::Timed;
@@ -35,8 +35,8 @@ const RECONNECT: Reconnect = Reconnect {
     timeout: Duration::from_secs(3),
 };
 
-/// How long an origin may take to carry out a change: the log needs a majority.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an origin may take to carry out a change: the log needs a majority, and the edges confirm the change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long a change may take until it is in force at this edge. The others have it at about the same time.
 const HERE_PATIENCE: Duration = Duration::from_secs(1);
@@ -63,6 +63,8 @@ struct Known {
     changed: Option<u64>,
     /// The newest ban that was carried out.
     ban: u64,
+    /// Ends when the last change is carried out.
+    enforcing: Option<tokio::task::JoinHandle<()>>,
 }
 
 type Client = AccessClient<Timed<Channel>>;
@@ -197,6 +199,7 @@ impl Decisions {
         debug!(entry = state.changed, "keys and bans are up to date");
         let mut bans = state.bans;
         bans.sort_by_key(|ban| ban.at);
+        let (done, mut all_done) = mpsc::channel(1);
         for ban in bans {
             if ban.at <= known.ban {
                 continue;
@@ -204,8 +207,18 @@ impl Decisions {
             known.ban = ban.at;
             let time = Duration::from_secs(ban.seconds);
             // Clients that were there before this edge started are not here.
-            self.status.enforce(ban, time, is_first);
+            self.status.enforce(ban, time, is_first, done.clone());
         }
+        let (before, enforced, entry) = (
+            known.enforcing.take(),
+            self.status.enforced.clone(),
+            state.changed,
+        );
+        known.enforcing = Some(node::task::spawn(async move {
+            futures_util::future::OptionFuture::from(before).await;
+            all_done.recv().await;
+            enforced.send_replace(entry);
+        }));
         self.gate.learn_keys(match state.behind {
             true => Knowledge::Unconfirmed,
             false => Knowledge::Confirmed,
@@ -216,11 +229,14 @@ impl Decisions {
 /// Passes an operator's request to the origin.
 async fn answer(mut client: Client, request: ToOrigin, mut entry: watch::Receiver<u64>) {
     let change = async {
-        let changed = client.change(request.change).await?.into_inner().changed;
+        let AccessChanged {
+            changed,
+            unconfirmed,
+        } = client.change(request.change).await?.into_inner();
         // An operator who has a new key can use it at this edge.
         let is_here = entry.wait_for(|entry| *entry >= changed);
         let _ = tokio::time::timeout(HERE_PATIENCE, is_here).await;
-        Ok(())
+        Ok(unconfirmed)
     };
     let late = |_| {
         Err(api::Error::Unavailable(

@@ -51,6 +51,8 @@ pub(crate) struct Status {
     groups: Arc<GroupCounts>,
     exchanges: Exchanges,
     jobs: Running,
+    /// The newest entry of the Raft log whose keys and bans this edge has carried out.
+    pub(super) enforced: watch::Sender<u64>,
 }
 
 /// How often the load is reported to origins, if it has changed.
@@ -79,6 +81,7 @@ impl Status {
             groups: Arc::default(),
             exchanges: Exchanges::default(),
             jobs: Running::default(),
+            enforced: watch::Sender::default(),
         }
     }
 
@@ -310,8 +313,13 @@ impl Operators {
     /// Issues, rotates or revokes a key.
     pub(super) async fn change_key(&self, change: KeyChange) -> ApiReply {
         let response = async {
+            let revokes = matches!(change, KeyChange::Revoke(_));
             let prepared = change.prepare(node::admin::new_key)?;
-            self.running()?.ask_origin(prepared.change).await?;
+            let unconfirmed = self.running()?.ask_origin(prepared.change).await?;
+            // The response to any other change has the only copy of a secret.
+            if revokes {
+                api::live::check_confirmed(&unconfirmed)?;
+            }
             Ok(prepared.response)
         };
         ApiReply::of(response.await.map_err(Error::into_parts))

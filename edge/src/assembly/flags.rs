@@ -2,16 +2,14 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use node::config::{Loaded, Sources};
-use node::limits::CONFIGURATION_FILE;
-use node::process::Failure;
+use node::reload::Followed;
 use node::shutdown::Drain;
 use tracing::{info, warn};
 
-use super::{Edge, Origins, check_files};
-use crate::access::{Gate, READ_EVERY, read_whole};
-use crate::config::Access;
+use super::{Edge, Origins, check};
 use crate::config::Config;
 
 /// Flags override variables, which override the file.
@@ -96,48 +94,6 @@ impl Flags {
     }
 }
 
-/// Loads a configuration again.
-type Load = Box<dyn Fn() -> Result<Config, Failure> + Send>;
-
-impl Edge {
-    /// Loads the access rules again when the configuration file changes. Everything else needs a restart.
-    pub fn follow_access(&self, path: PathBuf, load: Load) {
-        let access = self.config.access_rules();
-        node::task::spawn(follow_access(load, path, access, self.gate.clone()));
-    }
-}
-
-async fn follow_access(load: Load, path: PathBuf, mut access: Access, gate: Gate) {
-    let mut before = None;
-    loop {
-        let reading = path.clone();
-        let read = move || node::text::read(&reading, CONFIGURATION_FILE).map(Some);
-        match read_whole(&before, read).await {
-            Ok(text) if text != before => {
-                let is_first = before.is_none();
-                before = text;
-                match load() {
-                    Ok(config) if config.access_rules() != access => {
-                        access = config.access_rules();
-                        gate.replace(access.clone());
-                    }
-                    Ok(_) if is_first => {}
-                    Ok(_) => info!(
-                        "the configuration file has changed, but not its access rules: restart to use it"
-                    ),
-                    Err(error) => {
-                        let error: &dyn std::error::Error = &*error;
-                        warn!(error, "the changed configuration file is not used");
-                    }
-                }
-            }
-            // It may just be replaced.
-            Ok(_) | Err(_) => {}
-        }
-        tokio::time::sleep(READ_EVERY).await;
-    }
-}
-
 /// Runs an edge until it receives a signal. Exit code 64 is an invalid configuration, 1 a failed start.
 /// `origin_keys` are the keys of an origin, for messages.
 pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
@@ -147,8 +103,12 @@ pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
     };
     let warnings = loaded.value.warnings();
     if flags.check {
-        return node::process::check(&loaded, &warnings, &|| Ok(check_files(&loaded.value)?));
+        return node::process::check(&loaded, warnings, &|findings| {
+            let config = loaded.value.clone();
+            Box::pin(async move { check(&config, findings).await })
+        });
     }
+    let started = loaded.digest();
     loaded.value.settle_name();
     let setup = node::process::Setup {
         service: "selvage-edge",
@@ -159,16 +119,25 @@ pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
     };
     node::process::run(&setup, async {
         info!("configuration: {}", loaded.changes());
-        for warning in &warnings {
+        for warning in warnings.iter().chain(&loaded.value.unusable()) {
             warn!("{warning}");
         }
         let drain = Drain::new();
         node::shutdown::on_signals(drain.clone())?;
         let edge = Edge::build(loaded.value, Origins::Configured, &drain).await?;
         edge.listeners().announce();
-        if let Some(path) = flags.config.clone() {
+        if let Some(path) = flags.config.clone().filter(|it| !it.as_os_str().is_empty()) {
             let flags = flags.clone();
-            edge.follow_access(path, Box::new(move || Ok(flags.load()?.value)));
+            let load = Arc::new(move || {
+                let loaded = flags.load()?;
+                let digest = loaded.digest();
+                Ok((loaded.value, digest))
+            });
+            edge.follow(Followed {
+                path,
+                started,
+                load,
+            });
         }
         edge.run(drain).await?;
         Ok(())

@@ -56,6 +56,7 @@ const REQUESTS_AHEAD: usize = 64;
 pub(super) struct Setup {
     pub(super) id: EdgeId,
     pub(super) config: Config,
+    pub(super) problems: node::problems::Problems,
     pub(super) gate: Gate,
     /// Streams over HTTP, if they are served.
     pub(super) http: Option<Routes>,
@@ -108,6 +109,7 @@ impl Parts {
         let Setup {
             id,
             config,
+            problems,
             gate,
             http,
             site,
@@ -140,7 +142,7 @@ impl Parts {
         )
         .with_proxies(config.trusted_proxies().unwrap_or_default());
         let edge_metrics = EdgeMetrics::new(&metrics);
-        let ingest = ingest_setup(&id, &config, &streams);
+        let ingest = ingest_setup(&id, &config, &streams, problems);
         let ingests = Ingests::new(ingest.clone(), count, edge_metrics.frames());
         let (replica, replica_inbox) = replica::channel();
         let places = gate.places().clone();
@@ -385,8 +387,14 @@ fn client_settings(
     }
 }
 
-fn ingest_setup(id: &EdgeId, config: &Config, streams: &streams::Handle) -> ingest::Setup {
+fn ingest_setup(
+    id: &EdgeId,
+    config: &Config,
+    streams: &streams::Handle,
+    problems: node::problems::Problems,
+) -> ingest::Setup {
     ingest::Setup {
+        problems,
         streams: streams.clone(),
         publisher: relay::publisher::Settings {
             keep: config.publish.keep,

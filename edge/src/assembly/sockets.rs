@@ -2,8 +2,10 @@
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::time::Duration;
 
+use node::tls::Identity;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::TlsAcceptor;
 
@@ -19,6 +21,8 @@ const CERTIFICATE_CHECK: Duration = Duration::from_secs(5);
 pub(super) struct Sockets {
     pub(super) rtmp: (TcpListener, SocketAddr),
     pub(super) rtmps: Option<(TcpListener, SocketAddr, TlsAcceptor)>,
+    /// The certificate for RTMPS.
+    pub(super) identity: Option<Arc<Identity>>,
     /// One for each shard.
     pub(super) rtmfp: Option<(Vec<UdpSocket>, SocketAddr)>,
 }
@@ -28,10 +32,12 @@ impl Sockets {
         let listen =
             |what, addr| bind(addr).map_err(|source| BuildError::Listen { what, addr, source });
         let rtmp = listen("rtmp", config.listen.rtmp)?;
-        let rtmps = match config.listen.rtmps {
+        let identity = config.listen.rtmps.map(|_| identity(config));
+        let identity = identity.transpose().map_err(BuildError::Tls)?;
+        let rtmps = match config.listen.rtmps.zip(identity.as_ref()) {
             None => None,
-            Some(addr) => {
-                let acceptor = tls(config).map_err(BuildError::Tls)?;
+            Some((addr, identity)) => {
+                let acceptor = tls(config, identity).map_err(BuildError::Tls)?;
                 let (listener, addr) = listen("rtmps", addr)?;
                 Some((listener, addr, acceptor))
             }
@@ -44,7 +50,12 @@ impl Sockets {
         } else {
             None
         };
-        Ok(Self { rtmp, rtmps, rtmfp })
+        Ok(Self {
+            rtmp,
+            rtmps,
+            identity,
+            rtmfp,
+        })
     }
 }
 
@@ -83,23 +94,21 @@ fn bind_datagrams(addr: SocketAddr, count: usize) -> io::Result<(Vec<UdpSocket>,
     Ok((sockets, addr))
 }
 
-pub(super) fn tls(config: &Config) -> Result<TlsAcceptor, node::tls::Error> {
-    let identity = match (&config.tls.cert, &config.tls.key) {
-        (Some(cert), Some(key)) => {
-            let identity = node::tls::Identity::from_files(node::tls::Files {
-                cert: cert.clone(),
-                key: key.clone(),
-            })?;
-            identity.watch(CERTIFICATE_CHECK);
-            identity
-        }
-        _ => node::tls::Identity::for_development()?,
+pub(super) fn identity(config: &Config) -> Result<Arc<Identity>, node::tls::Error> {
+    let (Some(cert), Some(key)) = (config.tls.cert.clone(), config.tls.key.clone()) else {
+        return Identity::for_development();
     };
+    let identity = Identity::from_files(node::tls::Files { cert, key })?;
+    identity.watch(CERTIFICATE_CHECK);
+    Ok(identity)
+}
+
+fn tls(config: &Config, identity: &Arc<Identity>) -> Result<TlsAcceptor, node::tls::Error> {
     // Only browsers ask for a protocol.
     let alpn: &[&[u8]] = if config.http.streams == Some(false) {
         &[]
     } else {
         &[b"h2", b"http/1.1"]
     };
-    node::tls::acceptor(&identity, alpn)
+    node::tls::acceptor(identity, alpn)
 }

@@ -297,7 +297,12 @@ impl Library {
         let (library, key) = (self.clone(), key.clone());
         self.run(async move {
             let call = ApiCall::new("DELETE", &target, "");
-            let delete = async { Origin::choose(&library.0.channels).await?.call(call).await };
+            let delete = async {
+                Origin::choose(&library.0.channels, |_| true)
+                    .await?
+                    .call(call)
+                    .await
+            };
             let reply = operate::within(CALL_TIMEOUT, delete).await;
             library.forget(&key);
             reply

@@ -30,9 +30,12 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// The first origin that has a leader, or else any that answers. A paused origin is not chosen: it would carry out the
+    /// The first origin that `fits` and has a leader, or else any that fits. A paused origin is not chosen: it would carry out the
     /// request when it wakes, and might delete a later recording.
-    pub(crate) async fn choose(channels: &Channels) -> Result<Self, Error> {
+    pub(crate) async fn choose(
+        channels: &Channels,
+        fits: fn(&Self) -> bool,
+    ) -> Result<Self, Error> {
         let ask = |(_, channel): (_, Timed<Channel>)| async move {
             let mut client = OperateClient::new(channel.clone());
             let reply = client.call(fabric::v1::ApiCall::default()).await.ok()?;
@@ -44,7 +47,7 @@ impl Origin {
         let mut asked: FuturesUnordered<_> = channels.all().into_iter().map(ask).collect();
         let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
         while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
-            match answer {
+            match answer.filter(|(origin, _)| fits(origin)) {
                 Some((origin, true)) => return Ok(origin),
                 Some((origin, false)) => any = Some(origin),
                 None => {}

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use crate::cluster::jobs::{Demand, Directory};
 use crate::cluster::link::{self, LinkEvent, LinkHandle, LinkSetup, PublishEvent, Publishers};
 use crate::cluster::replica::{self, StreamEvent};
+use crate::observe::trace::Fault;
 use crate::observe::trace::Spans;
 use crate::runtime::timer::sleep_until;
 
@@ -144,6 +145,15 @@ impl Handle {
         self.is_cut_off.load(Ordering::Relaxed)
     }
 
+    /// Why a live stream has no media.
+    pub(crate) fn why_absent(&self, key: &StreamKey, is_published: bool) -> Fault {
+        let (is_cut_off, catalog) = (self.is_cut_off(), self.jobs.catalog());
+        match catalog.failing.get(&key.source().path()) {
+            Some(code) if !is_cut_off && !is_published => Fault::pull_failed(code),
+            Some(_) | None => Fault::absent(is_cut_off, is_published),
+        }
+    }
+
     pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
         self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
@@ -171,6 +181,11 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
+    /// See [`Handle::why_absent`].
+    pub(crate) fn why_absent(&self, is_published: bool) -> Fault {
+        self.streams.why_absent(&self.key, is_published)
+    }
+
     /// See [`Handle::is_cut_off`].
     pub(crate) fn is_cut_off(&self) -> bool {
         self.streams.is_cut_off()

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use jobs::endpoint::Host;
 use jobs::ladder::Renditions as Ladder;
 use jobs::limits::RULES_MAX;
 use jobs::{Definition, Kind, Rule};
@@ -139,6 +140,23 @@ impl Default for Jobs {
             transcodes: 4,
             encoder: Vec::new(),
         }
+    }
+}
+
+impl Jobs {
+    /// A sentence for each entry of `hosts` that names no host. It does not repeat the entry, which may be a URL with a key.
+    pub(crate) fn unusable_hosts(&self) -> Vec<String> {
+        let unusable = self
+            .hosts
+            .iter()
+            .zip(1..)
+            .filter(|(entry, _)| !Host::is_pattern(entry));
+        let describe = |(_, number): (_, usize)| {
+            format!(
+                "entry {number} of `jobs.hosts` matches no host: write example.com, example.com:1935, *.example.com or *, not a URL"
+            )
+        };
+        unusable.map(describe).collect()
     }
 }
 

@@ -38,6 +38,7 @@ impl Validate for Config {
         self.link.validate().map_err(|e| e.within("link"))?;
         self.admin.validate().map_err(|e| e.within("admin"))?;
         self.metrics.validate().map_err(|e| e.within("metrics"))?;
+        self.problems.validate().map_err(|e| e.within("problems"))?;
         self.log.validate().map_err(|e| e.within("log"))?;
         self.trace.validate().map_err(|e| e.within("trace"))
     }

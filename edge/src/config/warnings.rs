@@ -3,6 +3,12 @@
 use super::Config;
 
 impl Config {
+    /// A sentence for each value that `--check` refuses, and that a start only warns of, because earlier releases took it.
+    #[must_use]
+    pub fn unusable(&self) -> Vec<String> {
+        self.jobs.unusable_hosts()
+    }
+
     /// A sentence for each such setting.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
@@ -32,6 +38,11 @@ impl Config {
             ),
             ("http.pages", !http.pages.is_empty(), no_http),
             ("admin.public", admin.public, no_http),
+            (
+                "admin.require_tls",
+                admin.require_tls,
+                (!admin.public, "without admin.public"),
+            ),
             ("admin.token_file", admin.token_file.is_some(), no_admin),
         ];
         let ineffective = ineffective

@@ -10,6 +10,7 @@ use flv::Tracks;
 use media::{Backlog, Read, View};
 use model::{Frame, MediaTime, StreamKey};
 use node::telemetry::SpanPlace;
+use node::telemetry::frames::Passing;
 use relay::limits::SOUND_WAIT;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
@@ -17,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::frame_traces::Arrived;
 use super::run::Run;
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
@@ -104,6 +106,7 @@ struct State {
     publish: Option<SpanPlace>,
     /// When the oldest sound arrived that waits for a picture.
     sound_since: Option<Instant>,
+    traced: Arrived,
 }
 
 /// What a view reads next, and the view after it.
@@ -140,9 +143,9 @@ impl Readers {
         }
     }
 
-    /// See [`streams::Handle::is_cut_off`].
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.streams.is_cut_off()
+    /// Why nothing of a stream has arrived.
+    pub(crate) fn why_absent(&self, grant: &Grant<Play>) -> Fault {
+        self.streams.why_absent(grant.stream(), false)
     }
 
     /// How many readers each stream has.
@@ -206,6 +209,21 @@ impl Reader {
     /// Span context of the publish.
     pub(crate) fn publish(&self) -> Option<SpanPlace> {
         lock(&self.feed.shared.state).publish
+    }
+
+    /// The trace of a key frame that it has read, if the frame has one.
+    pub(crate) fn trace_of(&self, frame: &Frame) -> Option<Passing> {
+        lock(&self.feed.shared.state).traced.of(frame)
+    }
+
+    /// Whether it has read everything that has arrived.
+    pub(crate) fn is_current(&mut self) -> bool {
+        if self.found.is_empty() {
+            self.changed.mark_unchanged();
+            self.is_current = false;
+            self.look();
+        }
+        self.found.is_empty()
     }
 
     /// Reads these tracks, instead of all.
@@ -388,6 +406,7 @@ impl Feed {
                 is_unpublished: false,
                 publish: None,
                 sound_since: None,
+                traced: Arrived::default(),
             }),
             limits,
             changed: watch::Sender::default(),
@@ -434,7 +453,13 @@ impl Output<Spans> for Shared {
                 backlog.set_limits(self.limits);
                 state.backlog = Some(*backlog);
             }
-            Event::Media { items, arrived, .. } => {
+            Event::Media {
+                items,
+                arrived,
+                traced,
+                ..
+            } => {
+                state.traced.note(&items, &traced);
                 if let Some(backlog) = &mut state.backlog {
                     items.iter().for_each(|it| it.add_to(backlog));
                 }

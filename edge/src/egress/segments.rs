@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use self::whole::Whole;
+use super::frame_traces::Packing;
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, Subscription};
@@ -57,6 +58,7 @@ struct Packed {
     is_given_up: AtomicBool,
     /// Span context of the publish.
     publish: Mutex<Option<SpanPlace>>,
+    traced: Mutex<Packing>,
 }
 
 /// Where a request waits. Requests for a new part are woken first: a player has more time for the playlist, which only
@@ -107,11 +109,6 @@ impl Lives {
             by_key: Arc::default(),
             newest: Arc::default(),
         }
-    }
-
-    /// See [`streams::Handle::is_cut_off`].
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.streams.is_cut_off()
     }
 
     /// The jobs that streams may have.
@@ -201,7 +198,7 @@ impl Live {
     /// Why the stream has no segment.
     pub(crate) fn why_no_media(&self) -> Fault {
         let is_published = self.packed.is_known.load(Ordering::Relaxed);
-        Fault::absent(self.subscription.is_cut_off(), is_published)
+        self.subscription.why_absent(is_published)
     }
 
     /// Counts a request for a segment or a part. Returns it in one piece if many players ask for it.
@@ -239,6 +236,7 @@ impl Packed {
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
+            traced: Mutex::default(),
         }
     }
 
@@ -294,11 +292,15 @@ impl Output<Spans> for Packed {
         let mut packager = lock(&self.packager);
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
-            Event::Media { items, .. } => {
+            Event::Media { items, traced, .. } => {
+                let mut packing = lock(&self.traced);
                 for item in items.iter() {
                     match item {
                         Item::InForce(at, frame) => packager.prime_at(*at, frame),
-                        Item::Frame(frame) => packager.push(frame.at, &frame.frame),
+                        Item::Frame(frame) => {
+                            packager.push(frame.at, &frame.frame);
+                            packing.handle(&packager, frame.at, &traced);
+                        }
                     }
                 }
             }

@@ -3,11 +3,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use media::Backlog;
-use model::Position;
+use model::{Frame, Position};
+use node::telemetry::SpanPlace;
+use node::telemetry::frames::Passing;
 use relay::tap::{Tap as State, Tapped};
 use relay::{Event, Output, Reach, SubscriptionId};
 use tokio::sync::Notify;
 
+use super::frame_traces::Arrived;
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, Subscription};
 use crate::observe::trace::Spans;
@@ -22,6 +25,8 @@ pub(crate) struct Tap {
 struct Shared {
     state: Mutex<State>,
     changed: Notify,
+    /// The span of the publish, and the traced frames.
+    traces: Mutex<(Option<SpanPlace>, Arrived)>,
 }
 
 impl Tap {
@@ -50,6 +55,16 @@ impl Tap {
         self.shared.state().read(at)
     }
 
+    /// The span of the publish.
+    pub(crate) fn publish(&self) -> Option<SpanPlace> {
+        self.shared.traces().0
+    }
+
+    /// The trace of a key frame that it has read, if the frame has one.
+    pub(crate) fn trace_of(&self, frame: &Frame) -> Option<Passing> {
+        self.shared.traces().1.of(frame)
+    }
+
     /// Resolves when [`Self::read`] may find something new. Cancel safe.
     pub(crate) async fn changed(&self) {
         self.shared.changed.notified().await;
@@ -57,6 +72,10 @@ impl Tap {
 }
 
 impl Shared {
+    fn traces(&self) -> MutexGuard<'_, (Option<SpanPlace>, Arrived)> {
+        self.traces.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -64,6 +83,11 @@ impl Shared {
 
 impl Output<Spans> for Shared {
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
+        if let Event::Attached { publish, .. } | Event::Traced { publish, .. } = &event {
+            self.traces().0 = *publish;
+        } else if let Event::Media { items, traced, .. } = &event {
+            self.traces().1.note(items, traced);
+        }
         self.state().handle(event);
         self.changed.notify_one();
     }

@@ -62,6 +62,10 @@ impl Hooks for EdgeHooks {
     }
 
     fn extend(&self, version: Version, extensions: &mut Extensions) {
+        // Only a plain TCP socket has a bypass.
+        if self.bypass.is_some() {
+            extensions.insert(super::admin::Unencrypted);
+        }
         // The bypass writes chunks, which only HTTP/1.1 has.
         if let (Some(bypass), Version::HTTP_11) = (&self.bypass, version) {
             extensions.insert(bypass.clone());

@@ -145,7 +145,7 @@ async fn find(
     (sender, bypass): (&Sender, Option<&Bypass>),
     file: &str,
 ) -> Response {
-    let (Asked { lives, live, .. }, query) = (asked, sender.query());
+    let (Asked { live, .. }, query) = (asked, sender.query());
     let popular = |whole: Arc<Whole>| {
         if let (Some(bypass), Some(pages), false) = (bypass, &whole.pages, sender.is_head) {
             bypass.expect(whole.bytes.clone(), pages.clone());
@@ -170,7 +170,7 @@ async fn find(
             }
         },
         Ok(Found::Popular(whole)) => popular(whole),
-        Err(Refusal::NotPublished) => because(absent(lives.is_cut_off()), live.why_no_media()),
+        Err(Refusal::NotPublished) => absent(live.why_no_media()),
         Err(refusal) => {
             let status = match refusal {
                 Refusal::Invalid(_) => StatusCode::BAD_REQUEST,

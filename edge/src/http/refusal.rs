@@ -34,13 +34,16 @@ pub(super) fn full(why: &'static str) -> Response {
     because(response, Fault::new("limit", why))
 }
 
-/// The response for a stream of which nothing has arrived.
-pub(super) fn absent(is_cut_off: bool) -> Response {
-    let response = match is_cut_off {
-        true => refuse(StatusCode::SERVICE_UNAVAILABLE, CUT_OFF),
-        false => refuse(StatusCode::NOT_FOUND, "the stream is not published"),
+/// The response for a stream of which nothing has arrived, for this reason.
+pub(super) fn absent(why: Fault) -> Response {
+    let response = if why == Fault::CUT_OFF {
+        refuse(StatusCode::SERVICE_UNAVAILABLE, CUT_OFF)
+    } else if why == Fault::NOT_PUBLISHED || why == Fault::NO_MEDIA {
+        refuse(StatusCode::NOT_FOUND, "the stream is not published")
+    } else {
+        refuse(StatusCode::NOT_FOUND, &why.text)
     };
-    because(response, Fault::absent(is_cut_off, false))
+    because(response, why)
 }
 
 /// The response for a refusal of the gate.

@@ -31,7 +31,6 @@ use super::sharing::{preflight, share};
 use super::visits::Wanted;
 use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks};
 use crate::egress::Reader;
-use crate::observe::trace::Fault;
 
 /// A format of live streams.
 pub(super) struct Format {
@@ -211,17 +210,15 @@ impl Streams {
         };
         let tracks = flv::Tracks::of_query(sender.query());
         let mut reader = self.web.readers.join(&grant).with_tracks(tracks);
-        let is_cut_off = || self.web.readers.is_cut_off();
-        let _waiting = grant
-            .trace()
-            .on_leave(|| Fault::absent(is_cut_off(), false));
+        let why_absent = || self.web.readers.why_absent(&grant);
+        let _waiting = grant.trace().on_leave(why_absent);
         let begun = guest.unless_ended(tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()));
         if begun
             .await
             .map_err(|refusal| sender.deny("play", &refusal))?
             .is_err()
         {
-            let response = absent(is_cut_off());
+            let response = absent(why_absent());
             guest.report(&response, "", || None);
             return Ok(share(response, &grant, &sender));
         }

@@ -48,7 +48,7 @@ pub(super) struct Sender {
     pub(super) is_head: bool,
     uri: Uri,
     /// Whether a trusted proxy has named the address.
-    is_forwarded: bool,
+    pub(super) is_forwarded: bool,
     /// Whether a browser asks for a web origin that is neither ours nor in `http.pages`.
     pub(super) is_cross_origin: bool,
     senders: Senders,

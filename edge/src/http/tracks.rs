@@ -51,7 +51,7 @@ pub(super) async fn serve(
         return sender.deny("play", &refusal);
     }
     if list.tracks().is_empty() {
-        let response = absent(readers.is_cut_off());
+        let response = absent(readers.why_absent(&guest.grant));
         guest.report(&response, FILE, || None);
         return share(response, &guest.grant, sender);
     }

@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use model::{Frame, StreamKey};
 use node::metrics::Counter;
+use problems::End;
+use relay::PublicationId;
 use relay::publisher::Input;
-use relay::{Parting, PublicationId};
 use segment::Cut;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::info;
@@ -232,18 +233,18 @@ async fn run(
             Some(message) = inbox.recv() => match message {
                 ToTask::Event(event) => ingest.handle(event, Instant::now()),
                 ToTask::Trace(name, request, reply) => drop(reply.send(ingest.trace(&name, &request))),
-                ToTask::Kick => break ("an operator has ended it".to_owned(), Some(Parting::Lost)),
+                ToTask::Kick => break ("an operator has ended it".to_owned(), Some(End::Closed)),
             },
             frame = frames.recv(), if takes_frames => match frame {
                 Some(Some(frame)) => {
                     ingests.frames.inc();
                     if let Err(why) = ingest.push(frame, || 0) {
-                        break (why, Some(Parting::Lost));
+                        break (why, Some(End::Closed));
                     }
                     ingest.send(Instant::now());
                 }
-                Some(None) => break ("its source ended it".to_owned(), Some(Parting::Ended)),
-                None => break ("its source is gone".to_owned(), Some(Parting::Lost)),
+                Some(None) => break ("its source ended it".to_owned(), Some(End::Unpublished)),
+                None => break ("its source is gone".to_owned(), Some(End::Closed)),
             },
             () = sleep_until(ingest.deadline().map(Into::into)) => {
                 ingest.handle_timeout(Input::Paused, Instant::now());
@@ -251,7 +252,7 @@ async fn run(
         }
     };
     match parting {
-        Some(how @ Parting::Ended) => ingest.end(how, "unpublished"),
+        Some(how @ End::Unpublished) => ingest.end(how, "unpublished"),
         Some(how) => ingest.end(how, "disconnected"),
         None => {}
     }

@@ -31,6 +31,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         for tap in &taps {
             tap.wait(media::Backlog::head).await;
         }
+        job.set_publish(taps[0].publish());
         let mut rendition = publish(job, &key, name_of_suffix(suffix)).await?;
         let is_over = align(job, &taps, &mut rendition).await;
         match is_over {

@@ -6,7 +6,8 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -87,7 +88,7 @@ pub fn exec_if_child() -> Option<ExitCode> {
 ///
 /// # Errors
 /// Why not, and what to do.
-pub(super) async fn check(settings: &Jobs) -> Result<(), String> {
+pub(crate) async fn check(settings: &Jobs) -> Result<(), String> {
     let shown = program(settings).display();
     let printed = async {
         let mut command = command(settings)?;
@@ -115,9 +116,11 @@ pub(super) async fn check(settings: &Jobs) -> Result<(), String> {
 }
 
 impl Ffmpeg {
-    /// Starts it with so many pipes for its outputs. `arguments` is given their descriptors.
+    /// Starts it with so many pipes for its outputs. `arguments` is given their descriptors. `wrong_passphrases` counts
+    /// the SRT handshakes that fail for that reason.
     pub(super) fn start(
         settings: &Jobs,
+        wrong_passphrases: Arc<AtomicU64>,
         outputs: usize,
         arguments: impl FnOnce(&[i32]) -> Vec<String>,
     ) -> Result<(Self, ChildStdin, Vec<Tags>), Failure> {
@@ -149,7 +152,7 @@ impl Ffmpeg {
             Ok((
                 Self {
                     child,
-                    said: node::task::spawn(listen(errors)),
+                    said: node::task::spawn(listen(errors, wrong_passphrases)),
                 },
                 input,
                 tags,
@@ -244,9 +247,18 @@ fn command(settings: &Jobs) -> io::Result<Command> {
 }
 
 /// Reads a standard error to its end. Returns its last whole lines: a part of a line may have a part of a secret.
-async fn listen(mut errors: ChildStderr) -> String {
+async fn listen(mut errors: ChildStderr, wrong_passphrases: Arc<AtomicU64>) -> String {
     let (mut said, mut is_within_line) = (Vec::new(), false);
-    while errors.read_buf(&mut said).await.is_ok_and(|read| read > 0) {
+    while let Ok(read @ 1..) = errors.read_buf(&mut said).await {
+        // An SRT listener goes on after a refused handshake, so its end would be too late to tell.
+        let old = &said[..said.len() - read];
+        let line = old
+            .iter()
+            .rposition(|it| *it == b'\n')
+            .map_or(0, |end| end + 1);
+        if jobs::ffmpeg::names_wrong_passphrase(&String::from_utf8_lossy(&said[line..])) {
+            wrong_passphrases.fetch_add(1, Ordering::Relaxed);
+        }
         if said.len() > 2 * SAID_MAX {
             said.drain(..said.len() - SAID_MAX);
             is_within_line = true;

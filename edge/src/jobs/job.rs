@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -14,8 +14,11 @@ use jobs::{Kind, Rule, Runner, Standing, Step};
 use model::{StreamKey, VhostName};
 use node::lease::{Lease, Leases, Validity};
 use node::metrics::{Counters, Metrics};
+use node::problems::Problems;
 use node::task::Boxed;
-use node::telemetry::{self, Phase};
+use node::telemetry::{self, Phase, SpanPlace};
+use problems::job::{Activity, Watch};
+use problems::{Happening, Inspection, Subject, Tracing};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
@@ -38,6 +41,7 @@ pub(crate) struct Context {
     pub(crate) exchanges: Exchanges,
     /// See [`Self::failures`].
     pub(crate) failures: Counters,
+    pub(crate) problems: Problems,
 }
 
 /// See the [module](self).
@@ -47,6 +51,10 @@ pub(super) struct Job {
     pub(super) context: Arc<Context>,
     progress: Mutex<Progress>,
     bytes: AtomicU64,
+    /// See [`problems::job::Progress::is_behind`].
+    is_behind: AtomicBool,
+    /// See [`problems::job::Progress::wrong_passphrases`].
+    pub(super) wrong_passphrases: Arc<AtomicU64>,
     restarted: Notify,
     role_changed: Notify,
 }
@@ -58,6 +66,10 @@ struct Progress {
     span: Option<Phase>,
     /// The last failure is in the log, and no media has flowed since.
     is_logged: bool,
+    /// The span of its stream's publish.
+    publish: Option<SpanPlace>,
+    /// Whether the event `job.began` has no end yet.
+    has_begun: bool,
 }
 
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
@@ -114,8 +126,12 @@ impl Job {
                 via,
                 span: None,
                 is_logged: false,
+                publish: None,
+                has_begun: false,
             }),
             bytes: AtomicU64::new(0),
+            is_behind: AtomicBool::new(false),
+            wrong_passphrases: Arc::default(),
             restarted: Notify::new(),
             role_changed: Notify::new(),
         })
@@ -263,6 +279,80 @@ impl Job {
         self.progress().status.skips += 1;
     }
 
+    pub(super) fn set_behind(&self, is_behind: bool) {
+        self.is_behind.store(is_behind, Ordering::Relaxed);
+    }
+
+    /// The job's next spans belong to the trace of this publish.
+    pub(super) fn set_publish(&self, publish: Option<SpanPlace>) {
+        self.progress().publish = publish.and_then(SpanPlace::sampled);
+    }
+
+    /// Compares the job's progress with the clock.
+    pub(super) fn inspect(&self, watch: &mut Watch, inspection: &mut Inspection) {
+        let (progress, about) = (self.progress(), &self.rule.about);
+        let (status, error) = (&progress.status, progress.status.error.as_ref());
+        let activity = match status.state {
+            State::Waiting => Activity::BackingOff,
+            State::Connecting => Activity::Connecting,
+            State::Running => Activity::Running,
+            State::Idle if status.role != Role::Worker => Activity::Idle,
+            State::Idle if status.epoch == 0 => Activity::AwaitingLease,
+            State::Idle if self.rule.endpoints.iter().any(|it| it.is_listener()) => {
+                Activity::Listening
+            }
+            State::Idle => Activity::Idle,
+        };
+        let counted = problems::job::Progress {
+            activity,
+            awaits_key_frame: about.kind == Kind::Renditions,
+            // A group without members, or without a publisher, keeps an exchange connecting.
+            may_wait: about.kind == Kind::Exchange,
+            bytes: self.bytes.load(Ordering::Relaxed),
+            is_behind: self.is_behind.load(Ordering::Relaxed),
+            skips: status.skips,
+            failures: status.failures,
+            error: error.map_or("", |it| &it.message),
+            has_timed_out: error
+                .is_some_and(|it| ["stalled", "absent"].contains(&it.code.as_str())),
+            wrong_passphrases: self.wrong_passphrases.load(Ordering::Relaxed),
+        };
+        let before = inspection.findings.len();
+        watch.inspect(
+            &counted,
+            &|| Subject::job(&about.name, &status.id.stream),
+            inspection,
+        );
+        for finding in &mut inspection.findings[before..] {
+            finding.tracing = Some(self.tracing(&progress));
+        }
+    }
+
+    fn tracing(&self, progress: &Progress) -> Tracing {
+        Tracing {
+            parent: progress.publish.map(|it| it.text()).unwrap_or_default(),
+            is_concealed: self.context.gate.has_key_in(&self.stream),
+        }
+    }
+
+    /// Records `job.began` or `job.ended`, if the job has not begun or has.
+    fn announce(&self, progress: &mut Progress, is_running: bool) {
+        if std::mem::replace(&mut progress.has_begun, is_running) == is_running {
+            return;
+        }
+        let about = &self.rule.about;
+        let (name, kind, stream) = (
+            about.name.clone(),
+            about.kind.name().to_owned(),
+            progress.status.id.stream.clone(),
+        );
+        let happening = match is_running {
+            true => Happening::JobBegan { name, kind, stream },
+            false => Happening::JobEnded { name, kind, stream },
+        };
+        self.context.problems.record(&happening, Tracing::default());
+    }
+
     pub(super) fn set_lag(&self, ms: u64) {
         self.progress().status.lag_ms = ms;
     }
@@ -274,7 +364,9 @@ impl Job {
         }
         (progress.status.state, progress.status.since) =
             (state, node::clock::since_1970().as_secs());
-        progress.span = (state == State::Connecting).then(|| self.span("job.start"));
+        progress.span = (state == State::Connecting).then(|| self.span("job.start", &progress));
+        self.set_behind(false);
+        self.announce(&mut progress, state == State::Running);
         if state == State::Running && !progress.is_logged {
             info!(
                 name = about.name,
@@ -290,10 +382,8 @@ impl Job {
     /// An attempt has failed. The log gets the first failure, and each other reason.
     pub(super) fn fail(&self, failure: Failure) {
         let (mut progress, about) = (self.progress(), &self.rule.about);
-        let mut span = progress
-            .span
-            .take()
-            .unwrap_or_else(|| self.span("job.error"));
+        let begun = progress.span.take();
+        let mut span = begun.unwrap_or_else(|| self.span("job.error", &progress));
         span.set("error.type", failure.code.clone());
         span.fail(failure.message.clone());
         let labels = [about.kind.name(), &about.name, &failure.code];
@@ -313,6 +403,14 @@ impl Job {
                 kind = about.kind.name(),
                 "a job has failed, and is tried again"
             );
+            let failed = Happening::JobFailed {
+                name: name.clone(),
+                kind: about.kind.name().to_owned(),
+                stream: stream.clone(),
+                code: failure.code.clone(),
+                message: error.clone(),
+            };
+            self.context.problems.record(&failed, Tracing::default());
             progress.is_logged = false;
         } else {
             debug!(name, stream, error, "a job has failed again");
@@ -336,22 +434,27 @@ impl Job {
                 .is_some()
     }
 
-    fn span(&self, name: &'static str) -> Phase {
-        let (mut span, about) = (
-            Phase::root(name, telemetry::Kind::Client, None),
-            &self.rule.about,
-        );
+    fn span(&self, name: &'static str, progress: &Progress) -> Phase {
+        let (about, is_concealed) = (&self.rule.about, self.context.gate.has_key_in(&self.stream));
+        let mut span = Phase::always(name, telemetry::Kind::Client, progress.publish, None);
         span.set("selvage.job.name", about.name.clone());
         span.set("selvage.job.kind", about.kind.name());
         span.set("selvage.job.target", about.target.clone());
-        if !self.context.gate.has_key_in(&self.stream) {
+        if !is_concealed {
             span.show("selvage.stream.key", &self.stream);
+            span.show("selvage.stream.path", &progress.status.id.stream);
         }
         span
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.announce(&mut self.progress(), false);
     }
 }
 

@@ -39,6 +39,7 @@ struct Reader<'a> {
 pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     Box::pin(async move {
         let mut result = Ok(());
+        job.set_publish(None);
         for endpoint in &job.rule.endpoints {
             job.enter(if endpoint.is_listener() {
                 State::Idle
@@ -96,7 +97,12 @@ async fn open(job: &Job, endpoint: &Endpoint) -> Result<Input, Failure> {
     if !endpoint.scheme.is_native() {
         let arguments =
             |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, definition.copy_audio, pipes[0]);
-        let (ffmpeg, mut input, mut outputs) = Ffmpeg::start(&job.context.settings, 1, arguments)?;
+        let (ffmpeg, mut input, mut outputs) = Ffmpeg::start(
+            &job.context.settings,
+            job.wrong_passphrases.clone(),
+            1,
+            arguments,
+        )?;
         let source = jobs::ffmpeg::source(endpoint, &job.stream, definition.ca.as_deref());
         // If FFmpeg has ended already, reading says why.
         let _ = input.write_all(source.as_bytes()).await;
@@ -122,6 +128,7 @@ async fn open(job: &Job, endpoint: &Endpoint) -> Result<Input, Failure> {
 
 async fn publish(job: &Job, mut reader: Reader<'_>, first: Vec<Frame>) -> Result<(), Failure> {
     let grant = Grant::publish_as_pull(&job.context.gate, job.stream.clone());
+    job.set_publish(grant.trace().place());
     let mut to = job
         .context
         .ingests

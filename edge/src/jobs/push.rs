@@ -11,13 +11,14 @@ use jobs::endpoint::Endpoint;
 use jobs::limits::{PUSH_LINGER, STALL};
 use jobs::wire::{Failure, State};
 use model::{Class, Frame, Kind, MediaTime};
+use node::telemetry::frames::KeyValue;
 use tokio::time::{Instant, interval, timeout};
 
 use super::job::{Attempt, Job};
 use super::remote;
 use crate::access::Grant;
 use crate::egress::reader::Found;
-use crate::egress::{Next, Reader};
+use crate::egress::{Next, Reader, frame_traces};
 
 /// How often a destination is pinged while there is no media. Servers close silent connections.
 const PING_EVERY: Duration = Duration::from_secs(2);
@@ -49,6 +50,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 Failure::new("absent", &format!("the stream has no rendition {name}: check that a rule makes it for a source of this height"))
             })?,
         }
+        job.set_publish(waiting.publish());
         job.enter(State::Connecting);
         let publish = async {
             let (connection, name) = remote::connect(job, endpoint, Options::publisher()).await?;
@@ -76,6 +78,11 @@ async fn send(
 ) -> Result<(), Failure> {
     let (began, mut clock) = (Instant::now(), Clock::default());
     let failure = |error: Error| remote::failure(&error, endpoint, began.elapsed() < EARLY);
+    let stalled = |_| {
+        let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
+        Failure::new("stalled", &why)
+    };
+    let mut is_behind = false;
     // Nothing is known of a stream that has ended before this reader joined.
     let (mut ticks, mut is_flowing, mut ends) =
         (interval(PING_EVERY), true, Some(began + PUSH_LINGER));
@@ -116,12 +123,27 @@ async fn send(
             // Nearly every frame is queued at once, and needs no timer.
             let sent = match sending.as_mut().now_or_never() {
                 Some(sent) => sent,
-                None => timeout(STALL, sending).await.map_err(|_| {
-                    let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
-                    Failure::new("stalled", &why)
-                })?,
+                None => {
+                    job.set_behind(true);
+                    is_behind = true;
+                    timeout(STALL, sending).await.map_err(stalled)?
+                }
             };
             sent.map_err(failure)?;
+        }
+        let keys = frames.iter().filter(|it| it.class == Class::Key);
+        for passing in keys
+            .filter_map(|it| reader.trace_of(it))
+            .collect::<Vec<_>>()
+        {
+            let flushed = timeout(STALL, to.flush()).await.map_err(stalled)?;
+            flushed.map_err(failure)?;
+            let name = KeyValue::new("selvage.job.name", job.rule.about.name.clone());
+            frame_traces::pass(passing, "frame.push.write", vec![name]);
+        }
+        if is_behind && reader.is_current() {
+            job.set_behind(false);
+            is_behind = false;
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Drives a [`Transcoder`]: publishes the renditions of a stream, and supervises its FFmpeg.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -8,7 +9,8 @@ use futures_util::future::{select_all, try_join_all};
 use jobs::limits::STALL;
 use jobs::transcoder::{Outputs, Start, Transcoder, inventory};
 use jobs::wire::{Failure, State};
-use model::{Position, StreamKey};
+use model::{Class, MediaTime, Position, StreamKey};
+use node::telemetry::frames::{KeyValue, Passing};
 use relay::tap::Tapped;
 use segment::inventory::Inventory;
 use tokio::io::AsyncWriteExt as _;
@@ -17,11 +19,18 @@ use tokio::time::{Instant, interval};
 use super::ffmpeg::{Ffmpeg, Tags};
 use super::job::{Attempt, Job};
 use crate::access::Grant;
+use crate::egress::frame_traces;
 use crate::egress::tap::Tap;
 use crate::ingest::{Options, Source};
 
 /// An FFmpeg that fails after it has worked for this long is replaced at once. Otherwise the job backs off.
 const WORKED: Duration = Duration::from_secs(2);
+
+/// FFmpeg counts as behind from this lag on, in milliseconds. Encoders keep a few frames in any case.
+const BEHIND_MS: u64 = 2_000;
+
+/// For how much media time a traced frame is awaited from a rendition, in milliseconds.
+const TRACED_MS: u64 = 10_000;
 
 /// The renditions of one publish of the source.
 struct Session<'a> {
@@ -34,6 +43,8 @@ struct Session<'a> {
     renditions: Vec<Source>,
     /// When the present FFmpeg first wrote something.
     working_since: Option<Instant>,
+    /// The traced frames that FFmpeg has not returned yet: the index of the rendition, and the time of the frame.
+    traced: Vec<(usize, MediaTime, Passing)>,
 }
 
 /// Why a session ends.
@@ -60,6 +71,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 (outputs != Outputs::default()).then_some((source, outputs))
             };
             let (source, outputs) = tap.wait(wanted).await;
+            job.set_publish(tap.publish());
             job.enter(State::Connecting);
             let renditions = try_join_all(
                 outputs
@@ -89,6 +101,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 source,
                 renditions,
                 working_since: None,
+                traced: Vec::new(),
             };
             let end = session.run().await;
             for rendition in session.renditions {
@@ -155,8 +168,12 @@ impl Session<'_> {
             (&self.job.context.settings, self.transcoder.begin_process());
         let arguments =
             |pipes: &[i32]| jobs::ffmpeg::transcode(&videos, rate, &settings.encoder, pipes);
-        let (mut ffmpeg, input, pipes) =
-            Ffmpeg::start(settings, self.outputs.names().len(), arguments)?;
+        let (mut ffmpeg, input, pipes) = Ffmpeg::start(
+            settings,
+            Arc::default(),
+            self.outputs.names().len(),
+            arguments,
+        )?;
         let (mut input, mut pipes) = (
             Some(input),
             pipes.into_iter().enumerate().collect::<Vec<_>>(),
@@ -170,6 +187,13 @@ impl Session<'_> {
                         return Ok(Some(End::Changed));
                     }
                     Tapped::Frame(frame) => {
+                        if frame.class == Class::Key
+                            && let Some(passing) = self.tap.trace_of(&frame)
+                        {
+                            let renditions = 0..self.renditions.len();
+                            self.traced
+                                .extend(renditions.map(|index| (index, frame.time, passing)));
+                        }
                         self.source.note(&frame);
                         self.transcoder.push(&frame);
                     }
@@ -212,7 +236,9 @@ impl Session<'_> {
                 },
                 () = self.tap.changed() => {}
                 now = checks.tick() => {
-                    self.job.set_lag(self.transcoder.lag_ms());
+                    let lag_ms = self.transcoder.lag_ms();
+                    self.job.set_lag(lag_ms);
+                    self.job.set_behind(self.transcoder.expects_output() && lag_ms >= BEHIND_MS);
                     if !is_concluded && !self.transcoder.expects_output() {
                         progress = now;
                     } else if now >= progress + STALL {
@@ -240,6 +266,18 @@ impl Session<'_> {
         for (index, rendition) in self.renditions.iter_mut().enumerate() {
             while let Some(frame) = self.transcoder.poll(index) {
                 self.job.count(frame.payload.len());
+                let is_media = matches!(frame.class, Class::Key | Class::Delta);
+                let is_due = |it: &mut (usize, MediaTime, Passing)| {
+                    is_media && it.0 == index && it.1 <= frame.time
+                };
+                for (.., passing) in self.traced.extract_if(.., is_due) {
+                    let name =
+                        KeyValue::new("selvage.rendition", self.outputs.names()[index].to_owned());
+                    frame_traces::pass(passing, "frame.ffmpeg", vec![name]);
+                }
+                // A rendition without video returns no frame for a trace.
+                self.traced
+                    .retain(|it| it.0 != index || frame.time.0 < it.1.0 + TRACED_MS);
                 rendition.push(frame).await?;
             }
         }

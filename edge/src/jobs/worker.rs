@@ -16,14 +16,18 @@ use node::link::{Address, PerAddress, Reconnect};
 use node::metrics::{Metrics, level};
 use node::resolve::Addresses;
 use node::shutdown::Drain;
+use problems::Inspection;
+use problems::job::Watch;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Level, info, warn};
 
 use super::job::{Context, Job};
+use super::reloading::Configured;
 use super::{align, exchange, ffmpeg, pull, push, transcode};
 use crate::cluster::channels::Dialling;
 
@@ -40,6 +44,12 @@ const RECONNECT: Reconnect = Reconnect {
 /// Changes are collected for this long, since many jobs may start together.
 const COLLECT: Duration = Duration::from_millis(30);
 
+/// How often an FFmpeg that cannot be used is checked again.
+const FFMPEG_AGAIN: Duration = Duration::from_secs(5);
+
+/// Former names of rules that are reported. See [`Report::replaced`].
+const REPLACED_MAX: usize = 64;
+
 /// The jobs of this edge. Clones are the same.
 #[derive(Clone, Default)]
 pub(crate) struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
@@ -47,6 +57,7 @@ pub(crate) struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
 struct Entry {
     job: Arc<Job>,
     task: JoinHandle<()>,
+    watch: Watch,
 }
 
 /// See the [module](self).
@@ -56,7 +67,10 @@ pub(crate) struct Worker {
     running: Running,
     /// The report without what changes.
     report: Report,
-    is_ffmpeg_checked: bool,
+    /// The last plan, to follow it again with other rules.
+    plan: Option<Plan>,
+    /// When FFmpeg was last checked.
+    ffmpeg_checked: Option<Instant>,
 }
 
 impl Running {
@@ -73,6 +87,13 @@ impl Running {
             (status.role == Role::Worker || status.error.is_some()).then_some(shown)
         };
         self.lock().values().filter_map(describe).collect()
+    }
+
+    /// Compares the progress of each job with the clock.
+    pub(crate) fn inspect(&self, inspection: &mut Inspection) {
+        for Entry { job, watch, .. } in self.lock().values_mut() {
+            job.inspect(watch, inspection);
+        }
     }
 
     /// Registers the metric of their states.
@@ -107,19 +128,13 @@ impl Running {
 }
 
 impl Worker {
-    /// Until the leader has sent its plan, the edge knows its own rules.
-    pub(crate) fn new(edge: String, rules: Vec<Rule>, context: Context, running: Running) -> Self {
+    pub(crate) fn new(edge: String, rules: Configured, context: Context, running: Running) -> Self {
         let settings = &context.settings;
         let report = Report {
             edge,
             is_worker: settings.worker,
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
             transcodes: settings.transcodes,
-            hosts: settings.hosts.clone(),
-            rules: rules
-                .iter()
-                .map(|it| (it.about.name.clone(), it.about.clone()))
-                .collect(),
             exchanges: context
                 .exchanges
                 .rules()
@@ -127,19 +142,60 @@ impl Worker {
                 .collect(),
             ..Report::default()
         };
-        context.streams.jobs().set_catalog(Catalog {
-            rules: report.rules.values().cloned().collect(),
-            ..Catalog::default()
-        });
-        let configured = rules.into_iter().chain(context.exchanges.rules().cloned());
-        let configured = configured.map(|it| (it.about.name.clone(), it)).collect();
-        Self {
+        let mut worker = Self {
             context: Arc::new(context),
-            configured,
+            configured: BTreeMap::new(),
             running,
             report,
-            is_ffmpeg_checked: false,
+            plan: None,
+            ffmpeg_checked: None,
+        };
+        worker.configure(rules);
+        worker
+    }
+
+    /// Takes over the rules of the configuration. Until the leader has sent its plan, the edge knows only these.
+    fn configure(&mut self, Configured { rules, hosts }: Configured) {
+        let now: BTreeMap<_, _> = rules
+            .iter()
+            .map(|it| (it.about.name.clone(), it.about.clone()))
+            .collect();
+        let report = &mut self.report;
+        let before = std::mem::replace(&mut report.rules, now);
+        // The default name of a push depends on its key.
+        let has_successor = |old: &&About| {
+            let mut new = report
+                .rules
+                .values()
+                .filter(|it| !before.contains_key(&it.name));
+            new.any(|it| {
+                (it.kind, &it.streams, &it.target) == (old.kind, &old.streams, &old.target)
+            })
+        };
+        let gone = before
+            .values()
+            .filter(|it| !report.rules.contains_key(&it.name));
+        let replaced: Vec<_> = gone
+            .filter(has_successor)
+            .map(|it| it.name.clone())
+            .collect();
+        report.replaced.retain(|it| !report.rules.contains_key(it));
+        report.replaced.extend(replaced);
+        report
+            .replaced
+            .drain(..report.replaced.len().saturating_sub(REPLACED_MAX));
+        (report.hosts, report.loaded_ms) = (hosts, node::clock::now_ms());
+
+        if self.plan.is_none() {
+            self.context.streams.jobs().set_catalog(Catalog {
+                rules: report.rules.values().cloned().collect(),
+                ..Catalog::default()
+            });
         }
+        let configured = rules
+            .into_iter()
+            .chain(self.context.exchanges.rules().cloned());
+        self.configured = configured.map(|it| (it.about.name.clone(), it)).collect();
     }
 
     /// Runs until it is dropped. When `drain` starts it gives up its jobs, and goes on reporting what its viewers want.
@@ -147,6 +203,7 @@ impl Worker {
         mut self,
         dialling: Dialling,
         addresses: watch::Receiver<Addresses>,
+        mut rules: watch::Receiver<Configured>,
         drain: Drain,
     ) {
         let directory = self.context.streams.jobs().clone();
@@ -174,6 +231,13 @@ impl Worker {
                         running.iter().filter(|(id, _)| id.rule == name).for_each(|(_, it)| it.job.restart());
                     }
                 },
+                Ok(()) = rules.changed() => {
+                    let configured = rules.borrow_and_update().clone();
+                    self.configure(configured);
+                    if let Some(plan) = self.plan.take() {
+                        self.follow(plan).await;
+                    }
+                }
                 () = links.changed() => links.update(attend),
                 () = directory.notified() => tokio::time::sleep(COLLECT).await,
                 () = tokio::time::sleep(REPORT_EVERY), if has_rules => {}
@@ -182,16 +246,19 @@ impl Worker {
                     self.keep(Vec::new()).await;
                 }
             }
+            self.check_ffmpeg(&directory.catalog().rules).await;
             reports.send_replace(self.report());
         }
     }
 
     async fn follow(&mut self, mut plan: Plan) {
+        self.plan = Some(plan.clone());
         jobs::compat::offer_exchanges(&mut plan, &self.report);
         let Plan {
             cluster,
             rules,
             unserved,
+            failing,
             offers,
         } = plan;
         self.check_ffmpeg(&rules).await;
@@ -199,6 +266,7 @@ impl Worker {
             cluster,
             rules,
             unserved,
+            failing,
         });
         let is_taken = |rule: &Rule| match rule.about.kind {
             Kind::Exchange => !self.report.is_draining,
@@ -251,26 +319,36 @@ impl Worker {
                 entry.job.update(offer);
             } else if let Some(job) = Job::new(offer, rule, self.context.clone()).map(Arc::new) {
                 let task = node::task::spawn(run(job.clone()));
-                running.insert(id, Entry { job, task });
+                running.insert(
+                    id,
+                    Entry {
+                        job,
+                        task,
+                        watch: Watch::default(),
+                    },
+                );
             }
         }
     }
 
-    /// Looks at FFmpeg once, when a rule first needs it.
+    /// Looks at FFmpeg when a rule first needs it, and again for as long as it cannot be used.
     async fn check_ffmpeg(&mut self, rules: &[About]) {
-        let needing = rules.iter().find(|it| it.needs_ffmpeg);
-        let Some(rule) = needing.filter(|_| self.report.is_worker && !self.is_ffmpeg_checked)
-        else {
+        let is_due =
+            |at: Instant| self.report.lacks_ffmpeg.is_some() && at.elapsed() >= FFMPEG_AGAIN;
+        if !self.report.is_worker || !self.ffmpeg_checked.is_none_or(is_due) {
+            return;
+        }
+        let Some(rule) = rules.iter().find(|it| it.needs_ffmpeg) else {
             return;
         };
-        self.is_ffmpeg_checked = true;
-        self.report.lacks_ffmpeg = ffmpeg::check(&self.context.settings).await.err();
-        if let Some(why) = &self.report.lacks_ffmpeg {
+        let lacks = ffmpeg::check(&self.context.settings).await.err();
+        if let Some(why) = lacks.as_ref().filter(|_| lacks != self.report.lacks_ffmpeg) {
             warn!(
                 name = rule.name,
                 "this edge runs no job that needs FFmpeg: {why}"
             );
         }
+        (self.report.lacks_ffmpeg, self.ffmpeg_checked) = (lacks, Some(Instant::now()));
     }
 
     fn report(&self) -> Bytes {

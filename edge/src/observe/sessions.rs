@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
-use model::{Epoch, StreamKey};
+use model::{Epoch, Frame, StreamKey};
 use node::clock::now_ms;
+use problems::encoder::{Format, Progress};
 use tracing::info;
 
 /// The sessions that have begun, by number. Clones are the same.
@@ -22,6 +23,8 @@ pub(crate) struct Sessions(Arc<Mutex<Listed>>);
 #[derive(Debug, Default)]
 struct Listed {
     all: BTreeMap<u64, Arc<Session>>,
+    /// Those of `all` that are publishes. They are inspected twice a second, and may be few among many viewers.
+    publishes: BTreeMap<u64, Arc<Session>>,
     last: u64,
 }
 
@@ -34,6 +37,10 @@ pub(crate) struct About {
     pub(crate) protocol: &'static str,
     /// The name of an issued key, or of a user.
     pub(crate) key: Option<String>,
+    /// The claim `sub` of its token.
+    pub(crate) subject: Option<String>,
+    /// Whether the name of a published stream contains a key.
+    pub(crate) is_concealed: bool,
 }
 
 #[derive(Debug)]
@@ -47,7 +54,17 @@ pub(crate) struct Session {
     is_recorded: AtomicBool,
     is_kicked: AtomicBool,
     is_over: AtomicBool,
-    encoder: Mutex<Option<Box<Encoder>>>,
+    is_standing_by: AtomicBool,
+    /// The edge does not read from the publisher, because no origin takes the frames.
+    is_held: AtomicBool,
+    /// Only a publish has it.
+    measured: Option<Box<Mutex<Measured>>>,
+}
+
+#[derive(Debug, Default)]
+struct Measured {
+    encoder: Encoder,
+    progress: Progress,
 }
 
 #[derive(Debug)]
@@ -62,6 +79,7 @@ impl Sessions {
     pub(crate) fn prepare(&self, about: About) -> Arc<Session> {
         Arc::new(Session {
             sessions: self.clone(),
+            measured: about.is_publish.then(Box::default),
             about,
             began: OnceLock::new(),
             epoch: OnceLock::new(),
@@ -69,8 +87,32 @@ impl Sessions {
             is_recorded: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
-            encoder: Mutex::default(),
+            is_standing_by: AtomicBool::new(false),
+            is_held: AtomicBool::new(false),
         })
+    }
+
+    /// The publishes, in the order of their numbers.
+    pub(super) fn publishes(&self) -> Vec<(u64, Arc<Session>)> {
+        let listed = lock(&self.0);
+        listed
+            .publishes
+            .iter()
+            .map(|(number, it)| (*number, it.clone()))
+            .collect()
+    }
+
+    /// Whether a pull publishes the stream that an operator names.
+    pub(crate) fn is_pulled(&self, stream: &str) -> bool {
+        let is_meant = |it: &Arc<Session>| {
+            it.about.protocol == api::live::PULL && it.about.stream.is_called(stream)
+        };
+        lock(&self.0).publishes.values().any(is_meant)
+    }
+
+    /// Whether the session with this number has not ended.
+    pub(crate) fn has(&self, number: u64) -> bool {
+        lock(&self.0).all.contains_key(&number)
     }
 
     /// All publishers, and the viewers of live streams in numbers.
@@ -143,16 +185,20 @@ impl Session {
             }
             listed.last = number;
             listed.all.insert(number, self.clone());
+            if self.about.is_publish {
+                listed.publishes.insert(number, self.clone());
+            }
         }
         let About {
             address,
             protocol,
             key,
+            subject: sub,
             ..
         } = &self.about;
         let (stream, epoch) = (&self.about.stream, self.epoch.get().map(|it| it.0));
         let id = self.began.get().map(|it| it.number);
-        info!(id, %stream, epoch, %address, protocol, key, "{} begins", self.verb());
+        info!(id, %stream, epoch, %address, protocol, key, sub, "{} begins", self.verb());
     }
 
     /// The grant is dropped.
@@ -164,18 +210,20 @@ impl Session {
                 return;
             };
             listed.all.remove(&began.number);
+            listed.publishes.remove(&began.number);
             began
         };
         let About {
             address,
             protocol,
             key,
+            subject: sub,
             ..
         } = &self.about;
         let (stream, bytes) = (&self.about.stream, self.bytes.load(Relaxed));
         let seconds = began.at.elapsed().as_secs();
         let (id, kicked) = (began.number, self.is_kicked().then_some(true));
-        info!(id, %stream, %address, protocol, key, seconds, bytes, kicked, "{} ends", self.verb());
+        info!(id, %stream, %address, protocol, key, sub, seconds, bytes, kicked, "{} ends", self.verb());
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -200,7 +248,52 @@ impl Session {
     }
 
     pub(crate) fn set_encoder(&self, encoder: Encoder) {
-        *lock(&self.encoder) = Some(Box::new(encoder));
+        if let Some(measured) = &self.measured {
+            lock(measured).encoder = encoder;
+        }
+    }
+
+    /// Counts a frame of a publish.
+    pub(crate) fn note(&self, frame: &Frame) {
+        if let Some(measured) = &self.measured {
+            lock(measured).progress.note(frame);
+        }
+    }
+
+    /// Sets whether a publish stands by, and whether its origin takes no more frames.
+    pub(crate) fn set_flow(&self, is_standing_by: bool, is_held: bool) {
+        self.is_standing_by.store(is_standing_by, Relaxed);
+        self.is_held.store(is_held, Relaxed);
+    }
+
+    pub(super) fn is_standing_by(&self) -> bool {
+        self.is_standing_by.load(Relaxed)
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.is_held.load(Relaxed)
+    }
+
+    pub(crate) const fn is_concealed(&self) -> bool {
+        self.about.is_concealed
+    }
+
+    pub(super) const fn stream(&self) -> &StreamKey {
+        &self.about.stream
+    }
+
+    /// Calls `judge` with what a publish has sent.
+    pub(super) fn with_progress(&self, judge: impl FnOnce(&Progress, Format<'_>)) {
+        if let Some(measured) = &self.measured {
+            let Measured { encoder, progress } = &*lock(measured);
+            let format = Format {
+                video: &encoder.video,
+                audio: &encoder.audio,
+                key_frame_interval_ms: encoder.key_frame_interval_ms,
+                uncarried: &encoder.uncarried,
+            };
+            judge(progress, format);
+        }
     }
 
     const fn verb(&self) -> &'static str {
@@ -212,8 +305,8 @@ impl Session {
 
     fn describe(&self) -> Option<v1::Session> {
         let (about, began) = (&self.about, self.began.get()?);
-        let encoder = about.is_publish.then(|| {
-            let encoder = lock(&self.encoder).as_deref().cloned().unwrap_or_default();
+        let encoder = self.measured.as_ref().map(|measured| {
+            let encoder = lock(measured).encoder.clone();
             let age_ms = now_ms().saturating_sub(encoder.measured_ms.max(began.wall_ms));
             Encoder { age_ms, ..encoder }
         });
@@ -223,6 +316,7 @@ impl Session {
             address: about.address.to_string(),
             protocol: about.protocol.to_owned(),
             key: about.key.clone().unwrap_or_default(),
+            subject: about.subject.clone().unwrap_or_default(),
             began_ms: began.wall_ms,
             duration_ms: began
                 .at

@@ -73,6 +73,8 @@ pub(crate) struct Context {
     pub(crate) read_buffer: RefCell<BytesMut>,
     /// The edge drains: clients that can are asked to connect elsewhere.
     pub(crate) is_draining: Cell<bool>,
+    /// The drain is over, and the shard closes its remaining clients.
+    pub(crate) is_closing: Cell<bool>,
     /// Input of clients who may not publish.
     pub(super) strangers: Strangers,
     numbers: Numbers,
@@ -100,6 +102,7 @@ impl Context {
             edge_metrics,
             read_buffer: RefCell::default(),
             is_draining: Cell::new(false),
+            is_closing: Cell::new(false),
             strangers: Strangers::default(),
             numbers: Numbers::new(shard),
             random: RandomState::new(),

@@ -7,7 +7,7 @@ mod inbox;
 mod objects;
 mod query;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -101,7 +101,6 @@ struct Shard {
     listener: Option<Rc<Listener>>,
     /// Notified when a client has disconnected.
     left: Notify,
-    is_closing: Cell<bool>,
     /// Started by [`ToShard::ReleaseHttp`].
     http_leaving: Drain,
     /// Notified when the edge closes its clients.
@@ -147,7 +146,6 @@ impl Shard {
             by_session: RefCell::default(),
             listener,
             left: Notify::new(),
-            is_closing: Cell::new(false),
             http_leaving: Drain::new(),
             closed: Notify::new(),
             answered: RefCell::default(),
@@ -165,7 +163,7 @@ impl Shard {
                 biased;
                 count = events.recv_many(&mut ready, INBOX_BATCH) => if count == 0 { return },
                 () = sleep_until(viewers.flush_at()) => {}
-                () = self.until_empty(), if self.is_closing.get() => return,
+                () = self.until_empty(), if self.context.is_closing.get() => return,
             }
             for event in ready.drain(..) {
                 self.handle(event);
@@ -218,7 +216,7 @@ impl Shard {
             }
             ToShard::ReleaseHttp => self.http_leaving.start(),
             ToShard::Close => {
-                self.is_closing.set(true);
+                self.context.is_closing.set(true);
                 self.closed.notify_waiters();
                 let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
                 for client in clients {
@@ -290,7 +288,7 @@ impl Shard {
                 Ok(Newcomer::Client(client)) => {
                     shard.add(&client);
                     // The edge may have closed its clients during the TLS handshake.
-                    if shard.is_closing.get() {
+                    if shard.context.is_closing.get() {
                         client.close();
                     }
                     client::run(&client).await;
@@ -316,7 +314,7 @@ impl Shard {
         let protocol = socket.protocol();
         let held = (permit, metrics.connected(protocol));
         let closed = self.closed.notified();
-        if self.is_closing.get() {
+        if self.context.is_closing.get() {
             return;
         }
         let owner = connection::Owner {
@@ -372,7 +370,7 @@ impl Shard {
 
 impl Clients for Rc<Shard> {
     fn is_accepting(&self) -> bool {
-        !self.context.is_draining.get() && !self.is_closing.get()
+        !self.context.is_draining.get() && !self.context.is_closing.get()
     }
 
     fn accept(&self, new: NewClient) {

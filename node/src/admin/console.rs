@@ -33,6 +33,11 @@ const FILES: &[(&str, &str, &str)] = &[
         SCRIPT,
         include_str!("../../console/streams.js"),
     ),
+    (
+        "problems.js",
+        SCRIPT,
+        include_str!("../../console/problems.js"),
+    ),
     ("map.js", SCRIPT, include_str!("../../console/map.js")),
     ("jobs.js", SCRIPT, include_str!("../../console/jobs.js")),
     ("keys.js", SCRIPT, include_str!("../../console/keys.js")),

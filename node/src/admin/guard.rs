@@ -11,7 +11,8 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use tokio::time::Instant;
 
-use super::api::{ApiReply, Role};
+use super::api::Role;
+use super::call::ApiReply;
 use crate::config::Secret;
 use crate::http::{ClientAddr, has_local_host, is_forwarded};
 use crate::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
@@ -20,7 +21,7 @@ use crate::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
 const LISTS: [&str; 5] = ["/status", "/keys", "/recordings", "/apps", "/apps/log"];
 
 /// The tokens of the admin interface.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
     pub(super) admin: Option<Secret>,
     pub(super) reader: Option<Secret>,

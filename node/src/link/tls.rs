@@ -113,6 +113,12 @@ impl Mutual {
         self.identity.watch(CHECK);
         self.trust.watch(CHECK);
     }
+
+    /// The certificate of this node.
+    #[must_use]
+    pub fn identity(&self) -> Arc<Identity> {
+        self.identity.clone()
+    }
 }
 
 impl fmt::Debug for Mutual {

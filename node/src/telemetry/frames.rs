@@ -17,7 +17,7 @@ use opentelemetry::trace::{
 };
 use opentelemetry_sdk::trace::{Sampler, SamplingResult, SdkTracer, ShouldSample, Span};
 
-use super::phase::{SpanPlace, tracer};
+use super::phase::{Always, SpanPlace, tracer};
 
 pub use opentelemetry::KeyValue;
 
@@ -187,7 +187,7 @@ pub enum Outcome {
     Failed(&'static str),
 }
 
-/// Samples all selected frames, and leaves other spans to another sampler.
+/// Samples all selected frames and all spans of [`Phase::always`](super::Phase::always), and leaves other spans to another sampler.
 #[derive(Clone, Debug)]
 pub(super) struct ChosenFrames(pub(super) Sampler);
 
@@ -201,7 +201,8 @@ impl ShouldSample for ChosenFrames {
         attributes: &[KeyValue],
         links: &[Link],
     ) -> SamplingResult {
-        let sampler = if name == ROOT {
+        let is_always = parent.is_some_and(|it| it.get::<Always>().is_some());
+        let sampler = if name == ROOT || is_always {
             &Sampler::AlwaysOn
         } else {
             &self.0

@@ -119,6 +119,9 @@ fn number<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     Some(number)
 }
 
+/// In the context of a root span, it tells the sampler to record the trace.
+pub(super) struct Always;
+
 /// Makes the spans of this process. Set if traces are exported.
 static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 
@@ -159,6 +162,26 @@ impl Phase {
         began: SystemTime,
     ) -> Self {
         Self::rooted(name, kind, client, Some(began))
+    }
+
+    /// A span that `trace.sample` does not apply to: a publish, a job or a failure. Below a `parent`, it follows that span's
+    /// decision. `began` is its beginning, if that is in the past.
+    pub fn always(
+        name: &'static str,
+        kind: Kind,
+        parent: Option<SpanPlace>,
+        began: Option<SystemTime>,
+    ) -> Self {
+        match (TRACER.get(), parent) {
+            (Some(tracer), None) => {
+                let mut builder = SpanBuilder::from_name(name).with_kind(kind);
+                builder.start_time = began;
+                Self::started(
+                    tracer.build_with_context(builder, &Context::new().with_value(Always)),
+                )
+            }
+            _ => Self::rooted(name, kind, parent, began),
+        }
     }
 
     fn rooted(
@@ -239,7 +262,10 @@ impl Phase {
         let context = parent.map_or_else(Context::new, |place| {
             Context::new().with_remote_span_context(place.context())
         });
-        let span = tracer.build_with_context(builder, &context);
+        Self::started(tracer.build_with_context(builder, &context))
+    }
+
+    fn started(span: Span) -> Self {
         let place = Some(SpanPlace::of(span.span_context()));
         Self {
             span: span.is_recording().then(|| Box::new(span)),

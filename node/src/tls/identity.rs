@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use problems::{Code, Inspection};
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -31,6 +32,8 @@ struct Source {
     seen: Mutex<Seen>,
     /// Whether it was logged that the certificate in use has expired.
     expired: AtomicBool,
+    /// Why the files are not the pair in use.
+    refused: Mutex<Option<String>>,
 }
 
 #[derive(Default)]
@@ -69,6 +72,7 @@ impl Identity {
                     early: false,
                 }),
                 expired: expired.is_err().into(),
+                refused: Mutex::default(),
             }),
         }))
     }
@@ -166,6 +170,21 @@ impl Identity {
         super::watch(self, every)
     }
 
+    /// Reports a certificate that ends soon or is not valid, and new files that are not used.
+    pub fn inspect(&self, inspection: &mut Inspection) {
+        let Some(Source { files, refused, .. }) = &self.source else {
+            return;
+        };
+        let file = files.cert.display().to_string();
+        if let Some((not_before, not_after)) = validity(&self.current()) {
+            inspection.check_certificate(&file, not_before, not_after);
+        }
+        if let Some(why) = &*refused.lock().unwrap_or_else(PoisonError::into_inner) {
+            let cause = format!("The earlier certificate stays in use: {why}.");
+            inspection.find_here(Code::ConfigNotApplied, &file, &cause);
+        }
+    }
+
     pub(super) fn current(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -180,7 +199,19 @@ impl Reload for Identity {
 
     fn reload(&self) -> Reloaded {
         let reloaded = self.check();
-        if let Some(Source { files, expired, .. }) = &self.source {
+        if let Some(Source {
+            files,
+            expired,
+            refused,
+            ..
+        }) = &self.source
+        {
+            let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
+            match &reloaded {
+                Reloaded::Unchanged => {}
+                Reloaded::Replaced => *refused = None,
+                Reloaded::Kept(error) => *refused = Some(crate::failure::chain(error)),
+            }
             let valid = valid_today(&self.current(), files);
             if !expired.swap(valid.is_err(), Ordering::Relaxed)
                 && let Err(error) = valid
@@ -309,6 +340,24 @@ fn in_order(mut chain: Vec<CertificateDer<'static>>, own: usize) -> Vec<Certific
     }
     ordered.append(&mut chain);
     ordered
+}
+
+/// The beginning and the end of a certificate's validity, in seconds since 1970. webpki names them only in its errors.
+fn validity(pair: &CertifiedKey) -> Option<(u64, u64)> {
+    let cert = EndEntityCert::try_from(pair.cert.first()?).ok()?;
+    let refusal_at = |seconds| {
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let verified =
+            cert.verify_for_usage(&[], &[], &[], time, KeyUsage::server_auth(), None, None);
+        verified.err()
+    };
+    let webpki::Error::CertExpired { not_after, .. } = refusal_at(u64::MAX)? else {
+        return None;
+    };
+    let Some(webpki::Error::CertNotValidYet { not_before, .. }) = refusal_at(0) else {
+        return Some((0, not_after.as_secs()));
+    };
+    Some((not_before.as_secs(), not_after.as_secs()))
 }
 
 /// Describes a certificate that is expired or not yet valid.

@@ -19,10 +19,14 @@ use crate::operators::Running;
 use crate::raft::{Input, Leadership, MemberState, RaftHandle};
 use crate::recorder::Recorder;
 use crate::service::peers::SharedDirectory;
-use crate::{metrics, service};
+use crate::watching::Watched;
+use crate::{metrics, service, watching};
 
 /// Timeout for closing connections after the drain.
 const CLOSING: Duration = Duration::from_secs(2);
+
+/// Timeout for passing the last events to the other origins and the webhook.
+const LAST_EVENTS: Duration = Duration::from_secs(2);
 
 /// Timeout for another origin to take over the lead at shutdown.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -56,13 +60,17 @@ impl Origin {
             log,
             lead,
             metrics,
+            problems,
+            webhook,
+            followed: _followed,
             ..
         } = self;
-        if let Some(tls) = tls {
+        if let Some(tls) = &tls {
             tls.watch();
         }
         // Stops the servers at the end of the shutdown.
         let stopped = Drain::new();
+        let probes = http.as_ref().map(|(_, health, _)| health.clone());
         let (health, not_ready) = match http {
             Some((server, health, not_ready)) => {
                 health.started();
@@ -91,7 +99,8 @@ impl Origin {
             raft.clone(),
             lead.clone(),
         )));
-        let recorder = Recorder::start(&config, &hub, &raft, &lead).map_err(RunError::Recorder)?;
+        let recorder =
+            Recorder::start(&config, &hub, &raft, &lead, &problems).map_err(RunError::Recorder)?;
         metrics::of_copies(&metrics, recorder.repair().clone());
         let apps = Apps::new(
             config.apps.clone(),
@@ -116,7 +125,8 @@ impl Origin {
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
         let limits = &config.limits;
-        let access = service::access::Service::new(raft.clone(), lead.clone(), limits);
+        let access =
+            service::access::Service::new(raft.clone(), lead.clone(), witnesses.clone(), limits);
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
         let reports = (witnesses.clone(), metrics.clone());
@@ -124,7 +134,29 @@ impl Origin {
         let jobs = service::jobs::Service::new(raft.clone(), stopped.clone(), limits);
         metrics::of_jobs(&metrics, jobs.clone(), lead.clone());
         reporting.spawn(node::task::boxed(jobs.clone().run(lead.clone())));
+        let watched = Watched {
+            raft: raft.clone(),
+            lead: lead.clone(),
+            hub: hub.clone(),
+            recorder: recorder.clone(),
+            jobs: jobs.clone(),
+            certificate: tls.as_ref().map(node::link::Mutual::identity),
+            health: probes,
+        };
+        watched.watch(&config, &problems, &mut reporting);
+        let (mut telling, told) = (JoinSet::new(), Drain::new());
+        telling.spawn(node::task::boxed(
+            problems
+                .clone()
+                .report(watching::links(raft.clone()), told.clone()),
+        ));
+        if let Some(webhook) = webhook {
+            telling.spawn(node::task::boxed(
+                webhook.run(problems.clone(), told.clone()),
+            ));
+        }
         operators.start(Running {
+            problems: problems.clone(),
             jobs: jobs.clone(),
             raft: raft.clone(),
             hub: hub.clone(),
@@ -173,9 +205,12 @@ impl Origin {
         };
         let shutdown = async {
             either(drain.draining(), admin_drain.draining()).await;
+            problems.leave();
             apps.stop();
             shutdown.run().await;
             tokio::join!(recorder.stop(), apps.until_released());
+            told.start();
+            let _ = tokio::time::timeout(LAST_EVENTS, telling.join_all()).await;
             stopped.start();
         };
         let mut member_ended = None;

@@ -73,6 +73,20 @@ impl Record {
         patterns(&self.streams)
     }
 
+    /// A sentence for each `max_age` below an hour: `3m` is easily taken for months.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let of_rules = self
+            .rules
+            .iter()
+            .filter_map(|it| Some(("record.rules.max_age", it.max_age?.0)));
+        let ages = of_rules.chain([("record.max_age", self.max_age)]);
+        let short = ages.filter(|(_, age)| !age.is_zero() && *age < Duration::from_secs(3600));
+        short.map(|(key, age)| {
+            let age = node::config::format_duration(age);
+            format!("{key} is {age}, less than an hour, and older recordings are removed; m is minutes, and three months are 90d")
+        })
+    }
+
     /// How each stream is recorded.
     ///
     /// # Errors
@@ -217,7 +231,7 @@ pub(crate) fn parse_store(address: &str) -> Option<(&str, &str)> {
     (!bucket.is_empty() && bucket.bytes().all(is_plain)).then_some((bucket, prefix))
 }
 
-fn is_address(url: &str) -> bool {
+pub(super) fn is_address(url: &str) -> bool {
     let url = reqwest::Url::parse(url);
     url.is_ok_and(|url| ["http", "https"].contains(&url.scheme()) && url.has_host())
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fabric::v1::{EdgeAnswer, EdgeQuestion};
+use fabric::v1::session_question::Wanted;
+use fabric::v1::{EdgeAnswer, EdgeQuestion, SessionAnswer, SessionQuestion};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};
@@ -27,6 +28,29 @@ struct Asked {
 }
 
 impl Witnesses {
+    /// How long a question waits for an edge that does not answer.
+    pub(crate) const TIMEOUT: Duration = PATIENCE;
+
+    /// The edges that are asked.
+    pub(crate) fn edges(&self) -> Vec<String> {
+        self.lock().keys().cloned().collect()
+    }
+
+    /// Asks all edges about their sessions. An edge of an earlier release answers `None` to a question that it does not know.
+    pub(crate) async fn ask_sessions(
+        &self,
+        wanted: Wanted,
+    ) -> BTreeMap<String, Option<SessionAnswer>> {
+        let question = EdgeQuestion {
+            sessions: Some(SessionQuestion {
+                wanted: Some(wanted),
+            }),
+            ..EdgeQuestion::default()
+        };
+        let answers = self.ask(&question).await.into_iter();
+        answers.map(|(edge, it)| (edge, it.sessions)).collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, mpsc::Sender<Asked>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::live::{PULL, check_confirmed, is_pulled};
 use api::{ClientId, Error, KeyChange};
 use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
+use crate::fms::Witnesses;
 
 /// How long a list waits for the log. Without a majority it shows what this origin knows.
 const LOG_TIMEOUT: Duration = Duration::from_millis(300);
@@ -34,10 +36,8 @@ impl Running {
             seconds,
             newcomers_only,
         };
-        self.change(AccessChange {
-            change: Some(Change::Ban(ban)),
-        })
-        .await
+        let change = Some(Change::Ban(ban));
+        check_confirmed(&self.change(AccessChange { change }).await?)
     }
 
     pub(super) async fn bans(&self) -> Value {
@@ -66,6 +66,17 @@ impl Running {
             after: id.number,
             ..SessionPage::default()
         };
+        if seconds > 0 {
+            let publishes = self
+                .edges(Wanted::Summary(true))
+                .await
+                .answers
+                .remove(&id.edge);
+            let mut publishes = publishes.into_iter().flat_map(|it| it.sessions);
+            if let Some(pull) = publishes.find(|it| it.number == id.number && it.protocol == PULL) {
+                return Err(is_pulled(&pull.stream));
+            }
+        }
         let edges = self.edges(Wanted::Close(client)).await;
         if edges.silent.contains(&id.edge) {
             return Err(Error::Unavailable(format!("{} does not answer", id.edge)));
@@ -75,9 +86,15 @@ impl Running {
             .get(&id.edge)
             .and_then(|it| it.sessions.first());
         let closed = closed.ok_or_else(|| Error::NotFound(format!("there is no client {id}")))?;
-        match seconds {
-            0 => Ok(()),
-            seconds => self.ban(closed.address.clone(), seconds, true).await,
+        if seconds > 0 {
+            self.ban(closed.address.clone(), seconds, true).await?;
+        }
+        match edges.answers.get(&id.edge).is_some_and(|it| it.is_late) {
+            true => Err(Error::Unavailable(format!(
+                "{} has not disconnected {id} yet",
+                id.edge
+            ))),
+            false => Ok(()),
         }
     }
 
@@ -88,13 +105,20 @@ impl Running {
     }
 
     pub(super) async fn change_key(&self, change: KeyChange) -> Result<Value, Error> {
+        let revokes = matches!(change, KeyChange::Revoke(_));
         let prepared = change.prepare(node::admin::new_key)?;
-        self.change(prepared.change).await?;
+        let unconfirmed = self.change(prepared.change).await?;
+        // The response to any other change has the only copy of a secret.
+        if revokes {
+            check_confirmed(&unconfirmed)?;
+        }
         Ok(prepared.response)
     }
 
-    async fn change(&self, asked: AccessChange) -> Result<(), Error> {
+    /// Returns the edges that have not confirmed the change.
+    async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
         let change = self.access.change(Request::new(asked));
-        decided(CHANGE_TIMEOUT, change).await.map(drop)
+        let changed = decided(CHANGE_TIMEOUT + Witnesses::TIMEOUT, change).await?;
+        Ok(changed.into_inner().unconfirmed)
     }
 }

@@ -15,6 +15,7 @@ use fabric::v1::{
 use futures_util::TryStreamExt as _;
 use model::StreamKey;
 use node::task::boxed;
+use problems::Code;
 use serde_json::{Value, json};
 use tonic::Request;
 
@@ -125,11 +126,28 @@ impl Running {
             boxed(async move { RecordingsClient::new(channel).order(orders).await })
         })
         .await;
+        if let Some(why) = self.why_unrecordable(key).await.filter(|_| record) {
+            return Err(Error::Refused(format!(
+                "the command is stored, but nothing is recorded yet. {why}"
+            )));
+        }
         let (lists, _) = self.lists(key, u64::MAX).await?;
         Ok(json!({
             "live": lists.iter().any(|list| list.published),
             "recording": lists.iter().any(|list| list.recording),
         }))
+    }
+
+    /// The cause of a problem that keeps a live stream from being recorded.
+    async fn why_unrecordable(&self, key: &StreamKey) -> Option<String> {
+        let (streams, path) = (self.raft.streams(usize::MAX).await.ok()?, key.path());
+        let (_, state) = streams.into_iter().find(|(it, _)| it.is_called(&path))?;
+        let origin = state.origin?;
+        let of_disk = [Code::DiskFull, Code::DiskUnwritable, Code::DiskStalled].map(Code::name);
+        let mut all = self.known().await.problems.into_iter();
+        let found =
+            all.find(|it| it.node == origin.as_str() && of_disk.contains(&it.code.as_str()));
+        found.map(|it| it.cause)
     }
 
     /// Returns how many segments it had.

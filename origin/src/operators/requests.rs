@@ -32,6 +32,12 @@ impl Running {
                     overview["at_ms"] = node::clock::now_ms().into();
                     Ok(overview)
                 }
+                Request::Problems(stream, page) => {
+                    Ok(self.known().await.list(stream.as_ref(), &page))
+                }
+                Request::EventLog(wanted) => Ok(self
+                    .problems
+                    .with(|node, _| api::events::list(node, wanted))),
                 Request::Nodes => self.nodes().await,
                 Request::Streams(page) => self.live(&|live| Ok(live.streams(&page))).await,
                 Request::Stream(key) => self.live(&|live| live.stream(&key)).await,
@@ -84,15 +90,16 @@ impl Running {
                 Request::Deploy { app, files } => self.deploy(&app, files).await,
                 Request::Jobs => {
                     self.catch_up().await;
-                    Ok(self.jobs.list().await)
+                    Ok(self.jobs.list(&self.known().await).await)
                 }
                 Request::AddRule(rule) => {
                     let name = decided(CHANGE_TIMEOUT, self.jobs.add(*rule)).await?;
                     Ok(json!({ "name": name }))
                 }
-                Request::RemoveRule(name) => decided(CHANGE_TIMEOUT, self.jobs.remove(&name))
-                    .await
-                    .map(done),
+                Request::RemoveRule(name) => {
+                    decided(CHANGE_TIMEOUT, self.jobs.remove(&name)).await?;
+                    api::live::check_confirmed(&self.jobs.until_ended(&name).await).map(done)
+                }
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
@@ -117,7 +124,7 @@ impl Running {
             self.raft.streams(usize::MAX),
             self.edges(Wanted::Summary(true))
         );
-        show(&Live::new(&published?, &edges))
+        show(&Live::new(&published?, &edges, &self.known().await))
     }
 
     async fn nodes(&self) -> Result<Value, Error> {

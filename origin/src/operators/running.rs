@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use api::Error;
 use api::live::Edges;
+use api::problems::Known;
 use fabric::v1::session_question::Wanted;
-use fabric::v1::{EdgeQuestion, SessionQuestion};
 use futures_util::future::join_all;
 use node::metrics::Timed;
+use node::problems::Problems;
 use node::task::Boxed;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -32,22 +33,36 @@ pub(crate) struct Running {
     pub(crate) recordings: service::recordings::Service,
     pub(crate) apps: service::apps::Service,
     pub(crate) jobs: service::jobs::Service,
+    pub(crate) problems: Problems,
 }
 
 impl Running {
+    /// The problems of the cluster, and the nodes that report none.
+    pub(super) async fn known(&self) -> Known {
+        let members = self
+            .raft
+            .status(false)
+            .await
+            .map(|it| it.members)
+            .unwrap_or_default();
+        let edges = self
+            .hub
+            .links()
+            .edges()
+            .into_keys()
+            .map(|it| it.to_string());
+        let nodes = members.into_iter().map(|it| it.name).chain(edges);
+        self.problems.with(|node, now| Known {
+            problems: node.problems(now),
+            unreported: nodes.filter(|it| !node.knows(it, now)).collect(),
+        })
+    }
+
     /// Asks all edges at the same time.
     pub(super) async fn edges(&self, wanted: Wanted) -> Edges {
-        let question = EdgeQuestion {
-            sessions: Some(SessionQuestion {
-                wanted: Some(wanted),
-            }),
-            ..EdgeQuestion::default()
-        };
-        let answers = self.witnesses.ask(&question).await.into_iter();
+        let answers = self.witnesses.ask_sessions(wanted).await.into_iter();
         let mut edges = Edges {
-            answers: answers
-                .filter_map(|(edge, it)| Some((edge, it.sessions?)))
-                .collect(),
+            answers: answers.filter_map(|(edge, it)| Some((edge, it?))).collect(),
             silent: Vec::new(),
         };
         let linked = self.hub.links().edges();

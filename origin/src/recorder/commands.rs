@@ -37,6 +37,9 @@ impl Recorder {
             (Some(false), _) if self.records(key) => {
                 info!(stream = %key, "a command stops the recording");
                 self.shared.stop(hub, key);
+                if self.shared.rules.of(key).is_recorded {
+                    self.shared.outcomes.turned_off(key);
+                }
             }
             _ => {}
         }

@@ -14,6 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::BytesMut;
 use model::{Epoch, StreamKey, VhostName};
+use node::problems::LastError;
 use recording::{Content, Entry, Exporter, Format, Piece, Timeline};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
@@ -53,6 +54,7 @@ struct Writer {
     elsewhere: Elsewhere,
     notices: Notices,
     publishes: BTreeMap<(StreamKey, Epoch), Publish>,
+    error: LastError,
 }
 
 /// A publish that this origin carries.
@@ -71,6 +73,7 @@ impl Files {
         notes: PathBuf,
         elsewhere: Elsewhere,
         notices: Notices,
+        error: LastError,
     ) -> io::Result<(Self, Option<JoinHandle<()>>)> {
         if !rules.any(|rule| rule.files.folder.is_some()) {
             return Ok((Self { rules, news: None }, None));
@@ -82,6 +85,7 @@ impl Files {
             elsewhere,
             notices,
             publishes: BTreeMap::new(),
+            error,
         };
         // Nothing else waits for this disk.
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -177,7 +181,10 @@ impl Writer {
         if let Err(error) = noted {
             warn!(stream = %key, %error, "cannot note that a file is written");
         }
-        if let Err(error) = self.write_all(key, epoch, pieces).await {
+        let written = self.write_all(key, epoch, pieces).await;
+        let cause = |why| format!("The last file of a recording could not be written: {why}.");
+        self.error.set(written.as_ref().err().map(cause));
+        if let Err(error) = written {
             warn!(stream = %key, %error, "cannot write a file of a recording");
         }
         let _ = fs::remove_file(note);

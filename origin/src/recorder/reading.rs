@@ -217,7 +217,10 @@ impl Reader {
                     "The recording lacks {frames} frames: the disk or the recorder was too slow."
                 );
                 recorded.trace.fail("frames_lost", why);
-                self.shared.tell(&self.hub, stream, Told::Failed);
+                let why =
+                    "The recording lacks frames, because the disk or the recorder is too slow.";
+                self.shared
+                    .tell(&self.hub, stream, Told::Failed, Some(why.to_owned()));
             }
             Item::Gap(frames) => {
                 self.end_segment(recorded);

@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 use fabric::v1::{Copies, StoreHealth};
 use futures_util::StreamExt as _;
 use model::StreamKey;
+use node::problems::LastError;
+use problems::Inspection;
+use problems::recording::CopiesWatch;
 use recording::Recording;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -65,6 +68,8 @@ pub(super) struct Setup {
     pub(super) copies: Option<NonZeroU64>,
     /// How long an origin may be away before its copies are made again.
     pub(super) after: Duration,
+    /// Why the folder of this origin cannot be compared with the catalog.
+    pub(super) error: LastError,
 }
 
 struct Shared {
@@ -79,6 +84,7 @@ struct Shared {
     evicted_ms: AtomicU64,
     /// Everything must be swept.
     is_stale: AtomicBool,
+    is_unwritable: AtomicBool,
     sweep: Notify,
     single: Notify,
 }
@@ -89,6 +95,9 @@ struct State {
     missing: BTreeMap<StreamKey, u64>,
     /// The [`view`] of the last complete sweep.
     checked: u64,
+    watch: CopiesWatch,
+    /// The last error of the folder since the present sweep began.
+    folder_error: Option<String>,
 }
 
 impl Repair {
@@ -101,6 +110,7 @@ impl Repair {
             uploading: AtomicU64::new(0),
             evicted_ms: AtomicU64::new(0),
             is_stale: AtomicBool::new(true),
+            is_unwritable: AtomicBool::new(false),
             sweep: Notify::new(),
             single: Notify::new(),
         }))
@@ -135,6 +145,25 @@ impl Repair {
         self.0.evicted_ms.store(wall_ms + 1, Ordering::Relaxed);
     }
 
+    /// The folder of this origin takes no files, or does again.
+    pub(crate) fn set_unwritable(&self, is_unwritable: bool) {
+        self.0.is_unwritable.store(is_unwritable, Ordering::Relaxed);
+    }
+
+    /// Reports copies that are missing and are not being made.
+    pub(super) fn inspect(&self, inspection: &mut Inspection) {
+        let has_missing = !lock(&self.0.state).missing.is_empty();
+        let peers = has_missing.then(|| self.0.setup.stores.peers()).flatten();
+        let is_origin_away = peers.iter().flatten().any(|it| it.health.is_none());
+        let State { missing, watch, .. } = &mut *lock(&self.0.state);
+        watch.inspect(
+            missing.values().sum(),
+            missing.len(),
+            is_origin_away,
+            inspection,
+        );
+    }
+
     /// How the store of this origin is.
     pub(crate) fn health(&self) -> StoreHealth {
         let state = lock(&self.0.state);
@@ -146,6 +175,7 @@ impl Repair {
             missing: state.missing.values().chain(&under_way).sum(),
             checked: if unchecked { 0 } else { state.checked },
             evicted_ms: self.0.evicted_ms.load(Ordering::Relaxed),
+            is_unwritable: self.0.is_unwritable.load(Ordering::Relaxed),
         }
     }
 
@@ -166,6 +196,11 @@ impl Repair {
             |it: &&(&str, Option<StoreHealth>)| it.1.is_some_and(|it| it.checked != view);
         let unsettled = if let Some((name, _)) = all.iter().find(|it| it.1.is_none()) {
             format!("{name} does not answer")
+        } else if let Some((name, _)) = all
+            .iter()
+            .find(|it| it.1.is_some_and(|it| it.is_unwritable))
+        {
+            format!("{name} cannot write to its folder for recordings")
         } else if let Some((name, _)) = all.iter().find(is_behind) {
             format!("{name} has not compared its recordings with the others yet")
         } else if missing > 0 {
@@ -258,7 +293,18 @@ impl Repair {
         loop {
             let began = Instant::now();
             if self.0.is_stale.swap(false, Ordering::Relaxed) || sweep_at <= began {
-                sweep_at = match self.sweep().await {
+                let swept = self.sweep().await;
+                // Other failures, such as a lost majority, have problems of their own.
+                let failed = lock(&self.0.state)
+                    .folder_error
+                    .take()
+                    .filter(|_| swept.is_err());
+                let folder = self.0.setup.folder.path().display();
+                let cause = |why| {
+                    format!("The recordings in {folder} cannot be checked or repaired: {why}.")
+                };
+                self.0.setup.error.set(failed.map(cause));
+                sweep_at = match swept {
                     Ok(()) => Instant::now() + SWEEP_EVERY.max(REST_FACTOR * began.elapsed()),
                     Err(why) => {
                         debug!(why = why.message(), "the recordings are compared later");
@@ -350,6 +396,9 @@ impl Repair {
         act: impl FnOnce(&Folder) -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
         let done = self.0.setup.folder.in_thread(act).await;
-        done.map_err(|error| Status::unavailable(error.to_string()))
+        done.map_err(|error| {
+            lock(&self.0.state).folder_error = Some(error.to_string());
+            Status::unavailable(error.to_string())
+        })
     }
 }

@@ -71,8 +71,10 @@ pub(super) trait Told: Send {
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace);
     /// Everything of a publish is stored.
     fn ended(&self, key: &StreamKey, epoch: Epoch);
-    /// Pieces of this stream can, or cannot, be written.
-    fn state(&self, key: &StreamKey, state: State);
+    /// Pieces of this stream can be written, or cannot for the reason in `failure`.
+    fn state(&self, key: &StreamKey, state: State, failure: Option<String>);
+    /// Old recordings were removed, or cannot be.
+    fn cleaned(&self, result: &io::Result<()>);
     /// The oldest piece was removed for lack of space.
     fn evicted(&self, piece: &Piece);
 }
@@ -151,7 +153,9 @@ impl<T: Told> Writer<T> {
                 }
             }
             if Instant::now() >= clean_at {
-                if let Err(error) = self.clean() {
+                let cleaned = self.clean();
+                self.told.cleaned(&cleaned);
+                if let Err(error) = cleaned {
                     warn!(%error, "cannot remove old recordings");
                 }
                 clean_at = Instant::now() + CLEAN_EVERY;
@@ -182,7 +186,7 @@ impl<T: Told> Writer<T> {
                 }
                 // As long as the disk is too slow, the next frames may be lost, too.
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
-                    self.told.state(&key, State::Recording);
+                    self.told.state(&key, State::Recording, None);
                 }
                 trace.stored();
                 self.told.stored(&key, finished, ending, trace);
@@ -199,8 +203,18 @@ impl<T: Told> Writer<T> {
                     let folder = self.folder.path().display();
                     warn!(%folder, %error, stream = %key, "cannot record: the pieces of some streams are lost");
                 }
-                self.told
-                    .state(&key, if is_full { State::Full } else { State::Failed });
+                let (state, why) = match is_full {
+                    true => (
+                        State::Full,
+                        "its disk is full, or has less than record.keep_free left".to_owned(),
+                    ),
+                    false => (State::Failed, error.to_string()),
+                };
+                let failure = format!(
+                    "Segments cannot be written to {}: {why}.",
+                    self.folder.path().display()
+                );
+                self.told.state(&key, state, Some(failure));
             }
         }
     }
@@ -262,7 +276,9 @@ mod tests {
         fn handled(&self, _: &StreamKey) {}
         fn stored(&self, _: &StreamKey, _: Finished, _: Ending, _: SegmentTrace) {}
         fn ended(&self, _: &StreamKey, _: Epoch) {}
-        fn state(&self, _: &StreamKey, _: State) {}
+        fn cleaned(&self, _: &io::Result<()>) {}
+
+        fn state(&self, _: &StreamKey, _: State, _: Option<String>) {}
         fn evicted(&self, _: &Piece) {}
     }
 

@@ -25,6 +25,7 @@ pub(super) struct Teller {
     pub(super) notes: mpsc::Sender<(StreamKey, Note)>,
     pub(super) repair: Repair,
     pub(super) remote: Option<Remote>,
+    pub(super) retention: node::problems::LastError,
 }
 
 impl Told for Teller {
@@ -35,6 +36,7 @@ impl Told for Teller {
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace) {
         self.hub.counters().recorded_bytes.add(finished.piece.bytes);
         let piece = finished.piece;
+        self.shared.outcomes.stored(key, piece.epoch);
         self.files.push(key, || News::Stored(key.clone(), piece));
         self.copying.push(key, finished, trace);
         if self
@@ -54,10 +56,16 @@ impl Told for Teller {
         // Without this note, edges wait longer before they end the playlist.
         let _ = self.notes.try_send((key.clone(), Note::Complete(epoch)));
         self.shared.notify(key, epoch, Event::Done);
+        self.shared.outcomes.ended(key, epoch);
     }
 
-    fn state(&self, key: &StreamKey, state: State) {
-        self.shared.tell(&self.hub, key, state);
+    fn state(&self, key: &StreamKey, state: State, failure: Option<String>) {
+        self.shared.tell(&self.hub, key, state, failure);
+    }
+
+    fn cleaned(&self, result: &std::io::Result<()>) {
+        let cause = |why| format!("Old recordings cannot be removed: {why}.");
+        self.retention.set(result.as_ref().err().map(cause));
     }
 
     fn evicted(&self, piece: &Piece) {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::StreamKey;
+use node::problems::LastError;
 use recording::Piece;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -50,6 +51,7 @@ struct Mover {
     wake: Notify,
     /// The streams whose last upload failed, and when.
     failed: Mutex<BTreeMap<StreamKey, Instant>>,
+    error: LastError,
 }
 
 impl Uploading {
@@ -59,6 +61,7 @@ impl Uploading {
         folder: Folder,
         bucket: Arc<Bucket>,
         repair: Repair,
+        error: LastError,
     ) -> Self {
         let mover = Arc::new(Mover {
             raft,
@@ -68,6 +71,7 @@ impl Uploading {
             uploads: Semaphore::new(UPLOADS),
             wake: Notify::new(),
             failed: Mutex::default(),
+            error,
         });
         let task = node::task::spawn(mover.clone().run());
         Self {
@@ -117,6 +121,9 @@ impl Mover {
         {
             let mut failed = lock(&self.failed);
             failed.retain(|key, _| all.binary_search_by(|it| it.0.cmp(key)).is_ok());
+            if failed.is_empty() {
+                self.error.set(None);
+            }
             all.retain(|(key, _)| failed.get(key).is_none_or(|at| at.elapsed() >= RETRY_AFTER));
         }
         let streams = all.into_iter().map(|(key, pieces)| {
@@ -133,6 +140,11 @@ impl Mover {
     /// Only changes are logged.
     fn note(&self, key: &StreamKey, result: io::Result<()>) {
         let (mut failed, folder) = (lock(&self.failed), self.folder.path().display());
+        if let Err(error) = &result {
+            self.error.set(Some(format!(
+                "Segments cannot be uploaded to the object store: {error}."
+            )));
+        }
         match result {
             Err(error) if failed.insert(key.clone(), Instant::now()).is_none() => {
                 warn!(stream = %key, %folder, %error, "cannot upload recordings: they stay in the folder until it is possible");

@@ -10,6 +10,7 @@ use fabric::limits::ACCESS_KEYS_MAX;
 use fabric::v1::access_change::Change as Asked;
 use fabric::v1::access_client::AccessClient;
 use fabric::v1::access_server::{self, AccessServer};
+use fabric::v1::session_question::Wanted;
 use fabric::v1::{
     AccessBan, AccessChange, AccessChanged, AccessKey, AccessState, AccessWatch, IssueKey,
 };
@@ -24,6 +25,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::forward::{forwarded, is_forwarded, leader};
 use super::slots::Slots;
+use crate::fms::Witnesses;
 use crate::limits::Limits;
 use crate::raft::{self, Changed, Leadership, RaftHandle, unix_seconds};
 
@@ -33,6 +35,7 @@ pub(crate) struct Service {
     raft: RaftHandle,
     lead: watch::Receiver<Leadership>,
     watches: Slots,
+    witnesses: Witnesses,
 }
 
 /// Messages that wait for an edge. The next change is computed when it has taken the one before.
@@ -54,6 +57,7 @@ impl Service {
     pub(crate) fn new(
         raft: RaftHandle,
         lead: watch::Receiver<Leadership>,
+        witnesses: Witnesses,
         limits: &Limits,
     ) -> Self {
         let watches = Slots::per_link(limits);
@@ -61,6 +65,7 @@ impl Service {
             raft,
             lead,
             watches,
+            witnesses,
         }
     }
 
@@ -90,6 +95,39 @@ impl Service {
         let is_published = streams.iter().any(|(key, _)| key.is_called(whom));
         let unknown = || Status::not_found(format!("nobody publishes {whom}"));
         is_published.then_some(()).ok_or_else(unknown)
+    }
+
+    /// Refuses a ban of a stream that a pull publishes: it would refuse nobody.
+    async fn check_bannable(&self, ban: &AccessBan) -> Result<(), Status> {
+        let is_stream = ban.whom.contains('/') && Network::from_str(&ban.whom).is_err();
+        if !is_stream || ban.seconds == 0 {
+            return Ok(());
+        }
+        let answers = self.witnesses.ask_sessions(Wanted::Summary(true)).await;
+        let mut publishes = answers.values().flatten().flat_map(|it| &it.sessions);
+        let is_meant = |path: &str| {
+            model::StreamKey::at_path(model::VhostName::default_vhost(), path)
+                .is_ok_and(|it| it.is_called(&ban.whom))
+        };
+        match publishes.any(|it| it.protocol == api::live::PULL && is_meant(&it.stream)) {
+            true => Err(Status::failed_precondition(
+                api::live::is_pulled(&ban.whom).into_parts().2,
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until the edges have carried out the changes up to an entry. Returns those that have not in time.
+    async fn unconfirmed(&self, entry: u64) -> Vec<String> {
+        let (asked, began) = (self.witnesses.edges(), Instant::now());
+        let answers = self.witnesses.ask_sessions(Wanted::Enforced(entry)).await;
+        // An edge that has shut down fails at once, and has no clients. One that is frozen lets the question time out.
+        let has_waited = began.elapsed() >= Witnesses::TIMEOUT;
+        let is_late = |edge: &String| match answers.get(edge) {
+            Some(answer) => answer.as_ref().is_some_and(|it| it.is_late),
+            None => has_waited,
+        };
+        asked.into_iter().filter(is_late).collect()
     }
 
     async fn try_change(
@@ -128,6 +166,7 @@ impl Service {
         match outcome {
             Outcome::Done => Ok(Response::new(AccessChanged {
                 changed: self.raft.access().borrow().changed().0,
+                unconfirmed: Vec::new(),
             })),
             Outcome::Exists => Err(Status::already_exists(format!(
                 "there is a key {name}: revoke or rotate it, or choose another name"
@@ -194,9 +233,15 @@ impl access_server::Access for Service {
         request: Request<AccessChange>,
     ) -> Result<Response<AccessChanged>, Status> {
         let (came, _, asked) = request.into_parts();
+        if let Some(Asked::Ban(ban)) = asked.change.as_ref().filter(|_| !is_forwarded(&came)) {
+            self.check_bannable(ban).await?;
+        }
         let started = Instant::now();
         loop {
-            let done = self.try_change(&came, asked.clone()).await;
+            let mut done = self.try_change(&came, asked.clone()).await;
+            if let Some(changed) = done.as_mut().ok().filter(|_| !is_forwarded(&came)) {
+                changed.get_mut().unconfirmed = self.unconfirmed(changed.get_ref().changed).await;
+            }
             let is_late = is_forwarded(&came) || started.elapsed() >= LEADER_PATIENCE;
             match done {
                 // There is no leader yet, or it has just changed. The same change twice does no harm.

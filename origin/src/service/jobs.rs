@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::problems::Known;
 use bytes::Bytes;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::JobMessage;
@@ -16,6 +17,7 @@ use jobs::{Definition, Rule, Scheduler};
 use ledger::tables::Schema;
 use model::VhostName;
 use node::shutdown::Drain;
+use problems::Subject;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -59,6 +61,9 @@ const TICK: Duration = Duration::from_millis(200);
 
 /// Reports are collected for this long, so that many edges do not cost more than a few.
 const COLLECT: Duration = Duration::from_millis(30);
+
+/// How long the jobs of a removed rule may take to end.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commands that wait for one edge. A plan that does not fit is sent later.
 const QUEUE: usize = 8;
@@ -130,22 +135,24 @@ impl Service {
         }
     }
 
-    /// How many jobs no worker can run.
-    pub(crate) fn without_worker(&self) -> usize {
+    /// The jobs that no worker can run, with the reason.
+    pub(crate) fn without_worker(&self) -> Vec<(Subject, String)> {
         let state = self.state();
-        state
-            .scheduler
-            .list()
-            .iter()
-            .filter(|it| it.worker.is_err())
-            .count()
+        let all = state.scheduler.list().into_iter();
+        all.filter_map(|it| {
+            Some((
+                Subject::job(&it.id.rule, &it.id.stream),
+                it.worker.err()?.to_owned(),
+            ))
+        })
+        .collect()
     }
 
     /// For the admin API.
-    pub(crate) async fn list(&self) -> serde_json::Value {
+    pub(crate) async fn list(&self, known: &Known) -> serde_json::Value {
         self.load();
         self.schedule().await;
-        api::jobs::list(&self.state().scheduler)
+        api::jobs::list(&self.state().scheduler, known)
     }
 
     /// Stores a rule. Returns its name.
@@ -208,6 +215,25 @@ impl Service {
         Ok(())
     }
 
+    /// Waits until no edge reports a job of a rule that was removed. Returns the edges that still do.
+    pub(crate) async fn until_ended(&self, name: &str) -> Vec<String> {
+        let until = tokio::time::Instant::now() + END_TIMEOUT;
+        loop {
+            // A rule of a configuration may have the same name.
+            let running: Vec<_> = match &self.state().scheduler {
+                scheduler if scheduler.is_configured(name) => Vec::new(),
+                scheduler => scheduler
+                    .runners(name)
+                    .map(|(edge, _)| edge.to_owned())
+                    .collect(),
+            };
+            if running.is_empty() || tokio::time::Instant::now() >= until {
+                return running;
+            }
+            tokio::time::sleep(COLLECT).await;
+        }
+    }
+
     pub(crate) async fn restart(&self, name: &str) -> Result<(), Status> {
         self.raft.barrier().await?;
         let state = self.state();
@@ -216,11 +242,23 @@ impl Service {
             return Err(unknown(name));
         }
         let json = Command::Restart(name.to_owned()).encode();
-        for edge in state.edges.values() {
-            // An edge that reads nothing loses its jobs anyway.
-            let _ = edge.commands.try_send(JobMessage { json: json.clone() });
+        let runners: BTreeMap<_, _> = state.scheduler.runners(name).collect();
+        let mut result = Ok(());
+        for (edge, link) in &state.edges {
+            let is_sent = link
+                .commands
+                .try_send(JobMessage { json: json.clone() })
+                .is_ok();
+            if runners
+                .get(edge.as_str())
+                .is_some_and(|is_silent| *is_silent || !is_sent)
+            {
+                result = Err(Status::aborted(format!(
+                    "{edge} runs a job of {name}, and does not answer"
+                )));
+            }
         }
-        Ok(())
+        result
     }
 
     fn check_stored(&self, name: &str) -> Result<(), Status> {

@@ -28,7 +28,10 @@ impl Policy {
         let by_token = self.deletes_by_token.then(|| {
             let mut tokens = client.tokens.iter();
             let is_granted = tokens.any(|it| it.deletes && it.is_about(path, client.now));
-            is_granted.then_some(()).ok_or(Refused::Token(Deletion))
+            let fault = crate::TokenFault::of(&client.tokens, path, client.now, |it| it.deletes);
+            is_granted
+                .then_some(())
+                .ok_or(Refused::Token(Deletion, fault))
         });
         let mut refused = Refused::Name(Deletion);
         for answer in by_rules.chain(by_token) {
@@ -49,7 +52,7 @@ mod tests {
 
     use super::*;
     use crate::issued::{IssuedKey, Presented};
-    use crate::{Key, Pattern, Rule, Token, Verb};
+    use crate::{Key, Pattern, Rule, Token, TokenFault, Verb};
 
     fn client(keys: &[&'static str]) -> Client<'static> {
         Client {
@@ -130,12 +133,21 @@ mod tests {
             deletes_by_token: true,
             ..Policy::default()
         };
-        let missing = Err(Refused::Token(Deletion));
+        let refused = |fault| Err(Refused::Token(Deletion, fault));
         assert_eq!(policy.may_delete("live/a", &valid), Ok(()));
-        assert_eq!(policy.may_delete("live/b", &valid), missing);
-        assert_eq!(policy.may_delete("live/a", &with(true, end)), missing);
+        assert_eq!(
+            policy.may_delete("live/b", &valid),
+            refused(TokenFault::OtherName)
+        );
+        assert_eq!(
+            policy.may_delete("live/a", &with(true, end)),
+            refused(TokenFault::Expired)
+        );
         let plays = with(false, Duration::ZERO);
-        assert_eq!(policy.may_delete("live/a", &plays), missing);
+        assert_eq!(
+            policy.may_delete("live/a", &plays),
+            refused(TokenFault::OtherAction)
+        );
         let without = Policy::default().may_delete("live/a", &valid);
         assert_eq!(without, Err(Refused::Name(Deletion)));
     }

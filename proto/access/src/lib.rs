@@ -52,4 +52,4 @@ pub use pattern::Pattern;
 pub use peer::{Forwarding, Peer};
 pub use policy::{AT_ONCE_MAX, AtOnce, Client, Policy, Refused, Rule, Verb};
 pub use rates::Rates;
-pub use token::Token;
+pub use token::{Token, TokenFault};

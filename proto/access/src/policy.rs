@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::issued;
-use crate::{Key, Network, Page, Pattern, Token};
+use crate::{Key, Network, Page, Pattern, Token, TokenFault};
 
 /// What a client wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ pub struct Client<'a> {
     pub keys: Vec<&'a str>,
     /// The user that it has logged in as.
     pub user: Option<&'a str>,
-    /// What its valid tokens allow.
+    /// What its tokens allow.
     pub tokens: Vec<Token>,
     /// The issued keys among those that it presents.
     pub issued: Vec<issued::Presented>,
@@ -134,7 +134,7 @@ pub enum Refused<V = Verb> {
     /// Another user, or none, is needed.
     User(V),
     /// A token is missing, or does not allow this.
-    Token(V),
+    Token(V, TokenFault),
     /// The address is in no network that is allowed.
     Address(V),
     /// The page is not allowed.
@@ -237,11 +237,18 @@ impl Policy {
                 return Err(refused);
             }
             let mut tokens = client.tokens.iter();
-            match tokens.any(|token| token.allows(verb, path, client.now)) {
-                true => Ok(None),
-                false if refused.rank() > Refused::Token(verb).rank() => Err(refused),
-                false => Err(Refused::Token(verb)),
+            if tokens.any(|token| token.allows(verb, path, client.now)) {
+                return Ok(None);
             }
+            let fault = TokenFault::of(&client.tokens, path, client.now, |it| {
+                it.may.contains(&verb)
+            });
+            let by_token = Refused::Token(verb, fault);
+            Err(if refused.rank() > by_token.rank() {
+                refused
+            } else {
+                by_token
+            })
         })
     }
 
@@ -449,7 +456,7 @@ impl<V> Refused<V> {
             Self::NoKey(_) => "no_key",
             Self::WrongKey(_) => "wrong_key",
             Self::User(_) => "no_login",
-            Self::Token(_) => "wrong_token",
+            Self::Token(..) => "wrong_token",
             Self::Address(_) | Self::Page(_) | Self::CrossOrigin(_) | Self::Name(_) => {
                 "not_allowed"
             }
@@ -462,10 +469,11 @@ impl<V> Refused<V> {
             Self::Name(_) => 0,
             Self::Address(_) => 1,
             Self::Page(_) | Self::CrossOrigin(_) => 2,
-            Self::Token(_) => 3,
+            Self::Token(_, TokenFault::Missing | TokenFault::Malformed) => 3,
             Self::User(_) => 4,
             Self::NoKey(_) => 5,
-            Self::WrongKey(_) => 6,
+            Self::Token(..) => 6,
+            Self::WrongKey(_) => 7,
         }
     }
 }
@@ -492,9 +500,10 @@ impl<V: fmt::Display> fmt::Display for Refused<V> {
             Self::WrongKey(verb) => {
                 write!(f, "The key is not valid: it does not allow to {verb} here.")
             }
-            Self::Token(verb) => write!(
+            Self::Token(verb, fault) => write!(
                 f,
-                "A valid token is needed to {verb} here: add ?token=TOKEN to the name."
+                "A valid token is needed to {verb} here: {}.",
+                fault.text()
             ),
             Self::User(verb) => write!(f, "A user name and a password are needed to {verb} here."),
             Self::Address(verb) => write!(f, "Clients at this address may not {verb} here."),

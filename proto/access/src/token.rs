@@ -20,6 +20,69 @@ pub struct Token {
     pub at_once: Option<u32>,
     /// The token itself, which is secret.
     pub id: String,
+    /// Whom it was made for: its claim `sub`.
+    pub subject: Option<String>,
+    /// Why it is not valid. Such a token allows nothing, and only explains a refusal.
+    pub fault: Option<TokenFault>,
+}
+
+/// Why no token allows a request. Later variants are nearer to a valid token, and say more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TokenFault {
+    /// The client presents none.
+    Missing,
+    /// It is no JSON Web Token.
+    Malformed,
+    /// No configured key has signed it.
+    Signature,
+    /// A claim has the wrong form, or `on` is missing.
+    Claims,
+    /// Its `aud` is not this server's.
+    Audience,
+    /// Its `from` does not include the client's address.
+    Address,
+    /// Its `on` does not include the name.
+    OtherName,
+    /// Its `may` does not include the action.
+    OtherAction,
+    /// Its `nbf` is in the future.
+    Early,
+    /// Its `exp` is in the past.
+    Expired,
+}
+
+impl TokenFault {
+    /// Why none of these tokens allows an action on a path. `has_action` says whether a token is for that action.
+    pub(crate) fn of(
+        tokens: &[Token],
+        path: &str,
+        now: Duration,
+        has_action: impl Fn(&Token) -> bool,
+    ) -> Self {
+        let fault = |token: &Token| match token.fault {
+            Some(fault) => fault,
+            None if !token.on.iter().any(|on| on.has(path)) => Self::OtherName,
+            None if has_action(token) && !token.is_about(path, now) => Self::Expired,
+            None => Self::OtherAction,
+        };
+        tokens.iter().map(fault).max().unwrap_or(Self::Missing)
+    }
+
+    /// The reason for the client.
+    pub(crate) const fn text(self) -> &'static str {
+        match self {
+            Self::Missing => "add ?token=TOKEN to the name",
+            Self::Malformed => "this one is no JSON Web Token, or is cut off",
+            Self::Signature => "this one has a wrong signature",
+            Self::Claims => "this one lacks the claim on, or has a claim in the wrong form",
+            Self::Audience => "this one is for another audience",
+            Self::Address => "this one is for another address",
+            Self::OtherName => "this one is for another stream",
+            Self::OtherAction => "this one is for another action",
+            Self::Early => "this one is not valid yet",
+            Self::Expired => "this one has expired",
+        }
+    }
 }
 
 impl fmt::Debug for Token {

@@ -1,6 +1,34 @@
-//! Nodes of the previous release in the list of nodes.
+//! Nodes of the previous release in the lists of nodes and streams.
 //!
 //! Last needed for release 0.3.0.
+
+use ::problems::Code;
+use ::problems::encoder::Format;
+use fabric::v1::Encoder;
+
+/// An edge renews the figures of an encoder each second while it sends.
+const SILENT_MS: u64 = 4_000;
+
+/// The codes and messages of the warnings about an encoder whose edge reports no problems.
+pub(crate) fn warnings(encoder: &Encoder) -> Vec<(String, String)> {
+    let format = Format {
+        video: &encoder.video,
+        audio: &encoder.audio,
+        key_frame_interval_ms: encoder.key_frame_interval_ms,
+        uncarried: &encoder.uncarried,
+    };
+    let silent = (encoder.age_ms >= SILENT_MS).then(|| {
+        let seconds = encoder.age_ms / 1_000;
+        (
+            Code::NoMedia,
+            None,
+            format!("The encoder has sent nothing for {seconds} s; check its network."),
+        )
+    });
+    let all = silent.into_iter().chain(format.faults());
+    all.map(|(code, _, message)| (code.name().to_owned(), message))
+        .collect()
+}
 
 /// The release of a node that has reported this version. An origin of 0.3.0 reports none, and an edge reports 0.1.0.
 pub(crate) fn version(reported: &str) -> &str {

@@ -1,14 +1,17 @@
 //! Pushes, pulls and transcodes.
 
+use ::problems::{Problem, Severity};
 use jobs::wire::{Failure, State, Status};
-use jobs::{Listed, Scheduler};
+use jobs::{Kind, Listed, Scheduler};
 use serde_json::{Value, json};
 
+use crate::problems::Known;
 use crate::some;
 
 /// All rules, each with its jobs. Of a URL it has only scheme and host.
 #[must_use]
-pub fn list(scheduler: &Scheduler) -> Value {
+pub fn list(scheduler: &Scheduler, known: &Known) -> Value {
+    let problems = known.by_stream();
     let listed = scheduler.list();
     let mut jobs = listed.iter().peekable();
     let rules = scheduler.rules().iter().map(|it| {
@@ -20,13 +23,14 @@ pub fn list(scheduler: &Scheduler) -> Value {
             "target": some(&it.target),
             "on_demand": it.on_demand,
             "configured": scheduler.is_configured(&it.name),
-            "jobs": own.map(job).collect::<Vec<_>>(),
+            "jobs": own.map(|listed| job(listed, it.kind, problems.get(listed.id.stream.as_str()))).collect::<Vec<_>>(),
         })
     });
     json!({"rules": rules.collect::<Vec<_>>()})
 }
 
-fn job(listed: &Listed<'_>) -> Value {
+/// `problems` are those of the job's stream.
+fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Value {
     let mut status = listed.status.cloned().unwrap_or_else(|| Status {
         id: listed.id.clone(),
         ..Status::default()
@@ -36,5 +40,20 @@ fn job(listed: &Listed<'_>) -> Value {
     }
     let mut shown = status.show();
     shown["edge"] = json!(listed.worker.ok());
+    // The result of a running pull is the publish of its stream.
+    let publishes = kind == Kind::Pull && status.state == State::Running;
+    let is_own = |it: &&&Problem| match it.subject.kind.as_str() {
+        "job" => it.subject.name == listed.id.rule,
+        kind => publishes && kind == "stream",
+    };
+    let own: Vec<_> = problems.into_iter().flatten().filter(is_own).collect();
+    // After a failure, a job runs again for a while before its problem ends.
+    let stands = |it: &&&Problem| {
+        it.severity == Severity::Critical && it.code != ::problems::Code::JobFailed.name()
+    };
+    if status.state == State::Running && own.iter().any(stands) {
+        shown["state"] = "stalled".into();
+    }
+    shown["problems"] = own.iter().map(|it| it.show()).collect();
     shown
 }

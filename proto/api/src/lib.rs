@@ -8,14 +8,15 @@
 pub mod apps;
 pub mod cluster;
 mod compat;
+pub mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
-mod health;
 pub mod jobs;
 mod keys;
 pub mod live;
 mod page;
+pub mod problems;
 pub mod recordings;
 mod request;
 pub mod state;

@@ -2,12 +2,39 @@
 
 use std::collections::BTreeMap;
 
+use ::problems::{Code, Problem};
 use fabric::v1::{Encoder, Session, SessionAnswer};
 use ledger::claim::StreamState;
 use model::StreamKey;
 use serde_json::{Value, json};
 
-use crate::{ClientId, Error, Page, health, some};
+use crate::problems::Known;
+use crate::{ClientId, Error, Page, compat, some};
+
+/// The protocol of a publish that is a pull.
+pub const PULL: &str = "pull";
+
+/// The refusal of a ban of a pull, which has no address.
+#[must_use]
+pub fn is_pulled(stream: &str) -> Error {
+    Error::Refused(format!(
+        "{stream} comes from a pull, which cannot be banned: remove its rule with selvage pull remove"
+    ))
+}
+
+/// The error for a kick, a ban or a revocation that is committed, and that these edges have not carried out yet.
+///
+/// # Errors
+/// There is such an edge.
+pub fn check_confirmed(unconfirmed: &[String]) -> Result<(), Error> {
+    match unconfirmed.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Unavailable(format!(
+            "the change is stored, but is not in force yet at {}; it will be as soon as that edge answers",
+            unconfirmed.join(", ")
+        ))),
+    }
+}
 
 /// What the edges have answered to one question.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +49,7 @@ pub struct Edges {
 #[derive(Debug)]
 pub struct Live<'a> {
     edges: &'a Edges,
+    known: &'a Known,
     streams: BTreeMap<String, Stream<'a>>,
 }
 
@@ -31,20 +59,28 @@ struct Stream<'a> {
     publisher: Option<(&'a str, &'a Session)>,
     /// Edge, protocol and number.
     viewers: Vec<(&'a str, &'a str, u64)>,
+    problems: Vec<&'a Problem>,
 }
 
 impl<'a> Live<'a> {
     /// Joins the published streams with the summaries of the edges.
     #[must_use]
-    pub fn new(published: &'a [(StreamKey, StreamState)], edges: &'a Edges) -> Self {
-        let stream = |state| Stream {
-            state,
-            publisher: None,
-            viewers: Vec::new(),
-        };
-        let named = published
-            .iter()
-            .map(|(key, state)| (key.clone().canonical().path(), stream(state)));
+    pub fn new(
+        published: &'a [(StreamKey, StreamState)],
+        edges: &'a Edges,
+        known: &'a Known,
+    ) -> Self {
+        let mut problems = known.by_stream();
+        let named = published.iter().map(|(key, state)| {
+            let path = key.clone().canonical().path();
+            let stream = Stream {
+                state,
+                publisher: None,
+                viewers: Vec::new(),
+                problems: problems.remove(path.as_str()).unwrap_or_default(),
+            };
+            (path, stream)
+        });
         let mut streams: BTreeMap<_, _> = named.collect();
         let age = |session: &Session| session.encoder.as_ref().map(|it| it.age_ms);
         for (edge, answer) in &edges.answers {
@@ -67,7 +103,11 @@ impl<'a> Live<'a> {
                 }
             }
         }
-        Self { edges, streams }
+        Self {
+            edges,
+            known,
+            streams,
+        }
     }
 
     /// Totals. With `has_names`, also the epoch of each stream.
@@ -80,12 +120,10 @@ impl<'a> Live<'a> {
                 .filter_map(|it| it.site.as_ref())
         };
         let streams = || self.streams.values();
-        let is_unhealthy = |it: &&Stream<'_>| {
-            it.encoder()
-                .is_some_and(|it| !health::warnings(it).is_empty())
-        };
+        let is_unhealthy = |it: &&Stream<'_>| !self.warnings(it).is_empty();
         let mut overview = json!({
             "streams": self.streams.len(),
+            "problems": self.known.summary(),
             "streams_with_warnings": streams().filter(is_unhealthy).count(),
             "viewers": streams().map(Stream::viewers).sum::<u64>(),
             "edges": self.edges.answers.len() + self.edges.silent.len(),
@@ -123,6 +161,23 @@ impl<'a> Live<'a> {
         Ok(self.show(&name, stream))
     }
 
+    /// The problems of a stream's publish, in the form of the released field `warnings`.
+    fn warnings(&self, stream: &Stream<'_>) -> Vec<Value> {
+        let is_unreported = stream
+            .edge()
+            .is_some_and(|edge| self.known.unreported.iter().any(|it| it == edge));
+        let own = stream
+            .problems
+            .iter()
+            .filter(|it| it.subject.kind == "stream");
+        let warnings = match stream.encoder().filter(|_| is_unreported) {
+            Some(encoder) => compat::warnings(encoder),
+            None => own.map(|it| (it.code.clone(), it.cause.clone())).collect(),
+        };
+        let show = |(code, message)| json!({"code": code, "message": message});
+        warnings.into_iter().map(show).collect()
+    }
+
     fn show(&self, name: &str, stream: &Stream<'_>) -> Value {
         let (mut by_edge, mut by_protocol) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
         for (edge, protocol, count) in &stream.viewers {
@@ -143,6 +198,11 @@ impl<'a> Live<'a> {
         let site = stream
             .edge()
             .and_then(|edge| self.edges.answers.get(edge)?.site.as_ref());
+        let failures = [Code::NotRecorded, Code::RecordingStalled].map(Code::name);
+        let is_unrecorded = stream
+            .problems
+            .iter()
+            .any(|it| failures.contains(&it.code.as_str()));
         let trace = encoder.and_then(|it| some(&it.trace_id));
         let jaeger = site.and_then(|it| some(it.trace_url.trim_end_matches('/')));
         json!({
@@ -152,14 +212,15 @@ impl<'a> Live<'a> {
             "origin": stream.state.origin.as_ref().map(|it| it.as_str()),
             "publisher": stream.publisher.map(|(edge, it)| client(edge, it)),
             "seconds": stream.publisher.map(|(_, it)| it.duration_ms / 1_000),
-            "recording": stream.publisher.is_some_and(|(_, it)| it.recorded),
+            "recording": stream.publisher.is_some_and(|(_, it)| it.recorded) && !is_unrecorded,
             "video": video,
             "audio": encoder.and_then(|it| some(&it.audio)).map(|codec| json!({ "codec": codec })),
             "bitrate": encoder.and_then(|it| known(it.bitrate)),
             "viewers": stream.viewers(),
             "viewers_by_edge": by_edge,
             "viewers_by_protocol": by_protocol,
-            "warnings": encoder.map(health::warnings).unwrap_or_default(),
+            "warnings": self.warnings(stream),
+            "problems": stream.problems.iter().map(|it| it.show()).collect::<Vec<_>>(),
             "trace_id": trace,
             "trace_url": jaeger.zip(trace).map(|(jaeger, id)| format!("{jaeger}/trace/{id}")),
         })
@@ -209,6 +270,7 @@ fn client(edge: &str, session: &Session) -> Value {
         "address": session.address,
         "protocol": session.protocol,
         "key": some(&session.key),
+        "sub": some(&session.subject),
         "began": session.began_ms / 1_000,
         "seconds": session.duration_ms / 1_000,
     })

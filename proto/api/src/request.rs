@@ -24,6 +24,10 @@ pub enum Request {
         /// Whether the response names each live stream with its epoch.
         names: bool,
     },
+    /// What is wrong now, or what is wrong with one stream.
+    Problems(Option<StreamKey>, Page),
+    /// What has happened.
+    EventLog(crate::events::Wanted),
     /// The origins and edges.
     Nodes,
     /// The live streams.
@@ -177,6 +181,21 @@ impl Request {
             ("GET", "overview", _) => Self::Overview {
                 names: query.flag("names")?,
             },
+            ("GET", "problems", _) => Self::Problems(
+                query.text("stream")?.as_deref().map(stream).transpose()?,
+                query.page()?,
+            ),
+            ("GET", "event-log", _) => {
+                let Page { after, limit } = query.page()?;
+                let after = crate::some(&after).map(str::parse).transpose();
+                Self::EventLog(crate::events::Wanted {
+                    after: after.map_err(|()| {
+                        invalid("after: expected the ID of an event, or 0 for all")
+                    })?,
+                    limit,
+                    resumes: query.flag("resumes")?,
+                })
+            }
             ("GET", "nodes", _) => Self::Nodes,
             ("GET", "streams", None) => Self::Streams(query.page()?),
             ("GET", "streams", Some(_)) => Self::Stream(named_stream()?),
@@ -259,7 +278,7 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         (_, Some(""), _) => return None,
         (
             "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings"
-            | "segments",
+            | "segments" | "problems" | "event-log",
             None,
             _,
         )

@@ -1,6 +1,6 @@
 //! The rules of the cluster, as every edge knows them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ladder::Renditions;
 use crate::via::Via;
@@ -15,6 +15,8 @@ pub struct Catalog {
     pub rules: Vec<About>,
     /// Streams whose renditions no worker makes.
     pub unserved: BTreeSet<String>,
+    /// Streams whose pull fails, with the code of the error.
+    pub failing: BTreeMap<String, String>,
 }
 
 impl Catalog {

@@ -253,6 +253,15 @@ impl Host {
         })
     }
 
+    /// Whether an entry of a list for [`Self::is_in`] can name any host.
+    #[must_use]
+    pub fn is_pattern(entry: &str) -> bool {
+        let entry = entry.trim();
+        let name = entry.strip_prefix("*.").unwrap_or(entry);
+        let is_plain = |it: char| it.is_alphanumeric() || ".-_:[]".contains(it);
+        entry == "*" || !name.is_empty() && name.chars().all(is_plain)
+    }
+
     fn bracketed(&self) -> String {
         match self.name.contains(':') {
             true => format!("[{}]", self.name),

@@ -165,3 +165,17 @@ pub fn check(printed: &str, encoder: &[String]) -> Result<(), String> {
 fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
+
+/// Whether FFmpeg's standard error has a message of libsrt about a passphrase that is wrong, or that only one end has.
+#[must_use]
+pub fn names_wrong_passphrase(said: &str) -> bool {
+    let signs = [
+        "BADSECRET",
+        "UNSECURE",
+        "Incorrect passphrase",
+        "Password required or unexpected",
+        "Agent declares encryption",
+        "Peer declares encryption",
+    ];
+    signs.iter().any(|sign| said.contains(sign))
+}

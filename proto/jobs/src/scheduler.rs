@@ -109,7 +109,22 @@ impl Scheduler {
         for edge in self.edges.values_mut() {
             edge.is_silent = now >= edge.heard + SILENT_AFTER;
         }
-        let configured = self.edges.values().flat_map(|it| it.report.rules.values());
+        let mut replaced = BTreeMap::<&str, u64>::new();
+        for Edge { report, .. } in self.edges.values() {
+            for name in &report.replaced {
+                let at = replaced.entry(name).or_default();
+                *at = report.loaded_ms.max(*at);
+            }
+        }
+        // A key may also be changed back, so the edge that has loaded its rules last decides.
+        let configured = self.edges.values().flat_map(|Edge { report, .. }| {
+            let is_current = |it: &&About| {
+                replaced
+                    .get(it.name.as_str())
+                    .is_none_or(|at| *at < report.loaded_ms)
+            };
+            report.rules.values().filter(is_current)
+        });
         for about in configured.chain(self.stored.values().map(|it| &it.about)) {
             rules.entry(&about.name).or_insert(about);
         }
@@ -134,11 +149,23 @@ impl Scheduler {
                     .about(&id.rule)
                     .is_some_and(|it| it.kind == Kind::Renditions)
         };
-        self.catalog.unserved = jobs
+        let unserved = jobs
             .iter()
             .filter(is_unserved)
             .map(|(id, _)| id.stream.clone())
             .collect();
+        let failing = jobs.iter().filter_map(|(id, job)| {
+            self.about(&id.rule).filter(|it| it.kind == Kind::Pull)?;
+            if job.worker.is_err() {
+                return Some((id.stream.clone(), "no_worker".to_owned()));
+            }
+            let (_, status) = reported.get(id)?;
+            let is_down = matches!(status.state, State::Connecting | State::Waiting);
+            let error = status.error.as_ref().filter(|_| is_down)?;
+            Some((id.stream.clone(), error.code.clone()))
+        });
+        let failing = failing.collect();
+        (self.catalog.unserved, self.catalog.failing) = (unserved, failing);
         self.ending = ending;
         self.jobs = jobs;
     }
@@ -174,6 +201,7 @@ impl Scheduler {
                 .cloned()
                 .collect(),
             unserved: self.catalog.unserved.clone(),
+            failing: self.catalog.failing.clone(),
             offers: offers.collect(),
         }
     }
@@ -190,6 +218,15 @@ impl Scheduler {
         self.edges
             .values()
             .any(|it| it.report.rules.contains_key(name))
+    }
+
+    /// The edges that report a job of this rule, and whether each is silent.
+    pub fn runners<'a>(&'a self, rule: &'a str) -> impl Iterator<Item = (&'a str, bool)> {
+        let runs = move |it: &&Edge| it.report.jobs.iter().any(|job| job.id.rule == rule);
+        self.edges
+            .values()
+            .filter(runs)
+            .map(|it| (it.report.edge.as_str(), it.is_silent))
     }
 
     /// Why no edge would run a rule from the API because of its hosts.

@@ -26,6 +26,11 @@ pub struct Report {
     pub hosts: Vec<String>,
     /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
+    /// When it last loaded those rules, in milliseconds since 1970.
+    pub loaded_ms: u64,
+    /// Rules without a `name` whose key or URL has changed in its configuration, by their former names. Other edges may not
+    /// have the new key yet, and must not run the rule beside its successor.
+    pub replaced: Vec<String>,
     /// The exchanges of its configuration: the path of the stream, by the name of the rule.
     pub exchanges: BTreeMap<String, String>,
     /// Streams that are pulled on demand and have viewers here.
@@ -127,6 +132,8 @@ pub struct Plan {
     pub rules: Vec<About>,
     /// Streams whose renditions no worker makes.
     pub unserved: BTreeSet<String>,
+    /// Streams whose pull fails, with the code of the error, to tell their viewers.
+    pub failing: BTreeMap<String, String>,
     /// The jobs for this edge.
     pub offers: Vec<Offer>,
 }

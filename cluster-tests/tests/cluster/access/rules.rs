@@ -418,7 +418,7 @@ fn rules_apply_as_soon_as_the_configuration_file_has_them() {
     std::fs::write(&config, "[[access.allow]]\nmay = 'nothing'\n").unwrap();
     until("the error is reported", SOON, || {
         let said = guarded.cluster.edges[0].process.stderr();
-        said.contains("the changed configuration file is not used")
+        said.contains("The changed configuration is not used")
     });
     let said = guarded.refusal("live/b");
     assert!(said.contains("A key is needed to publish"), "{said}");

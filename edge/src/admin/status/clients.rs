@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{EdgeAnswer, EdgeQuestion, EdgeSite, InstanceFigures, Machine, SessionAnswer};
+use futures_util::future::OptionFuture;
 use model::{AppInstance, EdgeId};
 use node::metrics::Metrics;
+use tokio::time::timeout;
 
 use super::{Query, Status};
 use crate::cluster::apps;
@@ -14,6 +17,12 @@ use crate::limits::INSTANCES_LISTED_BYTES;
 use crate::observe::metrics::EdgeMetrics;
 use crate::observe::tally::Counts;
 use crate::session::client::{ClientsReport, millis};
+
+/// How long an answer waits for the effect of a kick or a ban. The origin waits 3 s for the answer.
+const EFFECT_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// How often a kicked session is looked for.
+const CLOSED_CHECK: Duration = Duration::from_millis(10);
 
 /// Answers origins. Clones are the same.
 #[derive(Clone)]
@@ -34,8 +43,9 @@ impl Witness {
         })
     }
 
-    fn sessions(&self, wanted: &Wanted) -> SessionAnswer {
+    async fn sessions(&self, wanted: &Wanted) -> SessionAnswer {
         let (gate, id) = (&self.status.gate, self.id.as_str());
+        let mut is_late = false;
         let sessions = match wanted {
             Wanted::Summary(_) => {
                 let (bytes_received, bytes_sent) = self.edge_metrics.traffic();
@@ -51,12 +61,31 @@ impl Witness {
             }
             Wanted::Page(page) => gate.sessions().page(id, page),
             Wanted::Close(client) if client.after_edge == id => {
-                gate.kick_session(client.after).into_iter().collect()
+                let kicked = gate.kick_session(client.after);
+                // No shard reviews the grant of a pull.
+                if let Some(pull) = kicked.as_ref().filter(|it| it.protocol == api::live::PULL) {
+                    self.status.ingests.kick(&pull.stream);
+                }
+                let ended = async {
+                    while gate.sessions().has(client.after) {
+                        tokio::time::sleep(CLOSED_CHECK).await;
+                    }
+                };
+                is_late = timeout(EFFECT_TIMEOUT, ended).await.is_err();
+                kicked.into_iter().collect()
+            }
+            Wanted::Enforced(entry) => {
+                let mut enforced = self.status.enforced.subscribe();
+                is_late = timeout(EFFECT_TIMEOUT, enforced.wait_for(|it| it >= entry))
+                    .await
+                    .is_err();
+                Vec::new()
             }
             Wanted::Close(_) => Vec::new(),
         };
         SessionAnswer {
             sessions,
+            is_late,
             ..SessionAnswer::default()
         }
     }
@@ -65,7 +94,8 @@ impl Witness {
     pub(crate) async fn answer(&self, question: EdgeQuestion) -> EdgeAnswer {
         if let Some(sessions) = question.sessions {
             return EdgeAnswer {
-                sessions: sessions.wanted.map(|wanted| self.sessions(&wanted)),
+                sessions: OptionFuture::from(sessions.wanted.as_ref().map(|it| self.sessions(it)))
+                    .await,
                 ..EdgeAnswer::default()
             };
         }

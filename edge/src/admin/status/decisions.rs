@@ -11,7 +11,7 @@ use fabric::v1::access_change::Change;
 use fabric::v1::{AccessBan, AccessChange};
 use node::admin::ApiReply;
 use serde_json::json;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
 use super::{Query, Status};
@@ -20,7 +20,8 @@ use crate::session::client::Target;
 /// A change of keys or bans that waits for an origin.
 pub(crate) struct ToOrigin {
     pub(crate) change: AccessChange,
-    pub(crate) reply: oneshot::Sender<Result<(), Error>>,
+    /// Gets the edges that have not confirmed the change.
+    pub(crate) reply: oneshot::Sender<Result<Vec<String>, Error>>,
 }
 
 /// Whom a ban is about.
@@ -50,6 +51,12 @@ impl Status {
     /// Disconnects clients here and at all other edges, and refuses them for a time.
     pub(super) async fn ban(&self, what: &str, time: Duration) -> Result<ApiReply, Error> {
         let whom = Whom::of(what);
+        if matches!(whom, Whom::Stream(_))
+            && !time.is_zero()
+            && self.gate.sessions().is_pulled(what)
+        {
+            return Err(api::live::is_pulled(what));
+        }
         let closed = match &whom {
             Whom::Network(_) | Whom::Stream(_) => {
                 self.refuse(&whom, time);
@@ -94,8 +101,14 @@ impl Status {
     }
 
     /// Carries out a ban that an origin reports. New requests are refused when this returns. A ban from before this edge
-    /// started closes no streams.
-    pub(crate) fn enforce(&self, ban: AccessBan, time: Duration, is_old: bool) {
+    /// started closes no streams. `done` is dropped when the clients are disconnected.
+    pub(crate) fn enforce(
+        &self,
+        ban: AccessBan,
+        time: Duration,
+        is_old: bool,
+        done: mpsc::Sender<()>,
+    ) {
         let whom = Whom::of(&ban.whom);
         if is_old && (time.is_zero() || matches!(whom, Whom::Stream(_))) {
             return;
@@ -115,6 +128,7 @@ impl Status {
         let status = self.clone();
         node::task::spawn(async move {
             let closed = status.disconnect(&whom, time).await;
+            drop(done);
             if closed.is_empty() {
                 return;
             }
@@ -207,11 +221,11 @@ impl Status {
         let change = AccessChange {
             change: Some(Change::Ban(ban)),
         };
-        self.ask_origin(change).await
+        api::live::check_confirmed(&self.ask_origin(change).await?)
     }
 
-    /// Has an origin make a change.
-    pub(super) async fn ask_origin(&self, change: AccessChange) -> Result<(), Error> {
+    /// Has an origin make a change. Returns the edges that have not confirmed it.
+    pub(super) async fn ask_origin(&self, change: AccessChange) -> Result<Vec<String>, Error> {
         let (reply, answer) = oneshot::channel();
         if self
             .to_origins
@@ -233,4 +247,4 @@ impl Status {
 }
 
 /// How long an origin may take to answer.
-const ORIGIN_TIMEOUT: Duration = Duration::from_secs(6);
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(9);

@@ -55,6 +55,14 @@ impl Fault {
         }
     }
 
+    /// Why a stream has no media whose pull fails with this code. Viewers may read the text, so it names no server.
+    pub(crate) fn pull_failed(code: &str) -> Self {
+        Self::new(
+            "pull_failed",
+            format!("The stream comes from a pull, which fails ({code})."),
+        )
+    }
+
     /// Whether the text is that of a script, which may quote the client's secrets.
     pub(super) fn is_of_script(&self) -> bool {
         self.kind == "script_rejected"

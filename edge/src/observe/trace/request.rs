@@ -318,7 +318,10 @@ impl State {
     /// Makes the request's span, and those of the gate's steps. `refusal` is the answer of the last step, or follows it.
     fn open(&mut self, omitted: u64, refusal: Option<&Fault>) -> Phase {
         let (name, context) = (self.about.action, self.source.context);
-        let mut phase = Phase::root_since(name, Kind::Server, context, self.began);
+        let mut phase = match refusal.is_some() || name == "publish" {
+            true => Phase::always(name, Kind::Server, context, Some(self.began)),
+            false => Phase::root_since(name, Kind::Server, context, self.began),
+        };
         count_omitted(&mut phase, omitted);
         self.place = phase.place();
         for (name, from, to) in std::mem::take(&mut self.steps) {
@@ -354,15 +357,21 @@ impl State {
             self.stage = Stage::Failed;
         }
         if !phase.is_wanted() {
-            let is_unsampled = self.place.is_some_and(|place| !place.is_sampled());
+            // Sampling does not apply to failures, but the decision of a client does.
+            let is_unsampled = self.source.context.is_some_and(|place| !place.is_sampled());
             let take = || FAULTS.take(self.address(), now);
             let Some(omitted) = (!is_unsampled).then(take).flatten() else {
                 return;
             };
             phase = match (is_first, self.place) {
                 (true, _) => self.open(0, Some(fault)),
-                // Without a parent for a connection, and if the request was beyond the budget.
-                (false, parent) => Phase::root(self.error_name(), Kind::Server, parent),
+                // Without a parent for a connection, and if the request was not sampled or was beyond the budget.
+                (false, parent) => Phase::always(
+                    self.error_name(),
+                    Kind::Server,
+                    parent.and_then(SpanPlace::sampled),
+                    None,
+                ),
             };
             count_omitted(&mut phase, omitted);
         }

@@ -9,8 +9,9 @@ use fabric::v1::recorded::State as Recorded;
 use jobs::via::Via;
 use model::{Frame, RecordMode};
 use node::moderation;
+use problems::End;
 use relay::publisher::{Cause, Input};
-use relay::{Parting, PublicationId, Reason};
+use relay::{PublicationId, Reason};
 use rtmp::{Message, MessageKind, StreamId, UserControl};
 use session::{CloseReason, Notice, Recording, Refusal, Reply, RequestId};
 use tracing::{debug, info};
@@ -330,14 +331,17 @@ impl State {
         own.context.end_publish(ingest.id());
         self.report_unpublish(own, told);
         let (how, word, why) = match &self.ending {
-            None => (Parting::Ended, "unpublished", "the client ended it"),
-            Some(Ending::Broken(why)) => (Parting::Lost, "disconnected", why.as_str()),
+            None => (End::Unpublished, "unpublished", "the client ended it"),
+            Some(_) if own.context.is_closing.get() => {
+                (End::Drained, "drained", "the edge has shut down")
+            }
+            Some(Ending::Broken(why)) => (End::Lost, "disconnected", why.as_str()),
             Some(Ending::Session(CloseReason::PingTimeout)) => {
-                (Parting::Lost, "session", "the client does not answer")
+                (End::Lost, "session", "the client does not answer")
             }
             Some(Ending::Session(
                 CloseReason::Refused | CloseReason::Closed | CloseReason::ConnectTimeout,
-            )) => (Parting::Lost, "session", "the connection was closed"),
+            )) => (End::Closed, "session", "the connection was closed"),
         };
         if !ingest.is_requested() {
             info!(client = own.number, stream = %ingest.stream(), why, "publish ended");

@@ -80,6 +80,7 @@ impl Client {
     }
 
     fn why_no_media(&self, play: &Play) -> Fault {
-        Fault::absent(self.is_cut_off(), play.stream().is_published())
+        let (streams, stream) = (&self.context.settings.ingest.streams, play.stream());
+        streams.why_absent(stream.key(), stream.is_published())
     }
 }

@@ -71,7 +71,7 @@ pub struct Caller {
     pub(super) page: String,
     pub(super) keys: Vec<String>,
     tokens: Vec<String>,
-    /// What the tokens with a valid signature allow.
+    /// What the tokens allow.
     pub(super) verified: Vec<Token>,
     /// A user and the password, which is compared at each decision.
     pub(super) user: Option<(String, Key)>,
@@ -196,6 +196,13 @@ impl Caller {
     /// Verifies the signatures of the tokens. Until then they allow nothing.
     pub fn verify_tokens(&mut self, verify: impl FnMut(&str) -> Option<Token>) {
         self.verified = self.tokens().filter_map(verify).collect();
+    }
+
+    /// Whom a valid token for this path was made for.
+    #[must_use]
+    pub fn subject(&self, path: &str, now: std::time::Duration) -> Option<&str> {
+        let mut valid = self.verified.iter().filter(|it| it.is_about(path, now));
+        valid.find_map(|it| it.subject.as_deref())
     }
 
     /// Where the client is.

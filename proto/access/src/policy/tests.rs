@@ -219,13 +219,19 @@ fn a_token_allows_what_no_rule_does() {
             .is_ok()
     );
     assert!(policy.decide(Verb::Play, "live/a", &short).is_ok());
-    let why = Refused::Token(Verb::Play);
-    assert_eq!(policy.decide(Verb::Play, "live/b", &long), Err(why));
+    let why = |fault| Err(Refused::Token(Verb::Play, fault));
+    assert_eq!(
+        policy.decide(Verb::Play, "live/b", &long),
+        why(TokenFault::OtherName)
+    );
     assert_eq!(policy.until(Verb::Play, "live/a", &short), Some(end));
     assert_eq!(policy.until(Verb::Play, "live/a", &long), None);
     assert_eq!(policy.until(Verb::Play, "live/free", &short), None);
     let late = Client { now: end, ..short };
-    assert_eq!(policy.decide(Verb::Play, "live/a", &late), Err(why));
+    assert_eq!(
+        policy.decide(Verb::Play, "live/a", &late),
+        why(TokenFault::Expired)
+    );
 }
 
 #[test]

@@ -1,0 +1,98 @@
+//! Connects the parts of an edge to its problems, and follows its configuration.
+
+use std::sync::Arc;
+
+use fabric::v1::ProblemMessage;
+use fabric::v1::operate_client::OperateClient;
+use node::health::{Health, Verdict};
+use node::problems::{Link, Links, Problems};
+use node::reload::Followed;
+use node::task::boxed;
+use node::tls::Identity;
+use problems::Code;
+use tokio::sync::watch;
+
+use crate::access::Gate;
+use crate::cluster::channels::Channels;
+use crate::cluster::streams;
+use crate::config::Config;
+use crate::jobs::worker::Running;
+use crate::observe::publishes::Publishes;
+
+/// The keys that take effect without a restart.
+const RELOADED: &[&str] = &["access", "push", "pull", "renditions", "jobs.hosts"];
+
+/// The parts that are inspected.
+pub(super) struct Watched {
+    pub(super) gate: Gate,
+    pub(super) streams: streams::Handle,
+    pub(super) jobs: Running,
+    pub(super) health: Health,
+    pub(super) certificates: Vec<Arc<Identity>>,
+}
+
+impl Watched {
+    pub(super) fn watch(self, config: &Config, problems: &Problems) {
+        let (mut publishes, exposes_token) = (Publishes::default(), config.exposes_admin_token());
+        problems.watch(move |inspection| {
+            publishes.inspect(self.gate.sessions(), self.streams.is_cut_off(), inspection);
+            self.jobs.inspect(inspection);
+            self.gate.inspect(inspection);
+            for certificate in &self.certificates {
+                certificate.inspect(inspection);
+            }
+            if let Verdict::Not(why) = self.health.conditions() {
+                let (cause, stall) = (format!("The edge is not ready: {why}."), inspection.settings.stall);
+                inspection.find_here(Code::NoOrigin, "", &cause).confirm = stall;
+            }
+            if exposes_token {
+                let cause = "The public port accepts the admin token over plain HTTP, where others can read it.";
+                inspection.find_here(Code::AdminWithoutTls, "", cause);
+            }
+        });
+    }
+}
+
+/// The links on which the edge reports its problems.
+pub(super) fn links(channels: Channels) -> Links {
+    Arc::new(move || {
+        let links = channels.all().into_iter().map(|(address, channel)| {
+            let link: Link = Box::new(move |json| {
+                let mut origin = OperateClient::new(channel.clone());
+                boxed(async move {
+                    Some(
+                        origin
+                            .report(ProblemMessage { json })
+                            .await
+                            .ok()?
+                            .into_inner()
+                            .json,
+                    )
+                })
+            });
+            (address.to_string(), link)
+        });
+        boxed(std::future::ready(links.collect()))
+    })
+}
+
+/// Applies the changes of the configuration file that need no restart. Must be called within a tokio runtime.
+pub(super) fn follow(
+    file: Followed<Config>,
+    gate: Gate,
+    current: watch::Sender<Arc<Config>>,
+    problems: &Problems,
+) {
+    let mut loaded = file.follow(RELOADED, problems);
+    node::task::spawn(async move {
+        while loaded.changed().await.is_ok() {
+            let Some(config) = loaded.borrow_and_update().clone() else {
+                continue;
+            };
+            if config.access_rules() != current.borrow().access_rules() {
+                gate.replace(config.access_rules());
+            }
+            current.send_replace(Arc::new(config));
+        }
+    });
+}

@@ -1,0 +1,71 @@
+//! Records the events `stream.began` and `stream.ended` of one ingest.
+
+use model::{Epoch, VhostName};
+use node::problems::Problems;
+use problems::{End, Happening, Tracing};
+
+use crate::access::{Grant, Publish};
+
+/// Dropping it ends the stream, so that every beginning has an end.
+pub(super) struct Events {
+    problems: Problems,
+    /// 0 while the publisher stands by.
+    epoch: Epoch,
+    /// The path and the trace of the stream, from its beginning to its end.
+    open: Option<(String, Tracing)>,
+}
+
+impl Events {
+    pub(super) const fn new(problems: Problems) -> Self {
+        Self {
+            problems,
+            epoch: Epoch(0),
+            open: None,
+        }
+    }
+
+    /// A publish gets another epoch when its turn comes, and when its edge has claimed the name again.
+    pub(super) fn set_epoch(&mut self, epoch: Epoch, grant: &Grant<Publish>) {
+        if epoch == self.epoch {
+            return;
+        }
+        self.end(End::Closed);
+        self.epoch = epoch;
+        // Renditions are in another virtual host.
+        if epoch.0 > 0 && grant.stream().at.vhost == VhostName::default_vhost() {
+            let (name, trace) = (grant.stream().path(), grant.trace());
+            let tracing = Tracing {
+                parent: trace.place().map(|it| it.text()).unwrap_or_default(),
+                is_concealed: trace.session().is_some_and(|it| it.is_concealed()),
+            };
+            self.open = Some((name.clone(), tracing.clone()));
+            self.problems.record(
+                &Happening::StreamBegan {
+                    name,
+                    epoch: epoch.0,
+                },
+                tracing,
+            );
+        }
+    }
+
+    pub(super) fn end(&mut self, reason: End) {
+        if let Some((name, tracing)) = self.open.take() {
+            let epoch = self.epoch.0;
+            self.problems.record(
+                &Happening::StreamEnded {
+                    name,
+                    epoch,
+                    reason,
+                },
+                tracing,
+            );
+        }
+    }
+}
+
+impl Drop for Events {
+    fn drop(&mut self) {
+        self.end(End::Closed);
+    }
+}

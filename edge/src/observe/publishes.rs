@@ -1,0 +1,47 @@
+//! Compares the progress of this edge's publishes with the clock.
+
+use std::collections::HashMap;
+
+use problems::encoder::Watch;
+use problems::{Code, Inspection, Subject};
+
+use super::sessions::Sessions;
+
+/// The watch of each publish, by the number of its session.
+#[derive(Default)]
+pub(crate) struct Publishes(HashMap<u64, Watch>);
+
+impl Publishes {
+    /// `is_cut_off` says that the edge has lost all origins.
+    pub(crate) fn inspect(
+        &mut self,
+        sessions: &Sessions,
+        is_cut_off: bool,
+        inspection: &mut Inspection,
+    ) {
+        let all = sessions.publishes();
+        self.0
+            .retain(|number, _| all.binary_search_by_key(number, |it| it.0).is_ok());
+        for (number, session) in all {
+            let path = || session.stream().path();
+            if session.is_standing_by() {
+                self.0.remove(&number);
+            } else if is_cut_off || session.is_held() {
+                // The edge does not read from the encoder then, so the encoder is not to blame for its silence.
+                self.0.remove(&number);
+                let (cause, stall) = (
+                    "No origin takes the frames of the stream.",
+                    inspection.settings.stall,
+                );
+                inspection
+                    .find(Code::NotForwarded, Subject::stream(&path()), cause)
+                    .confirm = stall;
+            } else {
+                let watch = self.0.entry(number).or_default();
+                session.with_progress(|progress, format| {
+                    watch.inspect(progress, format, &path, inspection);
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+// The problems of the cluster: the verdict in the header, their list, and their page.
+import { badge, card, count, duration, h, link, paged } from "./view.js";
+
+/** @typedef {import("./api.js").Json} Json */
+
+/** @type {Record<string, "warn" | "bad" | "dim">} */
+const COLOURS = { critical: "bad", warning: "warn", info: "dim" };
+
+/**
+ * The verdict about the cluster.
+ * @param {Json | null} summary The field `problems` of an overview; `null` if the server does not answer.
+ */
+export function verdict(summary) {
+  if (summary?.status === "ok") {
+    return badge("good", "All is well");
+  }
+  const number = summary ? summary.critical + summary.warning : 0;
+  return number > 0 ? badge(COLOURS[summary?.status], count(number, "problem")) : badge("warn", "State unknown");
+}
+
+/**
+ * The badge of a live stream.
+ * @param {Json} stream
+ */
+export function health(stream) {
+  /** @type {Json[]} An origin of release 0.3.0 lists only warnings. */
+  const all = stream.problems ?? [];
+  const serious = all.filter((it) => it.severity !== "info");
+  if (serious.length === 0) {
+    return stream.warnings.length > all.length ? badge("warn", "Check encoder") : badge("good", "Live");
+  }
+  const colour = serious.some((it) => it.severity === "critical") ? "bad" : "warn";
+  return badge(colour, serious.every((it) => it.subject.kind === "stream") ? "Check encoder" : count(serious.length, "problem"));
+}
+
+/** @param {Json} subject */
+function describe({ kind, name, stream }) {
+  if (kind === "job") {
+    return ["Job ", h("bdi", {}, name), " of ", link("streams", stream)];
+  }
+  return stream ? [kind === "recording" ? "Recording of " : "Stream ", link("streams", stream)] : ["Node ", h("bdi", {}, name)];
+}
+
+/** @param {Json} answer A page of problems. */
+export function problemList(answer) {
+  const item = (/** @type {Json} */ it) =>
+    h(
+      "li",
+      {},
+      h(
+        "div",
+        { class: "row" },
+        badge(COLOURS[it.severity] ?? "warn", it.severity),
+        h("strong", {}, ...describe(it.subject)),
+        h("span", { class: "dim" }, h("code", {}, it.code), `, for ${duration(Math.max(0, Date.now() / 1000 - it.since))}`),
+      ),
+      h("p", {}, it.cause),
+      h("p", { class: "dim" }, it.remedy),
+    );
+  const unknown = answer.unreported.length > 0 && h("p", { class: "warn" }, `No report from ${answer.unreported.join(", ")}, whose problems are unknown.`);
+  const none = !unknown && h("p", { class: "empty" }, "There are no problems.");
+  return h("div", {}, answer.problems.length > 0 ? h("ul", { class: "problems" }, ...answer.problems.map(item)) : none, unknown);
+}
+
+/** @returns {import("./view.js").Page} */
+export function problems() {
+  const list = paged("/problems?", problemList);
+  return { nodes: [h("h1", {}, "Problems"), card("", list.element)], refresh: list.refresh };
+}

@@ -1,0 +1,194 @@
+//! Connects the parts of an origin to its problems.
+
+mod disks;
+
+use std::sync::Arc;
+
+use fabric::v1::ProblemMessage;
+use fabric::v1::operate_client::OperateClient;
+use model::VhostName;
+use node::health::Health;
+use node::problems::{Link, Links, Problems};
+use node::task::boxed;
+use node::tls::Identity;
+use problems::{Code, Inspection, Lead, Published};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::config::Config;
+use crate::hub::Hub;
+use crate::raft::{Leadership, MemberState, RaftHandle};
+use crate::recorder::Recorder;
+use crate::service;
+
+/// The parts that are inspected.
+pub(crate) struct Watched {
+    pub(crate) raft: RaftHandle,
+    pub(crate) lead: watch::Receiver<Leadership>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) recorder: Recorder,
+    pub(crate) jobs: service::jobs::Service,
+    pub(crate) certificate: Option<Arc<Identity>>,
+    /// The probes of this origin, if it has its own.
+    pub(crate) health: Option<Health>,
+}
+
+impl Watched {
+    /// Starts the inspections. They end with `tasks`.
+    pub(crate) fn watch(self, config: &Config, problems: &Problems, tasks: &mut JoinSet<()>) {
+        disks::watch(
+            config,
+            &self.hub,
+            self.recorder.repair(),
+            self.health.as_ref(),
+            problems,
+            tasks,
+        );
+        tasks.spawn(boxed(config.admin.watch_tokens(problems)));
+        tasks.spawn(boxed(follow_lead(
+            self.raft.clone(),
+            self.lead.clone(),
+            self.jobs,
+            problems.clone(),
+        )));
+        let Self {
+            raft,
+            lead,
+            hub,
+            recorder,
+            certificate,
+            ..
+        } = self;
+        problems.watch(move |inspection| {
+            let leadership = *lead.borrow();
+            inspect_membership(leadership, &raft, inspection);
+            recorder.inspect(&hub, inspection);
+            if let Some(certificate) = &certificate {
+                certificate.inspect(inspection);
+            }
+        });
+        tasks.spawn(boxed(problems.clone().run()));
+    }
+}
+
+fn inspect_membership(lead: Leadership, raft: &RaftHandle, inspection: &mut Inspection) {
+    let (stall, long_stall) = (inspection.settings.stall, inspection.settings.long_stall());
+    let (code, what, confirm) = match (lead.state, lead.leader) {
+        (MemberState::Removed, _) => (
+            Code::OriginBehind,
+            "This origin was removed from the cluster",
+            stall,
+        ),
+        (MemberState::NotJoined, _) => (
+            Code::NoMajority,
+            "This origin has not joined a cluster",
+            stall,
+        ),
+        (_, None) => (
+            Code::NoMajority,
+            "The origins have no leader, so nothing new can start",
+            stall,
+        ),
+        (MemberState::Behind, Some(_)) => (
+            Code::OriginBehind,
+            "This origin lacks the newest entries of the Raft log",
+            stall,
+        ),
+        (MemberState::Learner, Some(_)) => (
+            Code::OriginBehind,
+            "This origin has not caught up enough to vote",
+            long_stall,
+        ),
+        (MemberState::UpToDate, Some(_)) => return,
+    };
+    let cause = match raft.problem() {
+        why if why.is_empty() => format!("{what}."),
+        why => format!("{what}: {why}."),
+    };
+    inspection.find_here(code, "", &cause).confirm = confirm;
+}
+
+/// Tells `problems` what the Raft log says, while this origin leads.
+async fn follow_lead(
+    raft: RaftHandle,
+    mut lead: watch::Receiver<Leadership>,
+    jobs: service::jobs::Service,
+    problems: Problems,
+) {
+    loop {
+        let leads = lead.borrow_and_update().here;
+        problems.set_lead(if leads {
+            read_lead(&raft, &jobs).await
+        } else {
+            None
+        });
+        tokio::select! {
+            () = tokio::time::sleep(problems.settings().report_every()), if leads => {}
+            changed = lead.changed() => if changed.is_err() {
+                return;
+            },
+        }
+    }
+}
+
+async fn read_lead(raft: &RaftHandle, jobs: &service::jobs::Service) -> Option<Lead> {
+    let (status, streams) = (
+        raft.status(false).await.ok()?,
+        raft.streams(usize::MAX).await.ok()?,
+    );
+    let others = status
+        .members
+        .into_iter()
+        .filter(|it| it.node != status.node);
+    // Renditions are in another virtual host.
+    let public = VhostName::default_vhost();
+    let published = streams
+        .into_iter()
+        .filter(|(key, _)| key.at.vhost == public)
+        .map(|(key, state)| {
+            let edge = state
+                .holder
+                .map(|it| it.edge.to_string())
+                .unwrap_or_default();
+            (
+                key.canonical().path(),
+                Published {
+                    epoch: state.epoch.0,
+                    edge,
+                },
+            )
+        });
+    Some(Lead {
+        origins: others.map(|it| (it.name, it.active)).collect(),
+        published: published.collect(),
+        unserved: jobs.without_worker(),
+    })
+}
+
+/// The links on which the origin reports its problems to the other origins.
+pub(crate) fn links(raft: RaftHandle) -> Links {
+    Arc::new(move || {
+        let raft = raft.clone();
+        boxed(async move {
+            let others = raft.others().await.into_iter();
+            let links = others.filter_map(|(name, channel)| {
+                let channel = channel?;
+                let link: Link = Box::new(move |json| {
+                    let mut origin = OperateClient::new(channel.clone());
+                    boxed(async move {
+                        Some(
+                            origin
+                                .report(ProblemMessage { json })
+                                .await
+                                .ok()?
+                                .into_inner()
+                                .json,
+                        )
+                    })
+                });
+                Some((name, link))
+            });
+            links.collect()
+        })
+    })
+}

@@ -1,0 +1,129 @@
+//! Samples the folders of an origin. Each has a task of its own, because a disk may hang.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use node::check;
+use node::health::Health;
+use node::problems::{LastError, Problems};
+use node::task::{boxed, spawn_blocking};
+use problems::Code;
+use problems::disk::{Sample, Watch};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::config::Config;
+use crate::hub::Hub;
+use crate::recorder::Repair;
+
+/// Space that the Raft log needs for its next segment and a snapshot.
+const LOG_RESERVE: u64 = 128 << 20;
+
+/// Recording stops one segment before `record.keep_free` is reached. These bound the size that is assumed for it.
+const SEGMENT_MIN: u64 = 256 << 10;
+const SEGMENT_MAX: u64 = 16 << 20;
+
+struct Disk {
+    folder: PathBuf,
+    reserve: u64,
+    /// Whether the folder is needed although it does not exist yet.
+    is_needed: bool,
+    /// Returns [`Sample::kept`].
+    kept: Box<dyn Fn() -> u64 + Send>,
+    on_sample: OnSample,
+}
+
+/// Is told why a folder takes no files, or that it does.
+type OnSample = Box<dyn Fn(Option<&str>) + Send>;
+
+pub(super) fn watch(
+    config: &Config,
+    hub: &Arc<Hub>,
+    repair: &Repair,
+    health: Option<&Health>,
+    problems: &Problems,
+    tasks: &mut JoinSet<()>,
+) {
+    let (record, hub, repair) = (&config.record, hub.clone(), repair.clone());
+    let rules = record.rules().unwrap_or_default();
+    let keeps_all =
+        record.max_size == 0 && record.store.is_none() && !rules.any(|it| !it.max_age.is_zero());
+    let condition = health.map(|it| it.condition("its folder for recordings takes files"));
+    condition.iter().for_each(node::health::Condition::hold);
+    let recordings = Disk {
+        folder: config.recordings(),
+        reserve: record
+            .keep_free
+            .saturating_add((record.keep_free / 8).clamp(SEGMENT_MIN, SEGMENT_MAX)),
+        is_needed: record.folder.is_some() || rules.any(|it| it.is_recorded),
+        kept: Box::new(move || hub.counters().recorded_bytes.get() * u64::from(keeps_all)),
+        on_sample: Box::new(move |error| {
+            repair.set_unwritable(error.is_some());
+            match (&condition, error) {
+                (Some(condition), Some(error)) => condition.break_with(error),
+                (Some(condition), None) => condition.hold(),
+                (None, _) => {}
+            }
+        }),
+    };
+    let log = Disk {
+        folder: config.folder(),
+        reserve: LOG_RESERVE,
+        is_needed: false,
+        kept: Box::new(|| 0),
+        on_sample: Box::new(|_| {}),
+    };
+    for disk in [recordings, log] {
+        tasks.spawn(boxed(disk.sample(problems.clone())));
+    }
+    for (key, folder, check) in config.other_folders() {
+        let (error, every) = (LastError::default(), problems.settings().report_every());
+        problems.watch_error(
+            Code::FolderUnusable,
+            folder.display().to_string(),
+            error.clone(),
+        );
+        tasks.spawn(boxed(async move {
+            loop {
+                let path = folder.clone();
+                let why = spawn_blocking(move || check(&path))
+                    .await
+                    .ok()
+                    .and_then(Result::err);
+                error.set(why.map(|why| {
+                    format!(
+                        "{key} is {}, which cannot be used: {why}.",
+                        folder.display()
+                    )
+                }));
+                tokio::time::sleep(every).await;
+            }
+        }));
+    }
+}
+
+impl Disk {
+    async fn sample(self, problems: Problems) {
+        let (samples, newest) = watch::channel(Sample::default());
+        let mut watch = Watch::new(self.folder.display().to_string(), self.reserve);
+        problems.watch(move |inspection| watch.inspect(&newest.borrow(), inspection));
+        for number in 1.. {
+            let (folder, is_needed) = (self.folder.clone(), self.is_needed);
+            let look = move || match is_needed || folder.exists() {
+                true => check::writable(&folder).map_err(|why| why.to_string()),
+                false => Ok(u64::MAX),
+            };
+            let Ok(free) = spawn_blocking(look).await else {
+                return;
+            };
+            (self.on_sample)(free.as_ref().err().map(String::as_str));
+            samples.send_replace(Sample {
+                number,
+                kept: (self.kept)(),
+                error: free.clone().err(),
+                free: free.unwrap_or_default(),
+            });
+            tokio::time::sleep(problems.settings().report_every()).await;
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Sends the events of the cluster to `events.url`, in order, and signed as <https://www.standardwebhooks.com> describes.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use model::Backoff;
+use node::config::Secret;
+use node::failure::{Failure, chain};
+use node::http::ClientSettings;
+use node::problems::{LastError, Problems};
+use node::shutdown::Drain;
+use problems::{Code, Event};
+use reqwest::header::CONTENT_TYPE;
+use sha2::Sha256;
+
+use crate::config::Events;
+
+/// How long the server may take for one event.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+const RETRIES: Backoff = Backoff {
+    first: Duration::from_millis(500),
+    longest: Duration::from_secs(10),
+};
+
+/// How often an idle origin checks whether it has become the one that sends.
+const IDLE_CHECK: Duration = Duration::from_secs(1);
+
+/// Bytes of the file with the secret.
+const SECRET_FILE_MAX: u64 = 4 << 10;
+
+pub(crate) struct Webhook {
+    url: Secret,
+    signer: Option<Hmac<Sha256>>,
+    client: reqwest::Client,
+}
+
+impl Webhook {
+    /// `None` if no URL is configured.
+    ///
+    /// # Errors
+    /// The file of the secret cannot be used.
+    pub(crate) fn new(settings: &Events) -> Result<Option<Self>, Failure> {
+        let Some(url) = settings.url.clone() else {
+            return Ok(None);
+        };
+        // The error does not name the file: the secret itself may stand in its place.
+        let text = settings
+            .secret_file
+            .as_deref()
+            .map(|it| node::text::read(it, SECRET_FILE_MAX));
+        let signer = text
+            .transpose()?
+            .map(|text| signer(text.trim()))
+            .transpose()?;
+        let client = node::http::client(ClientSettings {
+            trust: Some(node::tls::Trust::public_and_system()?),
+            timeout: Some(TIMEOUT),
+            uses_proxy: true,
+            keeps_connections: true,
+            ..ClientSettings::default()
+        })?;
+        Ok(Some(Self {
+            url,
+            signer,
+            client,
+        }))
+    }
+
+    /// Sends events until `stop` has started and none is left, or the next one fails.
+    pub(crate) async fn run(self, problems: Problems, stop: Drain) {
+        let (error, mut learned, mut failures) = (LastError::default(), problems.learned(), 0);
+        problems.watch_error(Code::WebhookFailed, "events.url".to_owned(), error.clone());
+        loop {
+            learned.mark_unchanged();
+            let Some(event) = problems.with(|node, now| node.undelivered(now)) else {
+                error.set(None);
+                if stop.is_draining() {
+                    return;
+                }
+                tokio::select! {
+                    _ = learned.changed() => {}
+                    () = tokio::time::sleep(IDLE_CHECK) => {}
+                    () = stop.draining() => {}
+                }
+                continue;
+            };
+            match self.send(&event).await {
+                Ok(()) => {
+                    problems.with(|node, _| node.handle_delivery(&event));
+                    error.set(None);
+                    failures = 0;
+                }
+                Err(_) if stop.is_draining() => return,
+                Err(why) => {
+                    error.set(Some(format!("The event webhook takes no events: {why}.")));
+                    failures += 1;
+                    let _ = tokio::time::timeout(RETRIES.after(failures), stop.draining()).await;
+                }
+            }
+        }
+    }
+
+    async fn send(&self, event: &Event) -> Result<(), String> {
+        let (id, body) = (event.id(), event.show().to_string());
+        let time = node::clock::since_1970().as_secs();
+        let request = self
+            .client
+            .post(self.url.expose())
+            .header(CONTENT_TYPE, "application/json");
+        let mut request = request
+            .header("webhook-id", &id)
+            .header("webhook-timestamp", time);
+        if let Some(signer) = &self.signer {
+            request = request.header("webhook-signature", signature(signer, &id, time, &body));
+        }
+        // The URL may have a password.
+        let response = request
+            .body(body)
+            .send()
+            .await
+            .map_err(|it| chain(&it.without_url()))?;
+        match response.status() {
+            status if status.is_success() => Ok(()),
+            status => Err(format!("it answers with status {status}")),
+        }
+    }
+}
+
+/// A secret is `whsec_` and Base64, or any other text, whose bytes are the key.
+fn signer(secret: &str) -> Result<Hmac<Sha256>, Failure> {
+    let key = match secret.strip_prefix("whsec_") {
+        Some(encoded) => STANDARD
+            .decode(encoded)
+            .map_err(|_| "expected Base64 after whsec_")?,
+        None => secret.as_bytes().to_vec(),
+    };
+    if key.is_empty() {
+        return Err("it is empty".into());
+    }
+    Ok(Hmac::new_from_slice(&key)?)
+}
+
+fn signature(signer: &Hmac<Sha256>, id: &str, time: u64, body: &str) -> String {
+    let signed = signer.clone().chain_update(format!("{id}.{time}.{body}"));
+    format!("v1,{}", STANDARD.encode(signed.finalize().into_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_signature_is_that_of_the_standard_webhooks_libraries() {
+        let signer = signer("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
+        let signed = signature(
+            &signer,
+            "msg_p5jXN8AQM9LWM0D4loKWxJek",
+            1_614_265_330,
+            r#"{"test": 2432232314}"#,
+        );
+        assert_eq!(signed, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+    }
+}

@@ -1,0 +1,101 @@
+//! The kinds of problems. `docs/troubleshooting.md` has an entry for each.
+
+use serde::{Deserialize, Serialize};
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Worth knowing. The server still counts as healthy.
+    Info,
+    /// Something is degraded, or will fail unless somebody acts.
+    Warning,
+    /// Something is off the air, or data is being lost.
+    Critical,
+}
+
+impl Severity {
+    /// The name in the API, the metric and the log.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($variant:ident $name:literal $severity:ident $remedy:literal,)*) => {
+        /// A kind of problem. Its name never changes, because alerts and programs match it.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Code {
+            $(#[doc = $name] $variant,)*
+        }
+
+        impl Code {
+            /// All codes.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// The name in the API, the metric and the log.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            /// How urgent such a problem is.
+            #[must_use]
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$variant => Severity::$severity,)* }
+            }
+
+            /// What an operator can do.
+            #[must_use]
+            pub const fn remedy(self) -> &'static str {
+                match self { $(Self::$variant => $remedy,)* }
+            }
+        }
+    };
+}
+
+codes! {
+    NoMedia "no_media" Critical "Check the encoder or camera, and its network.",
+    VideoStopped "video_stopped" Critical "Check the video source of the encoder, or restart the encoder.",
+    AudioStopped "audio_stopped" Critical "Check the audio source of the encoder, or turn the track off.",
+    TimeStopped "time_stopped" Critical "Restart the encoder, or the pull with selvage pull restart.",
+    EncoderSlow "encoder_slow" Warning "Lower the bit rate or the resolution, or give the encoder more CPU or bandwidth.",
+    NotForwarded "not_forwarded" Critical "Check the origins, and the network between them and this edge.",
+    PublisherLost "publisher_lost" Warning "Start the encoder again, and turn on its automatic reconnect.",
+    KeyFrames "key_frames" Warning "Set the key frame interval of the encoder to 2 s.",
+    NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
+    VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",
+    JobFailed "job_failed" Critical "Remove the cause; for a push or a pull, check the URL, the key and the other server. The job keeps trying.",
+    JobStalled "job_stalled" Critical "Check the other server and the network, or restart the job.",
+    JobLagging "job_lagging" Warning "Lower the bit rate, or give the worker more bandwidth or cores.",
+    NoWorker "no_worker" Critical "Start an edge with jobs.worker = true that can run this rule.",
+    WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
+    NotRecorded "not_recorded" Critical "Check the recording folder of the origin. Recording continues by itself.",
+    RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
+    RecordingOff "recording_off" Warning "Run selvage record start for this stream if it should be recorded.",
+    FileFailed "file_failed" Warning "Check record.files.folder, and get the missing file with selvage record export.",
+    UploadFailed "upload_failed" Warning "Check the object store and its credentials. Segments wait on the origin's disk.",
+    CopiesMissing "copies_missing" Warning "Check the disks of the other origins. Do not replace a disk until this ends.",
+    RepairFailed "repair_failed" Warning "Make everything in the recording folder readable and writable for the server.",
+    DiskLow "disk_low" Warning "Free space, enlarge the disk, or set record.max_age or record.max_size.",
+    DiskFull "disk_full" Critical "Free space, enlarge the disk, or delete recordings.",
+    DiskUnwritable "disk_unwritable" Critical "Mount the disk for writing, and give the server's user write permission.",
+    DiskStalled "disk_stalled" Critical "Check the disk or the network file system.",
+    NodeSilent "node_silent" Critical "Start the node, or check its network. Remove a lost origin with selvage cluster remove.",
+    NoMajority "no_majority" Critical "Start the missing origins, or check the network between the origins.",
+    OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
+    NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, and the network between them.",
+    ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
+    CertificateExpiring "certificate_expiring" Warning "Renew the certificate. The node reads the new file by itself.",
+    CertificateInvalid "certificate_invalid" Critical "Replace the certificate. The node reads the new file by itself.",
+    ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
+    FolderUnusable "folder_unusable" Warning "Create or mount the folder, or correct the setting.",
+    AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
+    AuthorizationFailed "authorization_failed" Critical "Check the server that access.ask.url or access.tokens.key_url names.",
+    WebhookFailed "webhook_failed" Warning "Check the server of events.url. Events are sent again by themselves.",
+}

@@ -1,0 +1,128 @@
+//! Judges a folder on a disk: whether it takes files, and for how much longer.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::inspection::{Counted, Inspection};
+
+/// What the system says about a folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sample {
+    /// Counts the samples. It stands still while the disk does not answer.
+    pub number: u64,
+    /// Bytes that the server may still write.
+    pub free: u64,
+    /// Why no file can be created.
+    pub error: Option<String>,
+    /// Bytes that the server has written and will not remove again by itself.
+    pub kept: u64,
+}
+
+/// Follows one folder.
+#[derive(Debug)]
+pub struct Watch {
+    folder: String,
+    reserve: u64,
+    samples: Counted,
+    marks: VecDeque<Mark>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    at: Duration,
+    free: u64,
+    kept: u64,
+}
+
+/// Over this time, a steady loss of space is a trend even if another program causes it. Over a shorter time, only the server's
+/// own writes count: other programs write in bursts.
+const TREND: Duration = Duration::from_secs(15 * 60);
+
+/// The distance of the marks.
+const MARK_EVERY: Duration = Duration::from_secs(10);
+
+impl Watch {
+    /// The server stops writing to `folder` when less than `reserve` bytes are free.
+    #[must_use]
+    pub fn new(folder: String, reserve: u64) -> Self {
+        Self {
+            folder,
+            reserve,
+            samples: Counted::default(),
+            marks: VecDeque::new(),
+        }
+    }
+
+    /// Judges the newest sample.
+    pub fn inspect(&mut self, sample: &Sample, inspection: &mut Inspection) {
+        let unanswered = self.samples.still_for(sample.number, inspection);
+        let full_in = self.forecast(sample, inspection);
+        let (folder, free, settings) = (&self.folder, size(sample.free), inspection.settings);
+        let (code, cause) = if unanswered >= settings.stall {
+            let cause = format!("The disk of {folder} does not answer.");
+            (Code::DiskStalled, cause)
+        } else if sample.number == 0 {
+            return;
+        } else if let Some(error) = &sample.error {
+            let cause = format!("No file can be created in {folder}: {error}.");
+            (Code::DiskUnwritable, cause)
+        } else if sample.free <= self.reserve {
+            let reserve = size(self.reserve);
+            let cause = format!(
+                "The disk of {folder} is full: {free} are free, and the server needs more than {reserve}."
+            );
+            (Code::DiskFull, cause)
+        } else if let Some(time) = full_in.filter(|time| *time < settings.disk) {
+            let time = match time.as_secs() / 3600 {
+                0 => "less than an hour".to_owned(),
+                1 => "about an hour".to_owned(),
+                hours => format!("about {hours} hours"),
+            };
+            let cause =
+                format!("The disk of {folder} has {free} free, and will be full in {time}.");
+            (Code::DiskLow, cause)
+        } else if sample.free - self.reserve < self.reserve / 2 {
+            let cause = format!("The disk of {folder} has only {free} free.");
+            (Code::DiskLow, cause)
+        } else {
+            return;
+        };
+        inspection.find_here(code, folder, &cause);
+    }
+
+    /// When the disk will be full at the present rate.
+    fn forecast(&mut self, sample: &Sample, inspection: &Inspection) -> Option<Duration> {
+        let at = inspection.now.uptime;
+        if sample.number > 0 && self.marks.back().is_none_or(|it| it.at + MARK_EVERY <= at) {
+            let (free, kept) = (sample.free, sample.kept);
+            self.marks.push_back(Mark { at, free, kept });
+        }
+        while self.marks.get(1).is_some_and(|it| it.at + TREND <= at) {
+            self.marks.pop_front();
+        }
+        let first = self.marks.front()?;
+        let span = Some(at - first.at).filter(|span| *span >= inspection.settings.stall)?;
+        let mut lost = first.free.saturating_sub(sample.free);
+        if span < TREND {
+            // The origin also stores the copies of other origins.
+            lost = lost.min(sample.kept.saturating_sub(first.kept).saturating_mul(2));
+        }
+        let left = u128::from(sample.free.saturating_sub(self.reserve));
+        let ms = (left * span.as_millis()).checked_div(lost.into())?;
+        Some(Duration::from_millis(ms.try_into().ok()?))
+    }
+}
+
+/// A size with few digits, so that a cause rarely changes.
+fn size(bytes: u64) -> String {
+    match bytes >> 20 {
+        0 => format!("{} KiB", bytes >> 10),
+        mebibytes @ 1..1024 => format!("{mebibytes} MiB"),
+        mebibytes => format!(
+            "{}.{} GiB",
+            mebibytes >> 10,
+            ((mebibytes & 1023) * 10) >> 10
+        ),
+    }
+}

@@ -1,0 +1,277 @@
+//! Judges what a publisher sends.
+//!
+//! A track that pauses by nature, such as slides, must raise no alarm. So a track counts as stopped only if its past promises
+//! more frames: it ran without gaps, or its pauses were regular.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use model::{Class, Frame, Kind};
+
+use crate::code::Code;
+use crate::inspection::{Counted, Inspection};
+use crate::problem::Subject;
+
+/// What the ingest counts of a publish.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    video: Track,
+    audio: Track,
+    /// Data messages other than metadata. A stream may consist of them alone.
+    messages: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Track {
+    /// The encoder has sent a codec configuration.
+    is_announced: bool,
+    frames: u64,
+    /// The sum of all forward steps of the timestamps.
+    played_ms: u64,
+    /// The newest timestamp.
+    time_ms: u64,
+    /// Frames and media time since the last pause.
+    run_frames: u64,
+    run_ms: u64,
+    /// The last pauses, the newest first; 0 where there was none.
+    pauses_ms: [u64; 3],
+}
+
+/// What the ingest has measured of the encoder's settings.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Format<'a> {
+    /// The name of the video codec, or empty.
+    pub video: &'a str,
+    /// The name of the audio codec, or empty.
+    pub audio: &'a str,
+    /// 0 until it is known.
+    pub key_frame_interval_ms: u64,
+    /// Codecs that HLS cannot carry.
+    pub uncarried: &'a [String],
+}
+
+/// Follows one publish.
+#[derive(Debug, Default)]
+pub struct Watch {
+    video: TrackWatch,
+    audio: TrackWatch,
+    any: Counted,
+}
+
+#[derive(Debug, Default)]
+struct TrackWatch {
+    frames: Counted,
+    /// Uptime and played time of inspections that found new frames, back to the beginning of the speed window.
+    marks: VecDeque<(Duration, u64)>,
+}
+
+/// The state of a track in one inspection.
+struct Verdict {
+    /// For how long no frame has arrived, if one is overdue.
+    stopped: Option<Duration>,
+    /// Media time in percent of wall time, if frames have arrived throughout the speed window.
+    speed: Option<u64>,
+}
+
+/// A longer step of the timestamps is a pause.
+const PAUSE_MS: u64 = 1_500;
+
+/// A track is continuous after this many frames without a pause. One that has paused before must also have run for
+/// [`RUN_MS`], because slides come with short transitions.
+const RUN_FRAMES: u64 = 10;
+const RUN_MS: u64 = 5_000;
+
+/// The shortest speed window. Inspections are half a second apart, so a shorter one would be too coarse.
+const WINDOW_MIN: Duration = Duration::from_secs(4);
+
+/// Below these speeds, in percent of real time, a stream is slow or stands still.
+const SLOW: u64 = 75;
+const STILL: u64 = 10;
+
+/// From this key frame interval on, viewers wait noticeably for their first frame, and HLS is more than 12 s behind.
+const KEY_FRAMES_APART_MS: u64 = 4_500;
+
+/// Flash Player sends no frames of these codecs while the microphone is silent.
+const VOICE_CODECS: [&str; 2] = ["Speex", "Nellymoser"];
+
+impl Progress {
+    /// Counts a frame.
+    pub fn note(&mut self, frame: &Frame) {
+        let track = match frame.kind {
+            Kind::Video => &mut self.video,
+            Kind::Audio => &mut self.audio,
+            Kind::Data => return self.messages += u64::from(frame.class == Class::Data),
+        };
+        match frame.class {
+            Class::Key | Class::Delta | Class::Audio => track.note(frame.time.0),
+            Class::Config => track.is_announced = true,
+            // The encoder has ended the track on purpose.
+            Class::Clear => *track = Track::default(),
+            Class::Data | Class::Cut => {}
+        }
+    }
+}
+
+impl Track {
+    fn note(&mut self, time_ms: u64) {
+        let before = if self.frames == 0 {
+            time_ms
+        } else {
+            self.time_ms
+        };
+        let step = time_ms.saturating_sub(before);
+        // Tracks of a multitrack stream interleave, so only a long step back is a new clock.
+        if time_ms >= before || before - time_ms > PAUSE_MS {
+            self.time_ms = time_ms;
+        }
+        self.frames += 1;
+        self.played_ms = self.played_ms.saturating_add(step);
+        if step > PAUSE_MS {
+            self.pauses_ms = [step, self.pauses_ms[0], self.pauses_ms[1]];
+            (self.run_frames, self.run_ms) = (0, 0);
+        } else {
+            (self.run_frames, self.run_ms) = (self.run_frames + 1, self.run_ms + step);
+        }
+    }
+
+    const fn is_continuous(&self) -> bool {
+        self.run_frames >= RUN_FRAMES && (self.pauses_ms[0] == 0 || self.run_ms >= RUN_MS)
+    }
+
+    /// How long the next frame may take; `None` if the track promises none.
+    fn timeout(&self, stall: Duration) -> Option<Duration> {
+        if self.is_continuous() || self.frames == 0 && self.is_announced {
+            return Some(stall);
+        }
+        let (shortest, longest) = (*self.pauses_ms.iter().min()?, *self.pauses_ms.iter().max()?);
+        let is_regular = shortest > 0 && longest - shortest <= shortest / 10;
+        is_regular.then(|| stall.max(Duration::from_millis(longest.saturating_mul(3))))
+    }
+}
+
+impl TrackWatch {
+    fn judge(&mut self, track: &Track, inspection: &Inspection) -> Verdict {
+        let stall = inspection.settings.stall;
+        let (now, window) = (inspection.now.uptime, stall.max(WINDOW_MIN));
+        let still = self.frames.still_for(track.frames, inspection);
+        if still >= window / 2 || track.frames == 0 {
+            self.marks.clear();
+        } else if still.is_zero() {
+            self.marks.push_back((now, track.played_ms));
+            while self.marks.get(1).is_some_and(|(at, _)| *at + window <= now) {
+                self.marks.pop_front();
+            }
+        }
+        let speed = self.marks.front().zip(self.marks.back());
+        let speed = speed.filter(|(first, last)| last.0 - first.0 >= window);
+        let speed = speed.and_then(|(first, last)| {
+            let played = u128::from(last.1.checked_sub(first.1)?);
+            (100 * played / (last.0 - first.0).as_millis())
+                .try_into()
+                .ok()
+        });
+        let is_overdue = track.timeout(stall).is_some_and(|it| still >= it);
+        Verdict {
+            stopped: is_overdue.then_some(still),
+            speed,
+        }
+    }
+}
+
+impl Watch {
+    /// `path` returns the path of the stream. It is called only for a finding, so a healthy stream costs no allocation.
+    pub fn inspect(
+        &mut self,
+        progress: &Progress,
+        format: Format<'_>,
+        path: &dyn Fn() -> String,
+        inspection: &mut Inspection,
+    ) {
+        let Progress {
+            video,
+            audio,
+            messages,
+        } = progress;
+        let settings = inspection.settings;
+        let video_verdict = self.video.judge(video, inspection);
+        let mut audio_verdict = self.audio.judge(audio, inspection);
+        let is_voice = VOICE_CODECS.iter().any(|it| format.audio.starts_with(it));
+        audio_verdict.stopped.take_if(|_| is_voice);
+
+        let media = video.frames + audio.frames;
+        let silent = self.any.still_for(media, inspection);
+        let has_stopped = video_verdict.stopped.or(audio_verdict.stopped).is_some();
+        let is_silent = match media {
+            0 if *messages > 0 && !has_stopped => false,
+            0 => silent >= settings.stall,
+            _ if has_stopped => silent >= settings.stall / 2,
+            _ if is_voice || video.timeout(settings.stall).is_some() => false,
+            _ => silent >= settings.long_stall(),
+        };
+        let mut find = |code, cause: &str, lasted| {
+            inspection
+                .find(code, Subject::stream(&path()), cause)
+                .lasted = lasted;
+        };
+        if is_silent {
+            let cause = "The encoder is connected, but sends nothing; check its network.";
+            find(Code::NoMedia, cause, silent);
+        } else {
+            let tracks = [
+                (Code::VideoStopped, "video", video, &video_verdict),
+                (Code::AudioStopped, "audio", audio, &audio_verdict),
+            ];
+            for (code, name, track, verdict) in tracks {
+                let Some(lasted) = verdict.stopped else {
+                    continue;
+                };
+                let cause = match track.frames {
+                    0 => format!("The encoder has announced {name}, but sends none."),
+                    _ => format!("The {name} has stopped, while the other track goes on."),
+                };
+                find(code, &cause, lasted);
+            }
+        }
+
+        let speeds = || video_verdict.speed.into_iter().chain(audio_verdict.speed);
+        if speeds().any(|speed| speed < STILL) {
+            let cause = "Frames arrive, but their timestamps do not advance.";
+            find(Code::TimeStopped, cause, settings.stall);
+        } else if speeds().max().is_some_and(|speed| speed < SLOW) {
+            let cause = "The stream arrives more slowly than real time, so viewers stall.";
+            find(Code::EncoderSlow, cause, Duration::ZERO);
+        }
+
+        // Slides have no frames between their key frames that a shorter interval could turn into one.
+        let mut format = format;
+        format.key_frame_interval_ms *= u64::from(video.is_continuous());
+        for (code, part, cause) in format.faults() {
+            let mut subject = Subject::stream(&path());
+            subject.part = part.map(str::to_owned);
+            inspection.find(code, subject, &cause);
+        }
+    }
+}
+
+impl<'a> Format<'a> {
+    /// What should be changed in the encoder's settings: the code, the codec if that is the part, and the cause.
+    #[must_use]
+    pub fn faults(&self) -> Vec<(Code, Option<&'a str>, String)> {
+        let mut all = Vec::new();
+        if self.key_frame_interval_ms >= KEY_FRAMES_APART_MS {
+            let seconds = self.key_frame_interval_ms.saturating_add(500) / 1_000;
+            let cause = format!("Key frames are {seconds} s apart; set 2 s in the encoder.");
+            all.push((Code::KeyFrames, None, cause));
+        }
+        for codec in self.uncarried {
+            let cause = format!("HLS and browsers cannot play {codec}; send H.264 and AAC.");
+            all.push((Code::NotInHls, Some(codec.as_str()), cause));
+        }
+        let video = self.video;
+        if !["", "H.264"].contains(&video) && !self.uncarried.iter().any(|it| it == video) {
+            let cause = format!("Some browsers cannot play {video}; all play H.264.");
+            all.push((Code::VideoCodec, None, cause));
+        }
+        all
+    }
+}

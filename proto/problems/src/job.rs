@@ -1,0 +1,202 @@
+//! Judges a push, a pull, a transcode or an exchange with a group.
+//!
+//! One failed attempt is no problem if the next one works: destinations drop connections now and then.
+
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::inspection::{Counted, Held, Inspection};
+use crate::problem::Subject;
+
+/// What a job does at the moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Activity {
+    /// It has no lease yet.
+    #[default]
+    AwaitingLease,
+    /// It waits for its stream, or has nothing to do.
+    Idle,
+    /// It listens for an SRT encoder.
+    Listening,
+    /// An attempt has begun, and has moved no media yet.
+    Connecting,
+    /// An attempt has moved media.
+    Running,
+    /// It waits for its next attempt.
+    BackingOff,
+}
+
+/// What a job counts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress<'a> {
+    /// What it does.
+    pub activity: Activity,
+    /// Whether it needs a key frame before it can move media.
+    pub awaits_key_frame: bool,
+    /// Whether it may take any time to connect.
+    pub may_wait: bool,
+    /// Bytes of media that it has sent or published.
+    pub bytes: u64,
+    /// Whether media waits for the destination or for FFmpeg. A job without input is not to blame for its silence.
+    pub is_behind: bool,
+    /// How often a slow destination has missed frames.
+    pub skips: u64,
+    /// Failed attempts.
+    pub failures: u64,
+    /// The message of the last failure.
+    pub error: &'a str,
+    /// Whether the last failure was a timeout, so that the job had made no progress for a while before it.
+    pub has_timed_out: bool,
+    /// SRT handshakes that have failed for a wrong or missing passphrase.
+    pub wrong_passphrases: u64,
+}
+
+/// Follows one job.
+#[derive(Debug, Default)]
+pub struct Watch {
+    failures: u64,
+    failing: Option<Failing>,
+    /// The uptime at which the encoder of an SRT listener left.
+    left_at: Option<Duration>,
+    wrong_passphrases: u64,
+    refused_at: Option<Duration>,
+    has_run: bool,
+    bytes: Counted,
+    skips: Counted,
+    working: Held,
+    starting: Held,
+    behind: Held,
+}
+
+/// Failures without a healthy period between them.
+#[derive(Debug)]
+struct Failing {
+    first: Duration,
+    last: Duration,
+    /// Once it is set, a short recovery does not end the problem.
+    is_confirmed: bool,
+}
+
+impl Watch {
+    /// `subject` is called only for a finding.
+    pub fn inspect(
+        &mut self,
+        progress: &Progress<'_>,
+        subject: &dyn Fn() -> Subject,
+        inspection: &mut Inspection,
+    ) {
+        let found = [
+            self.judge_encoder(progress, inspection),
+            self.judge_failures(progress, inspection),
+            self.judge_flow(progress, inspection),
+        ];
+        // The first is the most specific, and the others are its consequences.
+        if let Some((code, cause, lasted)) = found.into_iter().flatten().next() {
+            inspection.find(code, subject(), cause).lasted = lasted;
+        }
+    }
+
+    fn judge_encoder(
+        &mut self,
+        progress: &Progress<'_>,
+        inspection: &Inspection,
+    ) -> Option<(Code, &'static str, Duration)> {
+        let (now, settings) = (inspection.now.uptime, inspection.settings);
+        let is_running = progress.activity == Activity::Running;
+        let before = std::mem::replace(&mut self.wrong_passphrases, progress.wrong_passphrases);
+        if is_running {
+            (self.refused_at, self.left_at, self.has_run) = (None, None, true);
+        } else if before != progress.wrong_passphrases {
+            self.refused_at = Some(now);
+        }
+        if progress.activity == Activity::Listening && std::mem::take(&mut self.has_run) {
+            self.left_at = Some(now);
+        }
+        let age = |at: Option<Duration>| {
+            let age = at.map(|at| inspection.since(at));
+            age.filter(|age| *age < settings.remember)
+        };
+        if age(self.refused_at).is_some() {
+            let cause =
+                "An SRT connection was refused, because the passphrases of its two ends differ.";
+            return Some((Code::WrongPassphrase, cause, Duration::ZERO));
+        }
+        let away = age(self.left_at).filter(|away| *away >= settings.stall)?;
+        let cause = "The SRT encoder has disconnected, and has not returned.";
+        (progress.activity == Activity::Listening).then_some((Code::PublisherLost, cause, away))
+    }
+
+    fn judge_failures<'a>(
+        &mut self,
+        progress: &Progress<'a>,
+        inspection: &Inspection,
+    ) -> Option<(Code, &'a str, Duration)> {
+        let (now, stall) = (inspection.now.uptime, inspection.settings.stall);
+        let has_failed =
+            std::mem::replace(&mut self.failures, progress.failures) != progress.failures;
+        let works = match progress.activity {
+            Activity::Running => !progress.is_behind,
+            Activity::Idle | Activity::Listening => true,
+            Activity::AwaitingLease | Activity::Connecting | Activity::BackingOff => false,
+        };
+        if self.working.held_for(works && !has_failed, inspection) >= stall {
+            self.failing = None;
+        }
+        if has_failed {
+            let failing = self.failing.get_or_insert(Failing {
+                first: now,
+                last: now,
+                is_confirmed: false,
+            });
+            failing.last = now;
+            failing.is_confirmed |= progress.has_timed_out;
+        }
+        let failing = self.failing.as_mut()?;
+        let lasted = inspection.since(failing.first);
+        let is_down = !works && progress.activity != Activity::Running && lasted >= stall * 3 / 4;
+        let repeats = failing.last - failing.first >= stall * 3 / 8;
+        failing.is_confirmed |= is_down || repeats;
+        failing
+            .is_confirmed
+            .then_some((Code::JobFailed, progress.error, lasted))
+    }
+
+    fn judge_flow(
+        &mut self,
+        progress: &Progress<'_>,
+        inspection: &Inspection,
+    ) -> Option<(Code, &'static str, Duration)> {
+        let (activity, stall) = (progress.activity, inspection.settings.stall);
+        let is_starting = matches!(activity, Activity::AwaitingLease | Activity::Connecting);
+        let starting = self
+            .starting
+            .held_for(is_starting && !progress.may_wait, inspection);
+        let is_behind = activity == Activity::Running && progress.is_behind;
+        let behind = self.behind.held_for(is_behind, inspection);
+        let still = self.bytes.still_for(progress.bytes, inspection);
+        let since_skip = self.skips.still_for(progress.skips, inspection);
+        let has_skipped = progress.skips > 0 && since_skip < 2 * stall;
+        let start_max = match progress.awaits_key_frame {
+            true => stall * 3 / 2,
+            false => stall,
+        };
+
+        if starting >= start_max {
+            let cause = match activity == Activity::AwaitingLease {
+                true => {
+                    "The job has no lease: the origins have no majority, or another worker still holds it."
+                }
+                false => "The job has started, but has moved no media yet.",
+            };
+            Some((Code::JobStalled, cause, starting))
+        } else if behind.min(still) >= stall * 3 / 4 {
+            let cause = "The stream goes on, but the destination or FFmpeg takes nothing.";
+            Some((Code::JobStalled, cause, still))
+        } else if behind >= stall / 2 && behind - still.min(behind) >= stall / 4 || has_skipped {
+            let cause = "The destination or FFmpeg is slower than the stream.";
+            Some((Code::JobLagging, cause, behind))
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The newest events that a node knows, and what they have begun and not ended.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::event::{Cursor, End, Event, Happening, SOURCES_MAX, Tracing};
+use crate::problem::{Problem, Subject};
+
+/// Events that a node keeps in memory, about 10 MB at most.
+pub const EVENTS_MAX: usize = 10_000;
+
+/// The events after a cursor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Batch {
+    /// The events of one source are in their order; those of different sources in the order of their arrival.
+    pub events: Vec<Event>,
+    /// Where the next batch begins.
+    pub next: Cursor,
+    /// Whether events after the cursor are no longer kept.
+    pub has_gap: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    events: VecDeque<Event>,
+    /// The newest event of each source.
+    pub(crate) head: Cursor,
+    /// The streams that have begun and not ended, by path and epoch.
+    pub(crate) streams: BTreeMap<(String, u64), Opened>,
+    /// The streams whose publisher is gone without having ended them.
+    pub(crate) lost: BTreeMap<String, Lost>,
+    /// The problems that have begun and not ended, by code, subject and node. The node is empty for a cluster-wide problem.
+    pub(crate) problems: BTreeMap<(String, Subject, String), (Problem, Opened)>,
+}
+
+/// Who has begun something.
+#[derive(Clone, Debug)]
+pub(crate) struct Opened {
+    pub(crate) node: String,
+    pub(crate) source: u32,
+    pub(crate) tracing: Tracing,
+}
+
+#[derive(Debug)]
+pub(crate) struct Lost {
+    pub(crate) reason: End,
+    pub(crate) at_ms: u64,
+    epoch: u64,
+    tracing: Tracing,
+}
+
+impl Journal {
+    /// Adds an event, unless it is known.
+    pub(crate) fn merge(&mut self, event: Event) {
+        if event.number <= self.head.of(event.source) {
+            return;
+        }
+        self.head.pass(&event);
+        self.apply(&event);
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+        if self.head.0.len() > SOURCES_MAX {
+            self.forget_oldest_source();
+        }
+    }
+
+    fn forget_oldest_source(&mut self) {
+        let mut newest: BTreeMap<u32, usize> = self.head.0.keys().map(|it| (*it, 0)).collect();
+        newest.extend(self.events.iter().zip(1..).map(|(it, at)| (it.source, at)));
+        if let Some((oldest, _)) = newest.into_iter().min_by_key(|(_, at)| *at) {
+            self.head.0.remove(&oldest);
+            self.events.retain(|it| it.source != oldest);
+        }
+    }
+
+    fn apply(&mut self, event: &Event) {
+        let opened = || Opened {
+            node: event.node.clone(),
+            source: event.source,
+            tracing: event.tracing.clone(),
+        };
+        let key = |it: &Problem| {
+            let node = if it.is_cluster_wide { "" } else { &it.node };
+            (it.code.clone(), it.subject.clone(), node.to_owned())
+        };
+        match event.happening() {
+            Some(Happening::StreamBegan { name, epoch }) => {
+                self.forget_loss(&name, epoch);
+                self.streams.insert((name, epoch), opened());
+            }
+            Some(Happening::StreamEnded {
+                name,
+                epoch,
+                reason,
+            }) => {
+                self.forget_loss(&name, epoch);
+                self.streams.remove(&(name.clone(), epoch));
+                let is_lost = !matches!(reason, End::Unpublished | End::Closed);
+                let has_successor = self.newest_publish(&name).is_some_and(|it| it.0 > epoch);
+                if is_lost && !has_successor && self.lost.len() < EVENTS_MAX {
+                    self.lost.entry(name).or_insert(Lost {
+                        reason,
+                        at_ms: event.at_ms,
+                        epoch,
+                        tracing: event.tracing.clone(),
+                    });
+                }
+            }
+            Some(Happening::ProblemBegan(problem)) => {
+                self.problems.insert(key(&problem), (problem, opened()));
+            }
+            Some(Happening::ProblemEnded(problem)) => drop(self.problems.remove(&key(&problem))),
+            Some(
+                Happening::RecordingBegan { .. }
+                | Happening::RecordingEnded { .. }
+                | Happening::JobBegan { .. }
+                | Happening::JobFailed { .. }
+                | Happening::JobEnded { .. },
+            )
+            | None => {}
+        }
+    }
+
+    /// Forgets the loss of a publish up to this epoch. The events of two edges may arrive in either order.
+    pub(crate) fn forget_loss(&mut self, name: &str, epoch: u64) {
+        if self.lost.get(name).is_some_and(|it| it.epoch <= epoch) {
+            self.lost.remove(name);
+        }
+    }
+
+    fn newest_publish(&self, name: &str) -> Option<(u64, &Opened)> {
+        let epochs = (name.to_owned(), 0)..=(name.to_owned(), u64::MAX);
+        let newest = self.streams.range(epochs).next_back();
+        newest.map(|((_, epoch), opened)| (*epoch, opened))
+    }
+
+    /// The trace of the newest publish of a stream.
+    pub(crate) fn tracing_of(&self, name: &str) -> Tracing {
+        let open = self.newest_publish(name).map(|(_, it)| &it.tracing);
+        let lost = || self.lost.get(name).map(|it| &it.tracing);
+        open.or_else(lost).cloned().unwrap_or_default()
+    }
+
+    /// At most `limit` events after a cursor.
+    pub(crate) fn after(&self, cursor: &Cursor, limit: usize) -> Batch {
+        let mut batch = Batch {
+            next: cursor.clone(),
+            ..Batch::default()
+        };
+        // Most callers lack only the newest events, so the search begins at the end.
+        let lacking = self.head.0.iter();
+        let lacking = lacking.map(|(source, last)| last.saturating_sub(cursor.of(*source)));
+        let lacking = lacking.fold(0, u64::saturating_add);
+        let newer = self.events.iter().rev();
+        let newer = newer.filter(|it| it.number > cursor.of(it.source));
+        let newer: Vec<_> = newer
+            .take(lacking.try_into().unwrap_or(usize::MAX))
+            .collect();
+        for event in newer.iter().rev().take(limit) {
+            batch.has_gap |= event.number - 1 > batch.next.of(event.source);
+            batch.next.pass(event);
+            batch.events.push((*event).clone());
+        }
+        if newer.len() <= limit {
+            for (source, last) in &self.head.0 {
+                batch.has_gap |= *last > batch.next.of(*source);
+                batch.next.raise(*source, *last);
+            }
+        }
+        if batch.next.0.len() > SOURCES_MAX {
+            self.drop_unknown(&mut batch.next);
+        }
+        batch
+    }
+
+    /// Removes the sources that this journal does not know from a cursor. Returns whether there were any.
+    pub(crate) fn drop_unknown(&self, cursor: &mut Cursor) -> bool {
+        let before = cursor.0.len();
+        cursor
+            .0
+            .retain(|source, _| self.head.0.contains_key(source));
+        cursor.0.len() < before
+    }
+}

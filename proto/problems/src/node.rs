@@ -1,0 +1,281 @@
+//! The problems and events of one edge or origin.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::event::{Cursor, Event, Happening, Tracing};
+use crate::inspection::{Inspection, Now, Settings};
+use crate::journal::{Batch, Journal};
+use crate::monitor::{Change, Monitor};
+use crate::peers::{Lead, Peers};
+use crate::problem::Problem;
+use crate::wire::{Receipt, Report};
+
+/// Who a node is.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// Its name in the cluster.
+    pub name: String,
+    /// A random number that differs after each start.
+    pub source: u32,
+    /// Whether other nodes report to it.
+    pub is_origin: bool,
+    /// Whether it can send events to the webhook.
+    pub has_webhook: bool,
+}
+
+/// See the [crate].
+#[derive(Debug)]
+pub struct Node {
+    identity: Identity,
+    settings: Settings,
+    monitor: Monitor,
+    journal: Journal,
+    peers: Peers,
+    /// Events that this node has recorded.
+    recorded: u64,
+    delivered: Cursor,
+    is_leader: bool,
+    is_leaving: bool,
+}
+
+/// Problems and events in one report, which must fit into a gRPC message. The most severe problems are reported.
+const REPORTED_PROBLEMS_MAX: usize = 1_500;
+const REPORTED_EVENTS_MAX: usize = 500;
+
+/// An origin that starts waits this long before it sends to the webhook, so that it first learns what was delivered.
+const WEBHOOK_DELAY: Duration = Duration::from_secs(3);
+
+impl Node {
+    /// A node without problems and events.
+    #[must_use]
+    pub fn new(identity: Identity, settings: Settings) -> Self {
+        Self {
+            identity,
+            settings,
+            monitor: Monitor::default(),
+            journal: Journal::default(),
+            peers: Peers::default(),
+            recorded: 0,
+            delivered: Cursor::default(),
+            is_leader: false,
+            is_leaving: false,
+        }
+    }
+
+    /// An empty inspection, for the parts to fill.
+    #[must_use]
+    pub fn inspection(&self, now: Now) -> Inspection {
+        Inspection {
+            node: self.identity.name.clone(),
+            settings: self.settings,
+            now,
+            findings: Vec::new(),
+        }
+    }
+
+    /// Begins and ends problems. `lead` is given at the Raft leader, which also judges the cluster.
+    pub fn observe(&mut self, mut inspection: Inspection, lead: Option<&Lead>) -> Vec<Change> {
+        let now = inspection.now;
+        self.peers.expire(&inspection);
+        let oldest = now
+            .wall_ms
+            .saturating_sub(self.settings.remember.as_secs() * 1_000);
+        self.journal.lost.retain(|_, it| it.at_ms >= oldest);
+        match (std::mem::replace(&mut self.is_leader, lead.is_some()), lead) {
+            (false, Some(_)) => self.adopt(now),
+            (true, None) => self.monitor.release(),
+            (true, Some(_)) | (false, None) => {}
+        }
+        if let Some(lead) = lead {
+            let (peers, journal, own) = (&mut self.peers, &mut self.journal, self.identity.source);
+            for (happening, tracing) in peers.missing_events(lead, journal, own, &inspection) {
+                self.record(&happening, tracing, now);
+            }
+            self.peers.inspect(lead, &mut self.journal, &mut inspection);
+        }
+
+        let journal = &self.journal;
+        let changes = self
+            .monitor
+            .observe(inspection, |name| journal.tracing_of(name));
+        for change in &changes {
+            let happening = match change.has_begun {
+                true => Happening::ProblemBegan(change.problem.clone()),
+                false => Happening::ProblemEnded(change.problem.clone()),
+            };
+            self.record(&happening, change.tracing.clone(), now);
+        }
+        changes
+    }
+
+    fn adopt(&mut self, now: Now) {
+        let open = self.journal.problems.values();
+        for (problem, opened) in open.filter(|(it, _)| it.is_cluster_wide) {
+            let problem = Problem {
+                node: self.identity.name.clone(),
+                ..problem.clone()
+            };
+            self.monitor
+                .adopt(problem, opened.tracing.clone(), now.uptime);
+        }
+    }
+
+    /// Records an event of this node.
+    pub fn record(&mut self, happening: &Happening, tracing: Tracing, now: Now) {
+        self.recorded += 1;
+        self.journal.merge(Event {
+            source: self.identity.source,
+            number: self.recorded,
+            node: self.identity.name.clone(),
+            at_ms: now.wall_ms,
+            what: serde_json::to_value(happening).unwrap_or_default(),
+            tracing,
+        });
+    }
+
+    /// The node is shutting down.
+    pub const fn leave(&mut self) {
+        self.is_leaving = true;
+    }
+
+    // ----- between nodes
+
+    /// The next report to an origin. `receipt` is that origin's last answer; without one, the report has no events.
+    #[must_use]
+    pub fn report(&self, receipt: Option<&Receipt>, now: Now) -> Report {
+        let revision = self.monitor.revision;
+        let problems = (receipt.and_then(|it| it.revision) != Some(revision)).then(|| {
+            let mut all: Vec<_> = self.own_problems().map(|(it, _)| it).collect();
+            all.sort_by_key(|it| Reverse(it.severity));
+            all.into_iter()
+                .take(REPORTED_PROBLEMS_MAX)
+                .cloned()
+                .collect()
+        });
+        let lacking = receipt.map(|it| self.journal.after(&it.events, REPORTED_EVENTS_MAX));
+        Report {
+            node: self.identity.name.clone(),
+            source: self.identity.source,
+            is_origin: self.identity.is_origin,
+            has_webhook: self.identity.has_webhook,
+            is_leaving: self.is_leaving,
+            wall_ms: now.wall_ms,
+            revision,
+            problems,
+            events: lacking.unwrap_or_default().events,
+            delivered: self.delivered.clone(),
+        }
+    }
+
+    /// Takes the report of another node.
+    pub fn handle_report(&mut self, mut report: Report, now: Now) -> Receipt {
+        let revision = self.peers.handle(&mut report, now);
+        for event in report.events {
+            self.journal.merge(event);
+        }
+        self.note_delivered(&report.delivered);
+        // An edge has only its own events.
+        let share = |all: &Cursor| match report.is_origin {
+            true => all.clone(),
+            false => all.only(report.source),
+        };
+        Receipt {
+            revision,
+            events: share(&self.journal.head),
+            delivered: share(&self.delivered),
+        }
+    }
+
+    /// Takes an origin's answer to a report. Returns whether that origin lacks something, so that the next report is due.
+    pub fn handle_receipt(&mut self, receipt: &Receipt) -> bool {
+        self.note_delivered(&receipt.delivered);
+        let lacks_events = !self.journal.after(&receipt.events, 1).events.is_empty();
+        lacks_events || receipt.revision != Some(self.monitor.revision)
+    }
+
+    // ----- for operators
+
+    /// The problems that this node has found, with the traces of their streams.
+    pub fn own_problems(&self) -> impl Iterator<Item = (&Problem, &Tracing)> {
+        self.monitor.problems()
+    }
+
+    /// The problems of this node and of all that report to it. A silent node is one problem, and its own ones are unknown.
+    #[must_use]
+    pub fn problems(&self, now: Now) -> Vec<Problem> {
+        let heard = self
+            .peers
+            .all
+            .values()
+            .filter(|it| it.is_heard(now, &self.settings));
+        let own = self.own_problems().map(|(it, _)| it);
+        let mut all: Vec<_> = own
+            .chain(heard.flat_map(|it| &it.problems))
+            .cloned()
+            .collect();
+        // For a moment, the old and the new leader both report the cluster-wide problems.
+        all.sort_by(|a, b| (&a.code, &a.subject).cmp(&(&b.code, &b.subject)));
+        all.dedup_by(|a, b| a.is_cluster_wide && (&a.code, &a.subject) == (&b.code, &b.subject));
+        all
+    }
+
+    /// Whether the problems of a node are known here, or its silence is expected.
+    #[must_use]
+    pub fn knows(&self, node: &str, now: Now) -> bool {
+        let peer = self.peers.all.get(node);
+        node == self.identity.name
+            || peer.is_some_and(|it| it.is_leaving || it.is_heard(now, &self.settings))
+    }
+
+    /// The position after the newest event.
+    #[must_use]
+    pub const fn head(&self) -> &Cursor {
+        &self.journal.head
+    }
+
+    /// At most `limit` events after a cursor.
+    #[must_use]
+    pub fn events(&self, after: &Cursor, limit: usize) -> Batch {
+        self.journal.after(after, limit)
+    }
+
+    /// Removes the processes from a client's cursor that this node has never heard of, as after its restart. Returns whether
+    /// there were any: their last events may be lost.
+    pub fn drop_unknown(&self, cursor: &mut Cursor) -> bool {
+        self.journal.drop_unknown(cursor)
+    }
+
+    // ----- the webhook
+
+    /// The next event for the webhook, if this origin is the one that sends: the first by name among those that have a webhook.
+    /// The choice needs no majority, so the webhook also learns that the majority is lost.
+    #[must_use]
+    pub fn undelivered(&self, now: Now) -> Option<Event> {
+        let own = (self.is_leaving, &self.identity.name);
+        let mut senders = self.peers.all.iter().filter(|(_, it)| it.has_webhook);
+        let is_another = senders
+            .any(|(name, it)| it.is_heard(now, &self.settings) && (it.is_leaving, name) < own);
+        if is_another
+            || !self.identity.has_webhook
+            || now.uptime < WEBHOOK_DELAY && !self.is_leaving
+        {
+            return None;
+        }
+        self.journal.after(&self.delivered, 1).events.pop()
+    }
+
+    /// The webhook has taken an event.
+    pub fn handle_delivery(&mut self, event: &Event) {
+        self.delivered.pass(event);
+    }
+
+    fn note_delivered(&mut self, delivered: &Cursor) {
+        for (source, number) in &delivered.0 {
+            self.delivered.raise(*source, *number);
+        }
+        if self.delivered.0.len() > 2 * crate::event::SOURCES_MAX {
+            self.journal.drop_unknown(&mut self.delivered);
+        }
+    }
+}

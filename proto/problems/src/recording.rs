@@ -1,0 +1,102 @@
+//! Judges the recording of a stream, and the copies of recordings.
+
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::inspection::{Counted, Inspection};
+use crate::problem::Subject;
+
+/// What the recorder counts of one stream.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress<'a> {
+    /// How often the recorder has found new frames.
+    pub reads: u64,
+    /// Segments that the disk has stored or refused.
+    pub handled: u64,
+    /// Complete segments that wait for the disk.
+    pub waiting: u64,
+    /// Why frames are being lost.
+    pub failure: Option<&'a str>,
+}
+
+/// Follows one recording.
+#[derive(Debug, Default)]
+pub struct Watch {
+    reads: Counted,
+    segments: Counted,
+    /// The number of a segment that waits for the disk, and the uptime at which it was first seen waiting.
+    awaited: Option<(u64, Duration)>,
+}
+
+/// Follows the copies that one origin has to make.
+#[derive(Debug, Default)]
+pub struct CopiesWatch {
+    missing: u64,
+    is_origin_away: bool,
+    /// The uptime at which the repair last made progress.
+    advanced_at: Duration,
+}
+
+impl Watch {
+    /// `path` returns the path of the stream. It is called only for a finding.
+    pub fn inspect(
+        &mut self,
+        progress: &Progress<'_>,
+        path: &dyn Fn() -> String,
+        inspection: &mut Inspection,
+    ) {
+        let settings = inspection.settings;
+        let complete = progress.handled + progress.waiting;
+        let without_segment = self.segments.still_for(complete, inspection);
+        let without_frames = self.reads.still_for(progress.reads, inspection);
+        self.awaited
+            .take_if(|(number, _)| *number <= progress.handled);
+        if self.awaited.is_none() && progress.waiting > 0 {
+            self.awaited = Some((complete, inspection.now.uptime));
+        }
+        let waited = self.awaited.map(|(_, since)| inspection.since(since));
+
+        let (code, cause, lasted) = if let Some(failure) = progress.failure {
+            (Code::NotRecorded, failure, Duration::ZERO)
+        } else if let Some(waited) = waited.filter(|it| *it >= settings.stall) {
+            let cause = "Segments of the recording wait for the disk, which hangs or is slower than the streams.";
+            (Code::RecordingStalled, cause, waited)
+        } else if without_segment >= settings.long_stall() && without_frames < settings.confirm() {
+            let cause = "Frames arrive, but no segment is complete: the stream lacks key frames, or has only data.";
+            (Code::NotRecorded, cause, without_segment)
+        } else {
+            return;
+        };
+        let finding = inspection.find(code, Subject::recording(&path()), cause);
+        finding.lasted = lasted;
+    }
+}
+
+impl CopiesWatch {
+    /// Copies count as missing once the repair has stopped making them. An origin that restarts comes back with its copies, so
+    /// it gets more time. `recordings` is the number of recordings that they belong to.
+    pub fn inspect(
+        &mut self,
+        missing: u64,
+        recordings: usize,
+        is_origin_away: bool,
+        inspection: &mut Inspection,
+    ) {
+        let before = std::mem::replace(&mut self.missing, missing);
+        let was_away = std::mem::replace(&mut self.is_origin_away, is_origin_away);
+        if before == 0 || missing < before || was_away != is_origin_away {
+            self.advanced_at = inspection.now.uptime;
+        }
+        let (lasted, settings) = (inspection.since(self.advanced_at), inspection.settings);
+        let (timeout, why) = match is_origin_away {
+            true => (settings.long_stall(), "another origin does not answer"),
+            false => (settings.stall, "no other origin stores them"),
+        };
+        if missing > 0 && lasted >= timeout {
+            let cause = format!(
+                "Segments of {recordings} of the recordings here lack copies, because {why}."
+            );
+            inspection.find_here(Code::CopiesMissing, "", &cause).lasted = lasted;
+        }
+    }
+}
