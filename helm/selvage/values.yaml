@@ -395,7 +395,7 @@ tracing:
   # Collector, such as http://collector.observability:4317. Default: the Jaeger of this chart, if
   # enabled.
   endpoint: ""
-  # Share of exported traces, 0 to 1.
+  # Share of successful plays, writes and calls that is traced, 0 to 1.
   sample: 1
   # Whether clients may set the trace of their requests, which is then exported regardless of the
   # share. Not for public edges.

@@ -264,6 +264,7 @@ def well():
             f'selvage_raft_follower_lag_entries{{{ORIGIN}{pod}"}}': steady(3 if pod == 0 else 0),
             f'selvage_origin_backlogs_shed_total{{{ORIGIN}{pod}"}}': steady(4),
             f'selvage_jobs_without_worker{{{ORIGIN}{pod}"}}': steady(0),
+            f'selvage_problems{{{ORIGIN}{pod}",severity="warning",code="disk_low"}}': "0+0x36 1+0x2 0+0x80",
             f'process_resident_memory_bytes{{{ORIGIN}{pod}"}}': steady(2 * GI),
             f'process_open_fds{{{ORIGIN}{pod}"}}': steady(50),
             f'process_max_fds{{{ORIGIN}{pod}"}}': steady(1000),
@@ -275,6 +276,8 @@ def well():
             f'selvage_origins_reachable{{{EDGE}{pod}"}}': steady(3),
             f'selvage_connections_refused_total{{{EDGE}{pod}",reason="total"}}': steady(9),
             f'selvage_connections_refused_total{{{EDGE}{pod}",reason="address"}}': "0+3x120",
+            f'selvage_problems{{{EDGE}{pod}",severity="critical",code="no_media"}}': steady(0),
+            f'selvage_problems{{{EDGE}{pod}",severity="info",code="video_codec"}}': steady(1),
             # A short outage of a destination.
             f'selvage_job_failures_total{{{EDGE}{pod}",kind="push"}}': "0+0x36 1+1x3 4+0x80",
             f'process_resident_memory_bytes{{{EDGE}{pod}"}}': steady(3 * GI),
@@ -343,6 +346,8 @@ ALERTS = {
         (9, 12),
         {"edge-1"},
     ),
+    "SelvageProblemCritical": (broken("selvage_problems", EDGE, 1, 1, 0, more=',severity="critical",code="no_media"'), (0, 1), {""}),
+    "SelvageProblemWarning": (broken("selvage_problems", ORIGIN, 2, 1, 0, more=',severity="warning",code="disk_low"'), (2, 4), {""}),
     "SelvageJobWithoutWorker": (
         broken("selvage_jobs_without_worker", ORIGIN, 1, 2, 0),
         (4, 7),

@@ -182,3 +182,23 @@ groups:
     annotations:
       summary: The volume {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free space.
       description: An origin exits if it cannot write its log.
+# Nodes have confirmed each problem, so a critical one needs no further delay.
+- name: selvage-problems
+  rules:
+  - alert: SelvageProblemCritical
+    expr: |
+      max by (code, kind, name, stream) (selvage_problems{severity="critical",
+        namespace="NAMESPACE", service=~"FULLNAME-(origin|edge-http)"}) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.kind }} {{ $labels.name }} has the problem {{ $labels.code }}.'
+      description: '`selvage doctor {{ $labels.stream }}` has the cause and the remedy.'
+  - alert: SelvageProblemWarning
+    expr: |
+      max by (code, kind, name, stream) (selvage_problems{severity="warning",
+        namespace="NAMESPACE", service=~"FULLNAME-(origin|edge-http)"}) > 0
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.kind }} {{ $labels.name }} has the problem {{ $labels.code }}.'
+      description: '`selvage doctor {{ $labels.stream }}` has the cause and the remedy.'
