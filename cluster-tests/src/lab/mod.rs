@@ -5,6 +5,7 @@ pub mod bridge;
 pub mod browser;
 pub mod cadence;
 pub mod caller;
+pub mod camera;
 pub mod cluster;
 pub mod collector;
 pub mod crowd;
@@ -38,6 +39,7 @@ pub mod settings;
 pub mod strangers;
 pub mod tier;
 pub mod until;
+pub mod valve;
 pub mod weather;
 pub mod weight;
 

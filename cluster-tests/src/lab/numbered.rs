@@ -30,7 +30,7 @@ const FRAME_MS: u32 = 1_000 / RATE;
 const MARK: &str = "frame ";
 
 /// The AVC sequence header of a baseline stream of 320 × 180 pixels.
-const CONFIGURATION: &[u8] =
+pub(super) const CONFIGURATION: &[u8] =
     b"\x17\0\0\0\0\x01\x42\xc0\x0c\xff\xe1\0\x17\x67\x42\xc0\x0c\xda\x05\x06\x7e\x7c\x04\x40\0\0\
     \x03\0\x40\0\0\x0c\x83\xc5\x0a\xa8\x01\0\x04\x68\xce\x0f\xc8";
 
@@ -45,7 +45,7 @@ pub struct FrameId {
 
 impl FrameId {
     /// The body of its video message.
-    fn body(self) -> Vec<u8> {
+    pub(super) fn body(self) -> Vec<u8> {
         let is_key = self.number.is_multiple_of(RATE);
         let (head, unit) = if is_key { (0x17, 0x65) } else { (0x27, 0x41) };
         let text = format!("{MARK}{} {};", self.session, self.number);

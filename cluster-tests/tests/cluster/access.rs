@@ -7,5 +7,5 @@ mod proxies;
 mod quotas;
 mod rules;
 mod sessions;
-mod stage;
+pub(crate) mod stage;
 mod webhooks;

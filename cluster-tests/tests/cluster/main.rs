@@ -18,6 +18,7 @@ mod multi;
 mod objects;
 mod observe;
 mod origins;
+mod problems;
 mod product;
 mod recordings;
 mod releases;

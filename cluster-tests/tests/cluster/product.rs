@@ -4,5 +4,5 @@ mod api;
 mod churn;
 mod commands;
 mod console;
-mod serve;
+pub(crate) mod serve;
 pub(crate) mod site;

@@ -18,7 +18,7 @@ pub(crate) fn with_ffmpeg() -> String {
 }
 
 /// The table `jobs` with an FFmpeg. Only the modern one has SRT.
-pub(super) fn with(ffmpeg: Ffmpeg) -> String {
+pub(crate) fn with(ffmpeg: Ffmpeg) -> String {
     format!(
         "[jobs]\nffmpeg = {:?}\n",
         Path::new(ffmpeg.command().get_program())
@@ -26,7 +26,7 @@ pub(super) fn with(ffmpeg: Ffmpeg) -> String {
 }
 
 /// An encoder with these arguments, which are separated by spaces.
-pub(super) fn encoder(ffmpeg: Ffmpeg, arguments: &str) -> Process {
+pub(crate) fn encoder(ffmpeg: Ffmpeg, arguments: &str) -> Process {
     let mut command = ffmpeg.command();
     command
         .args(["-v", "error", "-nostdin"])
@@ -55,7 +55,7 @@ impl Site {
 
     /// The first job of a rule that is as wanted.
     #[track_caller]
-    pub(super) fn until_job(&self, rule: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn until_job(&self, rule: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         until_ok(PLAYER, || {
             let jobs = self.jobs(rule)?;
             jobs.iter()
@@ -67,7 +67,7 @@ impl Site {
 
     /// The index of the edge at which a job of the rule runs.
     #[track_caller]
-    pub(super) fn until_running(&self, rule: &str) -> usize {
+    pub(crate) fn until_running(&self, rule: &str) -> usize {
         worker(&self.until_job(rule, |it| it["state"] == "running"))
     }
 
@@ -88,7 +88,7 @@ impl Site {
     }
 
     /// Runs a command, whose arguments are separated by spaces, at the first edge.
-    pub(super) fn cli(&self, line: &str) -> Finished {
+    pub(crate) fn cli(&self, line: &str) -> Finished {
         let (admin, token) = (
             self.edges[0].addr.to_string(),
             self.folder.path().join("token"),
@@ -98,7 +98,7 @@ impl Site {
     }
 
     /// The index of the origin that leads.
-    pub(super) fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         let overview = self
             .observer()
             .until("/overview", |it| it["leader"].is_string());
@@ -106,7 +106,7 @@ impl Site {
     }
 
     /// The processes that edges have started, each with its arguments. No secret is among those.
-    pub(super) fn children(&self) -> BTreeMap<i32, String> {
+    pub(crate) fn children(&self) -> BTreeMap<i32, String> {
         let parents: Vec<_> = self
             .cluster
             .edges
@@ -137,7 +137,7 @@ pub(super) fn worker(job: &Value) -> usize {
     index(&job["edge"])
 }
 
-pub(super) fn index(name: &Value) -> usize {
+pub(crate) fn index(name: &Value) -> usize {
     name.as_str()
         .unwrap()
         .rsplit('-')

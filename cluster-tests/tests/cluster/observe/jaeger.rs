@@ -11,7 +11,8 @@ use selvage_cluster_tests::lab::jaeger::Jaeger;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, dial_from_elsewhere};
 use selvage_cluster_tests::lab::{
-    Cluster, Live, Pace, Process, SOON, Settings, Span, Viewer, http, ports, until, until_ok,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Span, Viewer, http, peer, ports, until,
+    until_ok,
 };
 
 /// All secrets contain `hidden`.
@@ -380,8 +381,11 @@ fn slow_viewers_are_found() {
         .unwrap();
     // Far more than sockets and backlogs hold.
     live.go_on(3_000);
-    drop(flv);
     while rtmp.next_status().unwrap() != "NetStream.Play.InsufficientBW" {}
+    // The viewer over HTTP has lost frames only once the edge has received all of that.
+    let newest = live.newest();
+    while rtmp.read_media().unwrap().body != newest.body {}
+    drop(flv);
 
     traced.error("live/a", "slow_viewer", "The viewer");
     for protocol in ["rtmp", "http"] {
@@ -443,6 +447,83 @@ fn a_frame_has_one_named_branch_for_each_edge_that_waited_for_it() {
     branches.retain(|name| name.starts_with("frame.to"));
     branches.sort();
     assert_eq!(branches, ["frame.to edge-0", "frame.to edge-1"]);
+}
+
+#[test]
+fn a_frame_is_followed_through_hls_ffmpeg_and_a_push() {
+    let destination = Cluster::start(1, 1);
+    let settings = format!(
+        "trace.frames = 1\n{}[[push]]\nname = 'copy'\nstreams = 'live/a'\nurl = '{}'\n\
+         [[renditions]]\nstreams = 'live/a'\ntranscode = [{{ height = 36, bitrate = '30k' }}]\n",
+        crate::jobs::stage::with_ffmpeg(),
+        destination.url(0, "live", "b")
+    );
+    let traced = Traced::start(1, "", &[&settings]);
+    let _encoder = peer::publish(Fixture::H264, &traced.cluster.url(0, "live", "a"));
+    let spans = until_ok(PLAYER, || {
+        let _viewer = http::get(traced.edge(0), "/live/a/live.m3u8");
+        let spans = traced
+            .jaeger
+            .search("selvage-edge", "selvage.stream.path=live/a");
+        let mut wanted = ["frame.hls.segment", "frame.ffmpeg", "frame.push.write"].into_iter();
+        match wanted.find(|name| spans.iter().all(|it| it.name != *name)) {
+            Some(name) => Err(format!("there is no span {name}")),
+            None => Ok(spans),
+        }
+    });
+    for (name, parent) in [
+        ("frame.hls.part", "frame.hop.edge"),
+        ("frame.hls.segment", "frame.hls.part"),
+        ("frame.ffmpeg", "frame.hop.edge"),
+        ("frame.push.write", "frame.hop.edge"),
+    ] {
+        let span = spans.iter().find(|it| it.name == name).unwrap();
+        let parent = spans
+            .iter()
+            .find(|it| it.name == parent && span.is_part_of(it));
+        assert_eq!(parent.map(|it| it.times.1), Some(span.times.0), "{span:?}");
+    }
+    let segment = spans
+        .iter()
+        .find(|it| it.name == "frame.hls.segment")
+        .unwrap();
+    let delay: u64 = segment.says("selvage.frame.delay_us").parse().unwrap();
+    assert!(
+        delay >= (segment.times.1 - segment.times.0) / 1_000,
+        "{segment:?}"
+    );
+}
+
+#[test]
+fn failed_viewers_publishes_and_a_drain_are_exported_whatever_the_sampling() {
+    let mut traced = Traced::start(1, "", &["trace.sample = 0\ndrain_grace = '1s'"]);
+    let edge = traced.edge(0);
+    let _live = Live::publish(edge, "live", "a", small());
+    let viewer = Viewer::play(edge, "live", "a");
+    until("the viewer has media", SOON, || {
+        viewer.look(|it| !it.media.is_empty())
+    });
+    for number in 0..20 {
+        assert_eq!(
+            get(edge, &format!("/recordings/live/none-{number}.flv")).status,
+            404
+        );
+    }
+    traced.cluster.edges[0].process.terminate();
+    for number in 0..20 {
+        traced.jaeger.find(&format!(
+            "selvage.stream.path=live/none-{number} error=true"
+        ));
+    }
+    let end = traced
+        .jaeger
+        .find("selvage.stream.path=live/a error.type=drained");
+    let trace = traced.jaeger.trace(&end);
+    assert!(trace.iter().any(|it| it.name == "publish"), "{trace:#?}");
+    let spans = traced
+        .jaeger
+        .search("selvage-edge", "selvage.stream.path=live/a");
+    assert!(spans.iter().all(|it| it.name != "play"), "{spans:#?}");
 }
 
 #[test]

@@ -3,11 +3,12 @@
 mod needs_system {
     use selvage_cluster_tests::fixture::Fixture;
     use selvage_cluster_tests::lab::browser::{browse, until_said};
+    use selvage_cluster_tests::lab::camera::{Camera, State};
     use selvage_cluster_tests::lab::peer::{Nginx, publish, publish_fast, publish_once_fast};
     use selvage_cluster_tests::lab::raw::Raw;
     use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, Viewer, ports, until};
 
-    use crate::product::site::{READ_TOKEN, Site, TOKEN, len};
+    use crate::product::site::{Plan, READ_TOKEN, Site, TOKEN, len};
 
     const HOSTILE: &str = "<img src=x onerror=alert(1)>'\"";
 
@@ -142,6 +143,55 @@ mod needs_system {
         assert_eq!(len(&api.must("GET /recordings")["recordings"]), 0);
         let keys = &api.must("GET /keys")["keys"];
         assert!(len(keys) == 1 && keys[0]["name"] == "amy", "{keys}");
+    }
+
+    #[test]
+    fn the_header_and_the_page_of_a_stream_show_its_problems_until_they_end() {
+        let down = ports::free(1)[0];
+        let rule = format!(
+            "require_tls = true\n[[push]]\nname = 'tube'\nstreams = 'live/a'\nurl = 'rtmp://{down}/live/b'\n"
+        );
+        let plan = Plan {
+            edge_keys: "problems.stall = '2s'\n".to_owned(),
+            ..Plan::of(1, 1)
+        };
+        let mut site = plan.with(&rule).start();
+        let admin = site.edges[0].addr;
+        let mut operator = browse(&format!(
+            r##"{SHARED}
+            const verdict = page.locator("#verdict");
+            await page.goto("http://{admin}/");
+            await page.getByLabel("Admin token").fill("{TOKEN}");
+            await page.keyboard.press("Enter");
+            await sees(verdict, "All is well");
+            console.log("healthy");
+            await sees(verdict, "2 problems");
+            await sees(page, "sends nothing");
+            await shoot("overview-problems");
+            await verdict.click();
+            await sees(page, "job_failed");
+            await shoot("problems");
+            await page.getByRole("link", {{ name: "live/a" }}).first().click();
+            await sees(page, "Check the encoder or camera");
+            const error = page.locator("tr", {{ hasText: "tube" }}).locator(".wrapped");
+            await sees(error, "Connection refused");
+            check(await error.evaluate((it) => it.scrollWidth <= it.clientWidth), "the error is cut off");
+            await shoot("stream-problems");
+            console.log("shown");
+            await sees(verdict, "All is well");
+            console.log("repaired");
+            await sees(verdict, "State unknown");
+            check(faults.length === 0, `${{faults}}`);"##
+        ));
+        until_said(&mut operator, "healthy");
+        let camera = Camera::start(site.public(0), "a");
+        site.edges[0].until("/problems", |it| it["critical"] == 1);
+        camera.set(State::Silent);
+        until_said(&mut operator, "shown");
+        site.edges[0].must(r#"POST /kicks {"stream":"live/a"}"#);
+        until_said(&mut operator, "repaired");
+        site.cluster.edges[0].process.kill();
+        operator.wait(PLAYER).well("the operator");
     }
 
     #[test]

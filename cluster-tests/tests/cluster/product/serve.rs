@@ -22,14 +22,14 @@ fn run(folder: &Path, words: &str) -> Finished {
     start(folder, words).wait(SOON)
 }
 
-struct Server {
-    process: Process,
-    rtmp: SocketAddr,
-    api: Api,
+pub(crate) struct Server {
+    pub process: Process,
+    pub rtmp: SocketAddr,
+    pub api: Api,
 }
 
 impl Server {
-    fn start(folder: &Path) -> Self {
+    pub(crate) fn start(folder: &Path) -> Self {
         let any = ports::any();
         let mut process = start(
             folder,

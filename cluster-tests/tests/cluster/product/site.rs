@@ -26,6 +26,19 @@ pub(crate) struct Site {
     pub folder: TempDir,
 }
 
+/// What a [`Site`] consists of.
+#[derive(Default)]
+pub(crate) struct Plan {
+    pub origins: usize,
+    pub edges: usize,
+    /// Lines with dotted keys for the configuration of the origins.
+    pub origin_keys: String,
+    /// The same for the edges.
+    pub edge_keys: String,
+    /// Appended to the configuration of the edges, whose last table is `admin`.
+    pub tables: String,
+}
+
 impl Api {
     /// `request` has a method, a target and perhaps a body, separated by spaces.
     #[track_caller]
@@ -59,6 +72,25 @@ impl Api {
     }
 }
 
+impl Plan {
+    pub(crate) fn of(origins: usize, edges: usize) -> Self {
+        Self {
+            origins,
+            edges,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn with(mut self, tables: &str) -> Self {
+        self.tables += tables;
+        self
+    }
+
+    pub(crate) fn start(self) -> Site {
+        Site::of(self)
+    }
+}
+
 impl Site {
     /// It records `live/rec*`, and has the application `chat`.
     pub(crate) fn start(origins: usize, edges: usize) -> Self {
@@ -67,6 +99,18 @@ impl Site {
 
     /// `tables` are appended to the configuration of the edges.
     pub(crate) fn start_with(origins: usize, edges: usize, tables: &str) -> Self {
+        Plan::of(origins, edges).with(tables).start()
+    }
+
+    fn of(
+        Plan {
+            origins,
+            edges,
+            origin_keys,
+            edge_keys,
+            tables,
+        }: Plan,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = folder.path().join(name);
@@ -86,9 +130,10 @@ impl Site {
             "[admin]\nlisten = '{any}'\ntoken_file = '{token}'\nread_token_file = '{read_token}'\n"
         );
         let (apps, libraries) = (folder.path().join("apps"), Libraries::Installed.setting());
-        let origin = format!("record.streams = ['live/rec*']\napps.folder = {apps:?}\n{admin}");
+        let origin =
+            format!("{origin_keys}record.streams = ['live/rec*']\napps.folder = {apps:?}\n{admin}");
         let edge = format!(
-            "http.player_libraries = {libraries:?}\nlimits.connections_per_address = 16000\n{admin}public = true\n{tables}"
+            "{edge_keys}http.player_libraries = {libraries:?}\nlimits.connections_per_address = 16000\n{admin}public = true\n{tables}"
         );
         let (origin, edge) = (write("origin.toml", &origin), write("edge.toml", &edge));
         let mut cluster =

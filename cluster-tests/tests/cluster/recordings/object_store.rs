@@ -153,6 +153,11 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
     until("the bucket is missed", PLAYER, || {
         origin.stderr().contains("cannot upload recordings")
     });
+    until("that is a problem", SOON, || {
+        origin
+            .stderr()
+            .contains("problem begins code=\"upload_failed\"")
+    });
     let store = Store::start_at(store);
     for left in (0..recorded.div_ceil(100)).rev() {
         until_costly("a hundred more are uploaded", PLAYER, || {
@@ -175,6 +180,11 @@ fn a_bucket_that_is_away_for_an_hour_of_recordings_lacks_nothing_afterwards() {
     let seconds: f64 = said.stdout.trim().parse().unwrap();
     assert!((3_599.0..3_601.0).contains(&seconds), "{seconds}");
     assert_eq!(store.uploads(".flv"), recorded, "each is uploaded once");
+    until("the problem ends", SOON, || {
+        origin
+            .stderr()
+            .contains("problem ends code=\"upload_failed\"")
+    });
     let said = origin.stderr();
     assert_eq!(
         said.matches("cannot upload recordings").count(),

@@ -1,0 +1,104 @@
+//! A TCP relay that a test can close, block and throttle.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rustix::net::sockopt::set_socket_recv_buffer_size;
+
+use super::cadence::Cadence;
+use super::ports;
+use super::raw::is_timeout;
+
+/// How often a connection that passes nothing looks at the flow.
+const TICK: Duration = Duration::from_millis(50);
+
+/// Bytes of one read. It is also the size of the receive buffers, so that a sender soon notices a blocked relay.
+const BUFFER: usize = 32 << 10;
+
+/// What a [`Valve`] lets through.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flow {
+    /// Everything.
+    Open,
+    /// It ends all connections, also new ones.
+    Closed,
+    /// It keeps all connections, and reads nothing.
+    Blocked,
+    /// So many kilobytes per second in each direction.
+    Slow(usize),
+}
+
+/// Passes connections on to a server, until the test's process ends.
+#[derive(Debug)]
+pub struct Valve {
+    /// Where it listens.
+    pub addr: SocketAddr,
+    flow: Arc<Mutex<Flow>>,
+}
+
+impl Valve {
+    /// An open one.
+    ///
+    /// # Panics
+    /// There is no free port.
+    #[must_use]
+    pub fn before(server: SocketAddr) -> Self {
+        let listener = TcpListener::bind(ports::any()).expect("a free port");
+        set_socket_recv_buffer_size(&listener, BUFFER).expect("a socket");
+        let valve = Self {
+            addr: listener.local_addr().expect("a bound listener"),
+            flow: Arc::new(Mutex::new(Flow::Open)),
+        };
+        let flow = valve.flow.clone();
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(server) = TcpStream::connect(server) else {
+                    continue;
+                };
+                let (client, server) = (Arc::new(client), Arc::new(server));
+                for (from, to) in [(client.clone(), server.clone()), (server, client)] {
+                    let flow = flow.clone();
+                    std::thread::spawn(move || {
+                        let _ended = pass(&from, &to, &flow);
+                        let _closed = to.shutdown(Shutdown::Both);
+                    });
+                }
+            }
+        });
+        valve
+    }
+
+    /// Applies to all connections, within 50 ms.
+    pub fn set(&self, flow: Flow) {
+        *self.flow.lock().unwrap_or_else(PoisonError::into_inner) = flow;
+    }
+}
+
+fn pass(mut from: &TcpStream, mut to: &TcpStream, flow: &Mutex<Flow>) -> io::Result<()> {
+    from.set_read_timeout(Some(TICK))?;
+    let (mut buffer, mut cadence) = (vec![0; BUFFER], None);
+    loop {
+        let flow = *flow.lock().unwrap_or_else(PoisonError::into_inner);
+        let length = match flow {
+            Flow::Closed => return Ok(()),
+            Flow::Open => BUFFER,
+            Flow::Blocked => 0,
+            Flow::Slow(kilobytes) => (kilobytes * 50).min(BUFFER),
+        };
+        match flow == Flow::Open {
+            true => cadence = None,
+            false => cadence.get_or_insert_with(|| Cadence::every(TICK)).tick(),
+        }
+        if length == 0 {
+            continue;
+        }
+        match from.read(&mut buffer[..length]) {
+            Ok(0) => return Ok(()),
+            Ok(read) => to.write_all(&buffer[..read])?,
+            Err(error) if is_timeout(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Problems and events: the server says when the broadcast is off the air, and only then.
+
+mod commands;
+mod events;
+mod matrix;
+mod quiet;
+mod reloading;
+mod scene;

@@ -1,0 +1,198 @@
+//! Events, received by the npm packages `eventsource` and `standardwebhooks`.
+
+use std::collections::BTreeSet;
+
+use selvage_cluster_tests::lab::camera::Camera;
+use selvage_cluster_tests::lab::numbered::record;
+use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::valve::{Flow, Valve};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until, until_ok};
+use selvage_cluster_tests::target::target_dir;
+use serde_json::Value;
+
+use super::scene::{Scene, Timeouts};
+use crate::product::site::{Plan, READ_TOKEN, Site, len};
+
+const SECRET: &str = "whsec_YSBzZWNyZXQgb2YgdGhlIGJhY2sgb2ZmaWNl";
+
+/// Prints each event of a URL. It connects again by itself, with `Last-Event-ID`.
+const FOLLOWER: &str = r#"
+    const [url, token] = process.argv.slice(1);
+    const authorized = (input, init) => fetch(input, { ...init, headers: { ...init.headers, Authorization: `Bearer ${token}` } });
+    const source = new (require("eventsource").EventSource)(url, { fetch: authorized });
+    source.addEventListener("overview", () => console.error("overview"));
+    source.onerror = () => console.error("disconnected");
+    for (const type of ["stream.began", "stream.ended", "missed"]) {
+        source.addEventListener(type, (event) => console.log(event.data));
+    }
+"#;
+
+/// Prints each event whose signature is right, and ends at a wrong one.
+const BACK_OFFICE: &str = r#"
+    const [host, port, secret] = process.argv.slice(1);
+    const webhook = new (require("standardwebhooks").Webhook)(secret);
+    require("http").createServer(async (request, response) => {
+        const body = await require("stream/consumers").text(request).catch(() => null);
+        if (body !== null) {
+            console.log(JSON.stringify(webhook.verify(body, request.headers)));
+        }
+        response.writeHead(204).end();
+    }).listen(port, host, () => console.error("listens"));
+"#;
+
+fn node(script: &str, arguments: &[&str]) -> Process {
+    let mut node = program("node", "nodejs");
+    node.env("NODE_PATH", target_dir().join("peers/node/node_modules"));
+    Process::spawn("node", node.arg("--eval").arg(script).args(arguments))
+}
+
+fn printed(process: &Process) -> Vec<Value> {
+    let text = process.stdout();
+    text.lines()
+        .map(|it| serde_json::from_str(it).unwrap())
+        .collect()
+}
+
+/// An event as its type and its subject.
+fn summary(event: &Value) -> String {
+    let words = ["type", "code", "name", "stream", "reason"].into_iter();
+    words
+        .filter_map(|key| event[key].as_str())
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[test]
+fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost() {
+    let mut site = Site::start(3, 2);
+    let valve = Valve::before(site.edges[1].addr);
+    let follower = node(
+        FOLLOWER,
+        &[&format!("http://{}/api/v1/events", valve.addr), READ_TOKEN],
+    );
+    until("the client follows", SOON, || {
+        follower.stderr().contains("overview")
+    });
+    let publish = |site: &Site, numbers: std::ops::Range<u32>| {
+        numbers.for_each(|it| {
+            record(
+                site.public(it as usize % 2),
+                &format!("short-{it}"),
+                "live",
+                it,
+            );
+        });
+    };
+    publish(&site, 0..4);
+    valve.set(Flow::Closed);
+    until("the client is disconnected", SOON, || {
+        follower.stderr().contains("disconnected")
+    });
+    publish(&site, 4..8);
+    site.cluster.origins[0].process.kill();
+    publish(&site, 8..12);
+    valve.set(Flow::Open);
+
+    let events = until_ok(PLAYER, || {
+        Some(printed(&follower))
+            .filter(|it| it.len() >= 24)
+            .ok_or(follower.tail())
+    });
+    for number in 0..12 {
+        let name = format!("live/short-{number}");
+        let own: Vec<_> = events
+            .iter()
+            .filter(|it| it["name"] == name)
+            .map(summary)
+            .collect();
+        assert_eq!(
+            own,
+            [
+                format!("stream.began {name}"),
+                format!("stream.ended {name} unpublished")
+            ]
+        );
+    }
+    assert_eq!(events.len(), 24);
+
+    let (mut after, mut polled) = ("0".to_owned(), BTreeSet::new());
+    while events
+        .iter()
+        .any(|it| !polled.contains(&it["id"].to_string()))
+    {
+        let page = site.origins[1].until(&format!("/event-log?limit=5&after={after}"), |it| {
+            len(&it["events"]) > 0
+        });
+        assert_eq!(page["missed"], false);
+        assert!(
+            page["events"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|it| polled.insert(it["id"].to_string()))
+        );
+        page["next"].as_str().unwrap().clone_into(&mut after);
+    }
+    assert_eq!(site.origins[1].ask("GET /events?after=nonsense").0, 400);
+}
+
+#[test]
+fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_its_origin() {
+    let (addr, folder) = (ports::free(1)[0], tempfile::tempdir().unwrap());
+    let office = node(
+        BACK_OFFICE,
+        &[&addr.ip().to_string(), &addr.port().to_string(), SECRET],
+    );
+    until("the back office listens", SOON, || {
+        office.stderr().contains("listens")
+    });
+    let (valve, file) = (Valve::before(addr), folder.path().join("secret"));
+    std::fs::write(&file, format!("{SECRET}\r\n")).unwrap();
+    let origin_keys = format!(
+        "events.url = 'http://{}/events'\nevents.secret_file = {file:?}\n",
+        valve.addr
+    );
+    let plan = Plan {
+        origin_keys,
+        ..Plan::of(3, 1)
+    };
+    let mut scene = Scene::start(Timeouts::Quick, plan.with("[jobs]\nhosts = ['*']\n"));
+    let edge = scene.site.public(0);
+    let has = |wanted: &[&str]| {
+        until_ok(PLAYER, || {
+            let got: Vec<_> = printed(&office).iter().map(summary).collect();
+            let lacking = wanted
+                .iter()
+                .find(|it| !got.iter().any(|event| event.starts_with(**it)));
+            lacking.map_or(Ok(()), |it| Err(format!("no {it}: {got:#?}")))
+        });
+    };
+
+    valve.set(Flow::Closed);
+    record(edge, "rec", "record", 1);
+    scene.begins("webhook_failed node origin-0", "takes no events");
+    valve.set(Flow::Open);
+    scene.all_end();
+    has(&[
+        "stream.began live/rec",
+        "stream.ended live/rec",
+        "recording.began live/rec",
+        "recording.ended live/rec",
+    ]);
+
+    scene.site.cluster.origins[0].process.kill();
+    let (_camera, destination) = (Camera::start(edge, "a"), Valve::before(edge));
+    let rule = format!(
+        r#"{{"kind":"push","name":"copy","streams":"live/a","url":"rtmp://{}/copy/a"}}"#,
+        destination.addr
+    );
+    scene.api.must(&format!("POST /jobs {rule}"));
+    has(&["job.began copy live/a", "problem.began node_silent"]);
+    destination.set(Flow::Closed);
+    has(&[
+        "job.failed",
+        "job.ended copy live/a",
+        "problem.began job_failed",
+        "problem.ended webhook_failed",
+    ]);
+}

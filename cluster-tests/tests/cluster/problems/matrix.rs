@@ -1,0 +1,118 @@
+//! Each part of the server in each way to fail. A row breaks several things at once, finds a problem for each, repairs them, and
+//! waits until the problems have ended.
+//!
+//! A new protocol, output or job adds a row, and its name to `rows!`.
+
+mod jobs;
+mod nodes;
+mod storage;
+
+use selvage_cluster_tests::lab::camera::{Camera, State};
+use selvage_cluster_tests::lab::peer::Ffmpeg;
+
+use super::scene::{Scene, Timeouts};
+use crate::jobs::stage::encoder;
+use crate::product::site::Plan;
+
+macro_rules! rows {
+    ($($test:ident: $row:path,)*) => {
+        $(
+            #[test]
+            fn $test() {
+                $row(Timeouts::Quick);
+            }
+        )*
+
+        mod timed {
+            use super::*;
+
+            #[test]
+            fn with_the_default_timeouts_each_problem_begins_within_15_s() {
+                std::thread::scope(|scope| {
+                    $(scope.spawn(|| $row(Timeouts::Default));)*
+                });
+            }
+        }
+    };
+}
+
+rows! {
+    an_encoder_ends_stalls_loses_a_track_or_is_slow: encoders,
+    a_push_is_refused_stalls_or_is_slow: jobs::pushes,
+    a_pull_ends_stalls_is_slow_or_loses_its_video: jobs::pulls,
+    an_srt_encoder_has_the_wrong_passphrase_or_leaves: jobs::srt,
+    a_transcode_lacks_permission_ends_stalls_or_is_slow: jobs::transcodes,
+    a_recorder_is_turned_off_or_cannot_write: storage::recorder,
+    the_repair_finds_no_origin_that_takes_copies: storage::repair,
+    an_origin_ends_or_stalls_and_the_majority_is_lost: nodes::origins,
+    an_edge_ends_stalls_or_has_a_wrong_clock: nodes::edges,
+    a_certificate_is_invalid_expires_or_is_unreadable: nodes::certificates,
+    the_authorization_webhook_ends: nodes::authorization,
+}
+
+fn encoders(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(1, 2));
+    let edge = scene.site.public(0);
+    let failures = [
+        ("silent", State::Silent, "no_media", "sends nothing"),
+        (
+            "dark",
+            State::NoVideo,
+            "video_stopped",
+            "The video has stopped",
+        ),
+        (
+            "mute",
+            State::NoAudio,
+            "audio_stopped",
+            "The audio has stopped",
+        ),
+        (
+            "frozen",
+            State::FrozenClock,
+            "time_stopped",
+            "timestamps do not advance",
+        ),
+        (
+            "slow",
+            State::Slow,
+            "encoder_slow",
+            "more slowly than real time",
+        ),
+    ];
+    let cameras = failures.map(|(name, ..)| Camera::start(edge, name));
+    let lost = Camera::start(edge, "lost");
+    let source = "-re -f lavfi -i color=s=64x48:r=10 -c:v flv -f flv";
+    let mut old = encoder(Ffmpeg::Legacy, &format!("{source} rtmp://{edge}/live/old"));
+    scene.fail();
+    scene.begins("not_in_hls stream live/old", "cannot play");
+    for (name, ..) in failures {
+        scene.api.until(&format!("/streams/live/{name}"), |it| {
+            it["seconds"].as_u64() >= Some(2)
+        });
+    }
+
+    scene.fail();
+    for (camera, (_, state, ..)) in cameras.iter().zip(failures) {
+        camera.set(state);
+    }
+    drop(lost);
+    for (name, _, code, cause) in failures {
+        scene.begins(&format!("{code} stream live/{name}"), cause);
+    }
+    scene.begins("publisher_lost stream live/lost", "connection has broken");
+    scene
+        .api
+        .until("/overview", |it| it["problems"]["status"] == "critical");
+    scene.api.until("/streams/live/dark", |it| {
+        it["problems"][0]["code"] == "video_stopped" && it["warnings"][0]["code"] == "video_stopped"
+    });
+
+    for camera in &cameras {
+        camera.set(State::Healthy);
+    }
+    let _returned = Camera::start(scene.site.public(1), "lost");
+    old.terminate();
+    scene.all_end();
+    scene.api.until("/problems", |it| it["status"] == "ok");
+}

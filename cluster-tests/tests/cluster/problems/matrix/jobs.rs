@@ -1,0 +1,236 @@
+//! The rows of pushes, pulls and transcodes.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use rustix::process::{Pid, Signal, kill_process};
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::camera::{Camera, State};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::process::PLANTED;
+use selvage_cluster_tests::lab::valve::{Flow, Valve};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, http, ports, until_ok};
+
+use crate::jobs::stage::{encoder, with};
+use crate::problems::scene::{Scene, Timeouts};
+use crate::product::site::Plan;
+
+fn rule(kind: &str, name: &str, stream: &str, url: &str) -> String {
+    format!("[[{kind}]]\nname = '{name}'\nstreams = 'live/{stream}'\nurl = '{url}'\n")
+}
+
+pub(super) fn pushes(timeouts: Timeouts) {
+    let other = Cluster::start(1, 1);
+    let failures = [
+        ("closed", Flow::Closed, "job_failed", "rtmp://"),
+        ("blocked", Flow::Blocked, "job_stalled", "takes nothing"),
+        (
+            "slow",
+            Flow::Slow(60),
+            "job_lagging",
+            "slower than the stream",
+        ),
+    ];
+    let valves = failures.map(|_| Valve::before(other.edges[0].addr));
+    let rules = failures.iter().zip(&valves).map(|((name, ..), valve)| {
+        rule(
+            "push",
+            name,
+            "a",
+            &format!("rtmp://{}/live/{name}?key={PLANTED}", valve.addr),
+        )
+    });
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules.collect::<String>()));
+    let _camera = Camera::with_bitrate(scene.site.public(0), "a", 1_000_000);
+    for (name, ..) in failures {
+        scene.site.until_running(name);
+    }
+
+    scene.fail();
+    for (valve, (_, flow, ..)) in valves.iter().zip(failures) {
+        valve.set(flow);
+    }
+    // The blocked one comes first, because its attempt fails after 10 s.
+    for (name, _, code, cause) in [failures[1], failures[0], failures[2]] {
+        let problem = scene.begins(&format!("{code} job {name}"), cause);
+        assert_eq!(problem["subject"]["stream"], "live/a");
+    }
+    scene.api.until("/streams/live/a", |it| {
+        it["problems"][2]["subject"]["kind"] == "job"
+    });
+
+    for valve in &valves {
+        valve.set(Flow::Open);
+    }
+    scene.all_end();
+    if let Some(jaeger) = scene.jaeger() {
+        let publish = jaeger.find("selvage.stream.path=live/a span.kind=server");
+        let failure = jaeger.find("selvage.stream.path=live/a selvage.job.name=closed error=true");
+        assert_eq!(
+            (publish.name.as_str(), &publish.trace),
+            ("publish", &failure.trace)
+        );
+    }
+}
+
+pub(super) fn pulls(timeouts: Timeouts) {
+    let other = Cluster::start(1, 1);
+    let source = other.edges[0].addr;
+    let failures = [
+        ("silent", State::Silent, "no_media", "sends nothing"),
+        (
+            "dark",
+            State::NoVideo,
+            "video_stopped",
+            "The video has stopped",
+        ),
+        (
+            "frozen",
+            State::FrozenClock,
+            "time_stopped",
+            "timestamps do not advance",
+        ),
+        (
+            "slow",
+            State::Slow,
+            "encoder_slow",
+            "more slowly than real time",
+        ),
+    ];
+    let cameras = failures.map(|(name, ..)| Camera::start(source, name));
+    let (_behind_valve, valve) = (Camera::start(source, "dead"), Valve::before(source));
+    let pull = |name: &str, addr| rule("pull", name, name, &format!("rtmp://{addr}/live/{name}"));
+    let rules = failures.map(|(name, ..)| pull(name, source)).concat() + &pull("dead", valve.addr);
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    for name in failures.map(|it| it.0).into_iter().chain(["dead"]) {
+        scene.api.until(&format!("/streams/live/{name}"), |it| {
+            it["seconds"].as_u64() >= Some(2)
+        });
+    }
+
+    scene.fail();
+    for (camera, (_, state, ..)) in cameras.iter().zip(failures) {
+        camera.set(state);
+    }
+    valve.set(Flow::Closed);
+    for (name, _, code, cause) in failures {
+        // A pull gives up on a silent source after 10 s, just when the default timeouts would report the silence.
+        match (code, timeouts) {
+            ("no_media", Timeouts::Default) => scene.begins("job_failed job silent", "rtmp://"),
+            _ => scene.begins(&format!("{code} stream live/{name}"), cause),
+        };
+    }
+    scene.begins("job_failed job dead", "rtmp://");
+    for name in ["dark", "frozen"] {
+        scene.site.until_job(name, |it| it["state"] == "stalled");
+    }
+    until_ok(PLAYER, || {
+        match http::get(scene.site.public(0), "/live/dead.flv").unwrap() {
+            (404, text) if text.contains("comes from a pull, which fails") => Ok(()),
+            other => Err(format!("a viewer gets {other:?}")),
+        }
+    });
+
+    for camera in &cameras {
+        camera.set(State::Healthy);
+    }
+    valve.set(Flow::Open);
+    scene.all_end();
+    if let Some(jaeger) = scene.jaeger() {
+        let publish = jaeger.find("selvage.stream.path=live/dark network.protocol.name=pull");
+        let problem = jaeger.find("selvage.stream.path=live/dark error.type=video_stopped");
+        assert_eq!(problem.trace, publish.trace);
+        jaeger.find("selvage.stream.path=live/dead error.type=pull_failed");
+    }
+}
+
+pub(super) fn srt(timeouts: Timeouts) {
+    let addr = ports::free(1)[0];
+    let url = |passphrase: &str| format!("srt://{addr}?passphrase={PLANTED}-{passphrase}");
+    let rules = rule(
+        "pull",
+        "van",
+        "van",
+        &format!("{}&mode=listener", url("right")),
+    );
+    let mut scene = Scene::start(
+        timeouts,
+        Plan::of(1, 1).with(&(with(Ffmpeg::Modern) + &rules)),
+    );
+    let call = |passphrase: &str| {
+        let file = Fixture::H264.path();
+        let to = format!("{}&connect_timeout=30000", url(passphrase));
+        encoder(
+            Ffmpeg::Modern,
+            &format!(
+                "-re -stream_loop -1 -i {} -c copy -f mpegts {to}",
+                file.display()
+            ),
+        )
+    };
+    assert!(!call("wrong").wait(PLAYER).status.success());
+    scene.fail();
+    scene.begins("wrong_passphrase job van", "passphrases");
+    let mut caller = call("right");
+    scene.all_end();
+
+    caller.terminate();
+    caller.wait(PLAYER);
+    scene.site.until_job("van", |it| it["state"] == "idle");
+    scene.fail();
+    scene.begins("publisher_lost job van", "SRT encoder has disconnected");
+    let _caller = call("right");
+    scene.all_end();
+}
+
+/// The worker's FFmpeg is a script, whose options for the input a test can change.
+pub(super) fn transcodes(timeouts: Timeouts) {
+    let folder = tempfile::tempdir().unwrap();
+    let (script, options) = (folder.path().join("ffmpeg"), folder.path().join("options"));
+    let real = Ffmpeg::Legacy.command().get_program().to_owned();
+    fs::write(
+        &script,
+        format!("#!/bin/sh\nexec {real:?} $(cat {options:?}) \"$@\"\n"),
+    )
+    .unwrap();
+    fs::write(&options, "").unwrap();
+    let rules = format!(
+        "[jobs]\nffmpeg = {script:?}\n[[renditions]]\nname = 'small'\nstreams = 'live/a'\n\
+         transcode = [{{ height = 36, bitrate = '30k' }}]\n"
+    );
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    let _encoder = peer::publish(Fixture::H264, &scene.site.cluster.url(0, "live", "a"));
+    scene.api.until("/streams/live/a", |_| true);
+    scene.fail();
+    scene.begins("no_worker job small", "Permission denied");
+    fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+    scene.all_end();
+
+    let signal = |scene: &Scene, signal| {
+        for child in scene.site.children().into_keys() {
+            let _has_ended = kill_process(Pid::from_raw(child).unwrap(), signal);
+        }
+    };
+    scene.site.until_running("small");
+    scene.fail();
+    signal(&scene, Signal::STOP);
+    scene.begins("job_stalled job small", "takes nothing");
+    signal(&scene, Signal::CONT);
+    scene.all_end();
+
+    let restart = |scene: &mut Scene, with: &str| {
+        fs::write(&options, with).unwrap();
+        scene.api.must("POST /jobs/small/restart");
+        scene.fail();
+    };
+    restart(&mut scene, "-no_such_option 1");
+    scene.begins("job_failed job small", "no_such_option");
+    restart(&mut scene, "");
+    scene.all_end();
+
+    // FFmpeg lags, and then its attempt fails.
+    restart(&mut scene, "-readrate 0.6");
+    scene.begins("job small", "slower than the stream");
+    restart(&mut scene, "");
+    scene.all_end();
+}

@@ -1,0 +1,157 @@
+//! The rows of origins, edges and certificates.
+
+use std::time::Duration;
+
+use selvage_cluster_tests::lab::camera::Camera;
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::valve::{Flow, Valve};
+use selvage_cluster_tests::lab::{http, ports};
+
+use crate::problems::scene::{Scene, Timeouts};
+use crate::product::site::Plan;
+
+pub(super) fn origins(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(3, 1));
+    let _camera = Camera::start(scene.site.public(0), "a");
+    let leader = scene.site.leader();
+    let [first, second] = [1, 2].map(|step| (leader + step) % 3);
+    scene.fail();
+    scene.site.cluster.origins[leader].process.kill();
+    scene.begins(
+        &format!("node_silent node origin-{leader}"),
+        "does not answer",
+    );
+    scene.site.cluster.origins[leader].start_again();
+    scene.all_end();
+
+    scene.api = scene.site.origins[second].clone();
+    scene.fail();
+    scene.site.cluster.origins[first].process.freeze();
+    scene.begins(
+        &format!("node_silent node origin-{first}"),
+        "does not answer",
+    );
+    scene.site.cluster.origins[first].process.thaw();
+    scene.all_end();
+
+    scene.fail();
+    for origin in [leader, first] {
+        scene.site.cluster.origins[origin].process.kill();
+    }
+    scene.begins(&format!("no_majority node origin-{second}"), "no leader");
+    scene.site.cluster.origins[first].start_again();
+    scene.all_end();
+
+    scene.api = scene.site.edges[0].clone();
+    scene.fail();
+    for origin in [first, second] {
+        scene.site.cluster.origins[origin].process.kill();
+    }
+    scene.begins("no_origin node edge-0", "not ready");
+    scene.begins("not_forwarded stream live/a", "No origin takes the frames");
+    assert_eq!(scene.api.must("GET /problems")["unreported"][0], "origins");
+    scene
+        .site
+        .cluster
+        .origins
+        .iter_mut()
+        .for_each(Node::start_again);
+    scene.all_end();
+}
+
+pub(super) fn edges(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(1, 3));
+    let _camera = Camera::start(scene.site.public(0), "a");
+    let origins = [scene.site.cluster.origins[0].addr];
+    let start = |number, clock_offset| {
+        let launch = Launch {
+            clock_offset,
+            ..Launch::default()
+        };
+        Node::lasting_edge_as(&launch, number, &origins, &[])
+    };
+    scene.api.until("/event-log?after=0", |it| {
+        it["events"].to_string().contains("stream.began")
+    });
+    scene.api.until("/problems", |it| it["status"] == "ok");
+    let mut early = start(3, 60);
+    scene.fail();
+    scene.site.cluster.edges[0].process.kill();
+    scene.site.cluster.edges[1].process.freeze();
+    scene.begins("node_silent node edge-0", "stopped reporting");
+    scene.begins("node_silent node edge-1", "stopped reporting");
+    scene.begins("publisher_lost stream live/a", "edge is lost");
+    scene.begins("clock_skew node edge-3", "s ahead of the origins' clocks");
+
+    scene.site.cluster.edges[1].process.thaw();
+    scene.site.cluster.edges[0] = start(0, 0);
+    early.process.kill();
+    early.start_again_as(&Launch::default());
+    let _camera = Camera::start(scene.site.public(2), "a");
+    scene.all_end();
+}
+
+pub(super) fn certificates(timeouts: Timeouts) {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("server.pem");
+    let renew = |days: i64| {
+        let (key, mut about) = (
+            rcgen::KeyPair::generate().unwrap(),
+            rcgen::CertificateParams::default(),
+        );
+        let end = node::clock::since_1970()
+            .as_secs()
+            .saturating_add_signed(days * 24 * 3_600);
+        about.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
+        std::fs::write(
+            &file,
+            about.self_signed(&key).unwrap().pem() + &key.serialize_pem(),
+        )
+        .unwrap();
+    };
+    renew(-1);
+    let edge_keys = format!(
+        "listen.rtmps = '{}'\ntls.cert = {file:?}\ntls.key = {file:?}\n",
+        ports::any()
+    );
+    let mut scene = Scene::start(
+        timeouts,
+        Plan {
+            edge_keys,
+            ..Plan::of(1, 1)
+        },
+    );
+    scene.begins("certificate_invalid node edge-0", "expired on");
+    renew(3);
+    scene.fail();
+    scene.begins("certificate_expiring node edge-0", "expires on");
+    std::fs::write(&file, "half a file").unwrap();
+    scene.fail();
+    scene.begins(
+        "config_not_applied node edge-0",
+        "The earlier certificate stays in use",
+    );
+    renew(90);
+    scene.all_end();
+}
+
+pub(super) fn authorization(timeouts: Timeouts) {
+    // Its probe allows everybody.
+    let server = Node::origin(0);
+    let valve = Valve::before(server.http);
+    let ask = format!(
+        "[access.ask]\nabout = ['play']\nstyle = 'nginx-rtmp'\nmethod = 'get'\nurl = 'http://{}/livez'\n",
+        valve.addr
+    );
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&ask));
+    let edge = scene.site.public(0);
+    let play = || http::get(edge, "/recordings/live/a.flv").unwrap().0;
+    valve.set(Flow::Closed);
+    scene.fail();
+    assert_eq!(play(), 503);
+    scene.begins("authorization_failed node edge-0", "gives no usable answer");
+    valve.set(Flow::Open);
+    assert_eq!(play(), 404);
+    scene.all_end();
+}

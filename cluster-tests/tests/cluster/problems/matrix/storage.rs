@@ -1,0 +1,200 @@
+//! The rows of the recorder, the repair and the disks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use selvage_cluster_tests::lab::camera::Camera;
+use selvage_cluster_tests::lab::{SOON, origins, until, until_ok};
+
+use crate::jobs::stage::index;
+use crate::problems::scene::{Scene, Timeouts};
+use crate::product::site::Plan;
+
+/// A file in the place of a folder, which stops root, too. Dropping it brings the folder back.
+struct Blocked(PathBuf);
+
+impl Blocked {
+    fn folder(path: &Path) -> Self {
+        fs::create_dir_all(path).unwrap();
+        fs::rename(path, path.with_extension("away")).unwrap();
+        // The server may create the folder again in between.
+        until("a file is in the folder's place", SOON, || {
+            let _absent = fs::remove_dir_all(path);
+            fs::write(path, "").is_ok()
+        });
+        Self(path.to_owned())
+    }
+}
+
+impl Drop for Blocked {
+    fn drop(&mut self) {
+        let _removed = fs::remove_file(&self.0);
+        let _was_created_again = fs::rename(self.0.with_extension("away"), &self.0);
+    }
+}
+
+pub(super) fn recorder(timeouts: Timeouts) {
+    let folder = tempfile::tempdir().unwrap();
+    let files = folder.path().join("files");
+    let origin_keys = format!("record.files.folder = {files:?}\n");
+    let mut scene = Scene::start(
+        timeouts,
+        Plan {
+            origin_keys,
+            ..Plan::of(1, 1)
+        },
+    );
+    let _cameras = ["rec", "rec-off"].map(|name| Camera::start(scene.site.public(0), name));
+    for name in ["rec", "rec-off"] {
+        scene
+            .api
+            .until(&format!("/recordings/live/{name}"), |_| true);
+    }
+
+    scene.fail();
+    let blocked = Blocked::folder(&files);
+    scene
+        .api
+        .must(r#"POST /recordings/live/rec-off {"record":false}"#);
+    scene.begins(
+        "recording_off recording live/rec-off",
+        "turned off for this name",
+    );
+    scene.begins("folder_unusable node origin-0", "record.files.folder");
+    scene.begins("file_failed node origin-0", "could not be written");
+    drop(blocked);
+    // The next file ends the problem.
+    for record in [true, false, true] {
+        let length = |it: &serde_json::Value| it["bytes"].as_u64();
+        let before = length(&scene.api.must("GET /recordings/live/rec-off"));
+        scene.api.must(&format!(
+            r#"POST /recordings/live/rec-off {{"record":{record}}}"#
+        ));
+        scene.api.until("/recordings/live/rec-off", |it| {
+            !record || length(it) > before
+        });
+    }
+    scene.all_end();
+
+    scene.fail();
+    let origin = &scene.site.cluster.origins[0];
+    let blocked = Blocked::folder(&origin.data().join("recordings"));
+    scene.begins("disk_unwritable node origin-0", "is no folder");
+    scene.begins(
+        "not_recorded recording live/rec",
+        "Segments cannot be written",
+    );
+    assert_eq!(scene.api.must("GET /streams/live/rec")["recording"], false);
+    assert!(
+        origin
+            .readiness()
+            .unwrap_err()
+            .contains("folder for recordings")
+    );
+    let waited = origins::command(origin.addr, &["wait", "--timeout", "1s"]);
+    assert!(!waited.status.success(), "{waited:?}");
+    let (status, refusal) = scene
+        .api
+        .ask(r#"POST /recordings/live/rec {"record":true}"#);
+    assert_eq!(status, 409, "{refusal}");
+    drop(blocked);
+    scene.all_end();
+    until_ok(SOON, || origin.readiness());
+    scene
+        .api
+        .until("/streams/live/rec", |it| it["recording"] == true);
+}
+
+pub(super) fn repair(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(3, 1));
+    let _camera = Camera::start(scene.site.public(0), "rec");
+    let owner = index(
+        &scene
+            .api
+            .until("/streams/live/rec", |it| it["origin"].is_string())["origin"],
+    );
+    scene.api.until("/recordings/live/rec", |_| true);
+
+    let origins = scene.site.cluster.origins.iter().enumerate();
+    let others = origins.filter(|(index, _)| *index != owner);
+    let blocked: Vec<_> = others
+        .map(|(_, it)| Blocked::folder(&it.data().join("recordings")))
+        .collect();
+    // No copy is missing before the next segment is complete.
+    until("a copy is missing", SOON, || {
+        let http = scene.site.cluster.origins[owner].http;
+        selvage_cluster_tests::lab::http::metric(http, "selvage_recording_copies_missing") > Some(0)
+    });
+    scene.fail();
+    scene.begins(
+        &format!("copies_missing node origin-{owner}"),
+        "no other origin stores them",
+    );
+    drop(blocked);
+    scene.all_end();
+}
+
+mod needs_system {
+    use rustix::mount::{MountFlags, mount_remount};
+    use selvage_cluster_tests::lab::disk::Disk;
+
+    use super::*;
+
+    fn record_to(disk: &Disk, bits: u32) -> (Scene, Camera) {
+        let origin_keys = format!(
+            "record.folder = {:?}\nrecord.keep_free = '16MiB'\n",
+            disk.path().join("recordings")
+        );
+        let scene = Scene::start(
+            Timeouts::Quick,
+            Plan {
+                origin_keys,
+                ..Plan::of(1, 1)
+            },
+        );
+        let camera = Camera::with_bitrate(scene.site.public(0), "rec", bits);
+        scene.api.until("/recordings/live/rec", |_| true);
+        (scene, camera)
+    }
+
+    #[test]
+    fn a_disk_fills_is_full_or_is_read_only() {
+        let disk = Disk::memory();
+        let (scene, _camera) = record_to(&disk, 0);
+        disk.fill_but(20 << 20);
+        scene.begins("disk_low node origin-0", "MiB free");
+        disk.empty();
+        scene.all_end();
+
+        disk.fill_but(8 << 20);
+        scene.begins("disk_full node origin-0", "is full");
+        scene.begins("not_recorded recording live/rec", "its disk is full");
+        disk.empty();
+        scene.all_end();
+
+        // The kernel refuses while a file is open for writing.
+        until("the disk is read-only", SOON, || {
+            mount_remount(disk.path(), MountFlags::RDONLY, "").is_ok()
+        });
+        scene.begins("disk_unwritable node origin-0", "Read-only file system");
+        scene.begins("not_recorded recording live/rec", "Read-only file system");
+        mount_remount(disk.path(), MountFlags::empty(), "").unwrap();
+        scene.all_end();
+    }
+
+    #[test]
+    fn a_disk_is_slower_than_its_stream() {
+        let disk = Disk::image(200);
+        let (scene, _camera) = record_to(&disk, 2_000_000);
+        scene.begins(
+            "disk_low node origin-0",
+            "will be full in less than an hour",
+        );
+        scene.forget();
+        disk.serve(scene.site.cluster.origins[0].process.id());
+        disk.slow_to(50_000);
+        scene.begins("recording_stalled recording live/rec", "wait for the disk");
+        disk.slow_to(0);
+        scene.all_end();
+    }
+}
