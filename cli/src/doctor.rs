@@ -26,7 +26,7 @@ const HELP: &str = "Exit codes, as Nagios and Icinga expect them:
   0   all is well
   1   there are warnings
   2   there are critical problems, or the arguments are wrong
-  3   unknown: the server does not answer or refuses the token, or a node does not report";
+  3   unknown: the server does not answer or refuses the token, a node does not report, or STREAM is not live";
 
 const UNKNOWN: u8 = 3;
 
@@ -59,7 +59,19 @@ async fn ask(flags: &Flags) -> Result<Value, Failure> {
         .as_ref()
         .map(|it| format!("&stream={}", url::encode(it)));
     let target = format!("/problems?limit=1000{}", filter.unwrap_or_default());
-    flags.admin.api(Method::GET, &target, None).await
+    let answer = flags.admin.api(Method::GET, &target, None).await?;
+    if let Some(stream) = flags.stream.as_ref().filter(|_| answer["status"] == "ok") {
+        // A stream that nobody publishes has no problems either.
+        flags
+            .admin
+            .api(
+                Method::GET,
+                &format!("/streams/{}", url::encode(stream)),
+                None,
+            )
+            .await?;
+    }
+    Ok(answer)
 }
 
 /// The first line is the verdict, which monitoring systems show.
@@ -104,7 +116,7 @@ fn describe(answer: &Value, now: u64) -> String {
     let unreported: Vec<_> = items(&answer["unreported"]).map(text).collect();
     if !unreported.is_empty() {
         lines.push(format!(
-            "\nNo report from: {}. Nodes before release 0.4.0 send none.",
+            "\nNo report from: {}. They do not answer, or are older than release 0.4.0.",
             unreported.join(", ")
         ));
     }

@@ -47,12 +47,10 @@ pub fn writable(folder: &Path) -> io::Result<u64> {
             existing.display()
         )));
     }
-    let lacks_inodes = disk.f_files > 0 && disk.f_favail == 0;
-    Ok(if lacks_inodes {
-        0
-    } else {
-        disk.f_bavail.saturating_mul(disk.f_frsize)
-    })
+    if disk.f_files > 0 && disk.f_favail == 0 {
+        return Err(io::Error::other("the disk has no free inodes"));
+    }
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 impl Findings {

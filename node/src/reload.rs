@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use problems::Code;
 use tokio::sync::watch;
@@ -12,6 +13,9 @@ use crate::failure::{Failure, chain};
 use crate::limits::CONFIGURATION_FILE;
 use crate::problems::{LastError, Problems};
 use crate::text::{self, READ_EVERY};
+
+/// An emptied file counts only after this time. `generator > FILE` empties it first, and no rules may mean no protection.
+const EMPTY_FOR: Duration = Duration::from_secs(10);
 
 /// Loads a configuration again.
 pub type Load<T> = Arc<dyn Fn() -> Result<(T, Digest), Failure> + Send + Sync>;
@@ -38,11 +42,17 @@ impl<T: Send + Sync + 'static> Followed<T> {
         let (error, file) = (LastError::default(), self.path.display().to_string());
         problems.watch_error(Code::ConfigNotApplied, file.clone(), error.clone());
         crate::task::spawn(async move {
-            let mut before = None;
+            let (mut before, mut emptied) = (None::<String>, None::<Instant>);
             while !sender.is_closed() {
                 let path = self.path.clone();
                 let read = move || text::read(&path, CONFIGURATION_FILE).map(Some);
-                match text::read_settled(&before, read).await {
+                let read = text::read_settled(&before, read).await;
+                let is_blank =
+                    |text: &Option<String>| text.as_ref().is_none_or(|it| it.trim().is_empty());
+                let is_emptied = read.as_ref().is_ok_and(is_blank) && !is_blank(&before);
+                emptied = is_emptied.then(|| emptied.unwrap_or_else(Instant::now));
+                match read {
+                    Ok(_) if emptied.is_some_and(|at| at.elapsed() < EMPTY_FOR) => {}
                     Ok(text) if text == before && error.get().is_none() => {}
                     // An error may be due to a file that the configuration names, so it is tried again.
                     Ok(text) => {

@@ -3,6 +3,7 @@
 mod disks;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fabric::v1::ProblemMessage;
 use fabric::v1::operate_client::OperateClient;
@@ -118,7 +119,7 @@ async fn follow_lead(
     loop {
         let leads = lead.borrow_and_update().here;
         problems.set_lead(if leads {
-            read_lead(&raft, &jobs).await
+            read_lead(&raft, &jobs, problems.settings().remember).await
         } else {
             None
         });
@@ -131,7 +132,11 @@ async fn follow_lead(
     }
 }
 
-async fn read_lead(raft: &RaftHandle, jobs: &service::jobs::Service) -> Option<Lead> {
+async fn read_lead(
+    raft: &RaftHandle,
+    jobs: &service::jobs::Service,
+    remember: Duration,
+) -> Option<Lead> {
     let (status, streams) = (
         raft.status(false).await.ok()?,
         raft.streams(usize::MAX).await.ok()?,
@@ -161,7 +166,7 @@ async fn read_lead(raft: &RaftHandle, jobs: &service::jobs::Service) -> Option<L
     Some(Lead {
         origins: others.map(|it| (it.name, it.active)).collect(),
         published: published.collect(),
-        unserved: jobs.without_worker(),
+        unserved: [jobs.without_worker(), jobs.orphans(remember)].concat(),
     })
 }
 

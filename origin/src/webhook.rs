@@ -1,5 +1,6 @@
 //! Sends the events of the cluster to `events.url`, in order, and signed as <https://www.standardwebhooks.com> describes.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -33,7 +34,7 @@ const SECRET_FILE_MAX: u64 = 4 << 10;
 
 pub(crate) struct Webhook {
     url: Secret,
-    signer: Option<Hmac<Sha256>>,
+    secret_file: Option<PathBuf>,
     client: reqwest::Client,
 }
 
@@ -46,15 +47,7 @@ impl Webhook {
         let Some(url) = settings.url.clone() else {
             return Ok(None);
         };
-        // The error does not name the file: the secret itself may stand in its place.
-        let text = settings
-            .secret_file
-            .as_deref()
-            .map(|it| node::text::read(it, SECRET_FILE_MAX));
-        let signer = text
-            .transpose()?
-            .map(|text| signer(text.trim()))
-            .transpose()?;
+        read_signer(settings.secret_file.as_deref())?;
         let client = node::http::client(ClientSettings {
             trust: Some(node::tls::Trust::public_and_system()?),
             timeout: Some(TIMEOUT),
@@ -64,7 +57,7 @@ impl Webhook {
         })?;
         Ok(Some(Self {
             url,
-            signer,
+            secret_file: settings.secret_file.clone(),
             client,
         }))
     }
@@ -105,6 +98,13 @@ impl Webhook {
 
     async fn send(&self, event: &Event) -> Result<(), String> {
         let (id, body) = (event.id(), event.show().to_string());
+        // The secret may have been replaced.
+        let file = self.secret_file.clone();
+        let signer = node::task::spawn_blocking(move || {
+            read_signer(file.as_deref()).map_err(|it| chain(&*it))
+        });
+        let signer = signer.await.map_err(|it| it.to_string())?;
+        let signer = signer.map_err(|why| format!("events.secret_file cannot be used: {why}"))?;
         let time = node::clock::since_1970().as_secs();
         let request = self
             .client
@@ -113,7 +113,7 @@ impl Webhook {
         let mut request = request
             .header("webhook-id", &id)
             .header("webhook-timestamp", time);
-        if let Some(signer) = &self.signer {
+        if let Some(signer) = &signer {
             request = request.header("webhook-signature", signature(signer, &id, time, &body));
         }
         // The URL may have a password.
@@ -127,6 +127,14 @@ impl Webhook {
             status => Err(format!("it answers with status {status}")),
         }
     }
+}
+
+/// The error does not name the file: the secret itself may stand in its place.
+fn read_signer(file: Option<&Path>) -> Result<Option<Hmac<Sha256>>, Failure> {
+    let text = file
+        .map(|it| node::text::read(it, SECRET_FILE_MAX))
+        .transpose()?;
+    text.map(|text| signer(text.trim())).transpose()
 }
 
 /// A secret is `whsec_` and Base64, or any other text, whose bytes are the key.

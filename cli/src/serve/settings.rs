@@ -102,7 +102,9 @@ impl Settings {
             edge.admin.token_file = None;
         }
         findings.tcp_ports(&[("fms_admin.listen", self.origin.value.fms_admin.listen)]);
-        origin::check(&self.origin.value, findings)?;
+        let mut origin = self.origin.value.clone();
+        origin.data = Some(self.data().join(super::ORIGIN));
+        origin::check(&origin, findings)?;
         edge::check(&edge, findings).await
     }
 }

@@ -560,7 +560,7 @@ fn fill(body: &mut Vec<u8>, mean: u32, dice: &mut u64) {
     };
     let length = throw() % u64::from(mean * 2);
     for _ in 0..length.div_ceil(8) {
-        body.extend(throw().to_be_bytes());
+        body.extend_from_slice(&throw().to_be_bytes());
     }
 }
 

@@ -141,10 +141,19 @@ impl May {
 
 /// A file with keys that cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot read the keys in {}", path.display())]
+#[error("cannot read the keys in {}", shown(path))]
 pub struct KeyFileError {
     path: PathBuf,
     source: std::io::Error,
+}
+
+/// A path that does not exist may be the URL or the key itself, written behind `url_file` or `key_file`.
+fn shown(path: &Path) -> String {
+    let text = path.display().to_string();
+    match !path.exists() && (text.contains("://") || !text.contains(['/', '.'])) {
+        true => "a file whose name looks like a URL or a key".to_owned(),
+        false => text,
+    }
 }
 
 impl KeyFileError {

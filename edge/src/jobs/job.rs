@@ -53,6 +53,8 @@ pub(super) struct Job {
     bytes: AtomicU64,
     /// See [`problems::job::Progress::is_behind`].
     is_behind: AtomicBool,
+    /// See [`problems::job::Progress::is_on_fallback`].
+    pub(super) is_on_fallback: AtomicBool,
     /// See [`problems::job::Progress::wrong_passphrases`].
     pub(super) wrong_passphrases: Arc<AtomicU64>,
     restarted: Notify,
@@ -131,6 +133,7 @@ impl Job {
             }),
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
+            is_on_fallback: AtomicBool::new(false),
             wrong_passphrases: Arc::default(),
             restarted: Notify::new(),
             role_changed: Notify::new(),
@@ -310,6 +313,8 @@ impl Job {
             may_wait: about.kind == Kind::Exchange,
             bytes: self.bytes.load(Ordering::Relaxed),
             is_behind: self.is_behind.load(Ordering::Relaxed),
+            is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
+            is_unproven: about.on_demand && about.streams.only().is_none(),
             skips: status.skips,
             failures: status.failures,
             error: error.map_or("", |it| &it.message),

@@ -1,5 +1,6 @@
 //! Publishes a stream of another server, a camera or an SRT encoder.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::{Item, MessageKind, Options, PlayRequest, PlayStart, Player};
@@ -40,7 +41,8 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     Box::pin(async move {
         let mut result = Ok(());
         job.set_publish(None);
-        for endpoint in &job.rule.endpoints {
+        for (index, endpoint) in job.rule.endpoints.iter().enumerate() {
+            job.is_on_fallback.store(index > 0, Ordering::Relaxed);
             job.enter(if endpoint.is_listener() {
                 State::Idle
             } else {

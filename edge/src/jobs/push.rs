@@ -78,10 +78,7 @@ async fn send(
 ) -> Result<(), Failure> {
     let (began, mut clock) = (Instant::now(), Clock::default());
     let failure = |error: Error| remote::failure(&error, endpoint, began.elapsed() < EARLY);
-    let stalled = |_| {
-        let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
-        Failure::new("stalled", &why)
-    };
+    let stalled = |_| remote::deaf(endpoint);
     let mut is_behind = false;
     // Nothing is known of a stream that has ended before this reader joined.
     let (mut ticks, mut is_flowing, mut ends) =

@@ -2,6 +2,7 @@
 
 use client::{Connection, Error, Options, Target, Trust};
 use jobs::endpoint::{Endpoint, Scheme};
+use jobs::limits::STALL;
 use jobs::wire::Failure;
 use tokio::net::TcpStream;
 
@@ -41,14 +42,27 @@ pub(super) async fn connect(
 }
 
 fn limit_unsent(socket: &TcpStream) {
-    // Without it, a slow destination is only noticed later.
+    // Without these, a slow or deaf server is only noticed later: a low bit rate takes minutes to fill the buffers.
     #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_MAX);
+    {
+        let socket = socket2::SockRef::from(socket);
+        let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
+        let _ = socket.set_tcp_user_timeout(Some(STALL));
+    }
+}
+
+/// The failure of a server that takes no data.
+pub(super) fn deaf(endpoint: &Endpoint) -> Failure {
+    let why = format!("{endpoint} has read nothing for {} s", STALL.as_secs());
+    Failure::new("stalled", &why)
 }
 
 /// Explains an error. `is_early` says that the server has not taken or sent media for long: many refuse a key by closing the
 /// connection.
 pub(super) fn failure(error: &Error, endpoint: &Endpoint, is_early: bool) -> Failure {
+    if matches!(error, Error::Io(it) if it.kind() == std::io::ErrorKind::TimedOut) {
+        return deaf(endpoint);
+    }
     let is_closed = matches!(error, Error::Disconnected | Error::Io(_) | Error::Closed(_));
     if is_closed && is_early {
         return Failure::new(

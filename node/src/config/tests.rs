@@ -220,7 +220,7 @@ fn an_invalid_value_is_reported_with_its_source_and_what_is_expected() {
         ),
         (
             file("origins = ['a', 1]"),
-            "selvage.toml:1: `origins.1` is 1, expected a string",
+            "selvage.toml:1: `origins.1` is 1, expected a text in quotes",
         ),
         (
             file("[rtmp]\nplayers = 0"),
@@ -228,7 +228,7 @@ fn an_invalid_value_is_reported_with_its_source_and_what_is_expected() {
         ),
         (
             file("password = 12345"),
-            "selvage.toml:1: `password` is ***, expected a string",
+            "selvage.toml:1: `password` is ***, expected a text in quotes",
         ),
     ];
     for (sources, expected) in cases {

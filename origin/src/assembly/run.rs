@@ -26,7 +26,7 @@ use crate::{metrics, service, watching};
 const CLOSING: Duration = Duration::from_secs(2);
 
 /// Timeout for passing the last events to the other origins and the webhook.
-const LAST_EVENTS: Duration = Duration::from_secs(2);
+const LAST_EVENTS: Duration = Duration::from_secs(5);
 
 /// Timeout for another origin to take over the lead at shutdown.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -143,6 +143,10 @@ impl Origin {
             certificate: tls.as_ref().map(node::link::Mutual::identity),
             health: probes,
         };
+        problems.record(
+            &problems::Happening::OriginStarted,
+            problems::Tracing::default(),
+        );
         watched.watch(&config, &problems, &mut reporting);
         let (mut telling, told) = (JoinSet::new(), Drain::new());
         telling.spawn(node::task::boxed(
@@ -211,6 +215,9 @@ impl Origin {
             tokio::join!(recorder.stop(), apps.until_released());
             told.start();
             let _ = tokio::time::timeout(LAST_EVENTS, telling.join_all()).await;
+            if let events @ 1.. = problems.with(|node, now| node.stranded(now)) {
+                tracing::warn!(events, "the event webhook has not taken the last events");
+            }
             stopped.start();
         };
         let mut member_ended = None;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{EdgeAnswer, EdgeQuestion, SessionAnswer, SessionQuestion};
@@ -15,12 +15,19 @@ use crate::limits::HELLO_TIMEOUT;
 /// How long an edge may take.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// An edge that does not answer may still carry streams for this long: `publish.keep` by default.
+const FROZEN_FOR: Duration = Duration::from_secs(30);
+
 /// Questions that wait for one edge.
 const QUEUE: usize = 16;
 
 /// The edges that answer. Clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct Witnesses(Arc<Mutex<BTreeMap<String, mpsc::Sender<Asked>>>>);
+pub(crate) struct Witnesses {
+    edges: Arc<Mutex<BTreeMap<String, mpsc::Sender<Asked>>>>,
+    /// The edges that have let a question time out and have not come back, and when.
+    frozen: Arc<Mutex<BTreeMap<String, Instant>>>,
+}
 
 struct Asked {
     question: EdgeQuestion,
@@ -52,7 +59,14 @@ impl Witnesses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, mpsc::Sender<Asked>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.edges.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The edges that are no longer asked, because they have not answered lately.
+    pub(crate) fn frozen(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        frozen.retain(|_, at| at.elapsed() < FROZEN_FOR);
+        frozen
     }
 
     /// Asks all edges at the same time. Those that do not answer in time have no answer.
@@ -82,6 +96,8 @@ impl Witnesses {
         let (questions, mut asked) = mpsc::channel(QUEUE);
         // One that was connected before is gone.
         self.lock().insert(edge.clone(), questions.clone());
+        self.frozen().remove(&edge);
+        let mut is_frozen = false;
         loop {
             tokio::select! {
                 Some(Asked { question, answer }) = asked.recv() => {
@@ -89,6 +105,7 @@ impl Witnesses {
                         break;
                     }
                     let answered = tokio::time::timeout(PATIENCE, incoming.message()).await;
+                    is_frozen = answered.is_err();
                     let Ok(Ok(Some(answered))) = answered else {
                         break;
                     };
@@ -105,6 +122,8 @@ impl Witnesses {
             .is_some_and(|it| it.same_channel(&questions))
         {
             edges.remove(&edge);
+            self.frozen()
+                .extend(is_frozen.then(|| (edge, Instant::now())));
         }
     }
 }

@@ -100,6 +100,11 @@ impl Running {
 
     /// Records a stream from now on, or no longer. The answer says whether it is published, and recorded now.
     pub(super) async fn record(&self, key: &StreamKey, record: bool) -> Result<Value, Error> {
+        if key.path().ends_with('*') {
+            return Err(Error::Refused(
+                "a command names one stream; for a pattern, use record.streams".to_owned(),
+            ));
+        }
         let wire = Some(key.into());
         // The newest command counts, and the one before may come from a clock that is ahead.
         let known = self

@@ -1,5 +1,6 @@
 //! The access service: tells edges the keys and bans of operators, and changes them.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::str::FromStr as _;
 use std::time::Duration;
@@ -127,7 +128,9 @@ impl Service {
             Some(answer) => answer.as_ref().is_some_and(|it| it.is_late),
             None => has_waited,
         };
-        asked.into_iter().filter(is_late).collect()
+        let mut late: BTreeSet<_> = asked.into_iter().filter(is_late).collect();
+        late.extend(self.witnesses.frozen().keys().cloned());
+        late.into_iter().collect()
     }
 
     async fn try_change(

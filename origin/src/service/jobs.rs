@@ -148,6 +148,19 @@ impl Service {
         .collect()
     }
 
+    /// The jobs that have lost their rule together with an edge within this time, with the reason.
+    pub(crate) fn orphans(&self, within: Duration) -> Vec<(Subject, String)> {
+        let mut state = self.state();
+        let all = state
+            .scheduler
+            .orphans(within, crate::now())
+            .map(|(id, edge)| {
+                let why = format!("{edge} was the last edge with its rule, and is gone");
+                (Subject::job(&id.rule, &id.stream), why)
+            });
+        all.collect()
+    }
+
     /// For the admin API.
     pub(crate) async fn list(&self, known: &Known) -> serde_json::Value {
         self.load();
@@ -240,6 +253,20 @@ impl Service {
         if !state.scheduler.is_configured(name) && self.raft.tables().get::<Row>(name).row.is_none()
         {
             return Err(unknown(name));
+        }
+        let own = state
+            .scheduler
+            .list()
+            .into_iter()
+            .filter(|it| it.id.rule == name);
+        let workers: Vec<_> = own.map(|it| it.worker).collect();
+        if let Some(Err(why)) = workers
+            .first()
+            .filter(|_| workers.iter().all(Result::is_err))
+        {
+            return Err(Status::failed_precondition(format!(
+                "no worker runs {name}: {why}"
+            )));
         }
         let json = Command::Restart(name.to_owned()).encode();
         let runners: BTreeMap<_, _> = state.scheduler.runners(name).collect();

@@ -1,14 +1,16 @@
 //! Samples the folders of an origin. Each has a task of its own, because a disk may hang.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use node::check;
 use node::health::Health;
 use node::problems::{LastError, Problems};
 use node::task::{boxed, spawn_blocking};
 use problems::Code;
-use problems::disk::{Sample, Watch};
+use problems::disk::{FolderId, Sample, Watch};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -28,6 +30,7 @@ struct Disk {
     reserve: u64,
     /// Whether the folder is needed although it does not exist yet.
     is_needed: bool,
+    is_log: bool,
     /// Returns [`Sample::kept`].
     kept: Box<dyn Fn() -> u64 + Send>,
     on_sample: OnSample,
@@ -56,6 +59,7 @@ pub(super) fn watch(
             .keep_free
             .saturating_add((record.keep_free / 8).clamp(SEGMENT_MIN, SEGMENT_MAX)),
         is_needed: record.folder.is_some() || rules.any(|it| it.is_recorded),
+        is_log: false,
         kept: Box::new(move || hub.counters().recorded_bytes.get() * u64::from(keeps_all)),
         on_sample: Box::new(move |error| {
             repair.set_unwritable(error.is_some());
@@ -70,6 +74,7 @@ pub(super) fn watch(
         folder: config.folder(),
         reserve: LOG_RESERVE,
         is_needed: false,
+        is_log: true,
         kept: Box::new(|| 0),
         on_sample: Box::new(|_| {}),
     };
@@ -105,20 +110,24 @@ pub(super) fn watch(
 impl Disk {
     async fn sample(self, problems: Problems) {
         let (samples, newest) = watch::channel(Sample::default());
-        let mut watch = Watch::new(self.folder.display().to_string(), self.reserve);
+        let mut watch = Watch::new(self.folder.display().to_string(), self.reserve, self.is_log);
         problems.watch(move |inspection| watch.inspect(&newest.borrow(), inspection));
         for number in 1.. {
             let (folder, is_needed) = (self.folder.clone(), self.is_needed);
-            let look = move || match is_needed || folder.exists() {
-                true => check::writable(&folder).map_err(|why| why.to_string()),
-                false => Ok(u64::MAX),
+            let look = move || {
+                let id = folder_id(&folder);
+                match is_needed || folder.exists() {
+                    true => (check::writable(&folder).map_err(|why| why.to_string()), id),
+                    false => (Ok(u64::MAX), id),
+                }
             };
-            let Ok(free) = spawn_blocking(look).await else {
+            let Ok((free, folder)) = spawn_blocking(look).await else {
                 return;
             };
             (self.on_sample)(free.as_ref().err().map(String::as_str));
             samples.send_replace(Sample {
                 number,
+                folder,
                 kept: (self.kept)(),
                 error: free.clone().err(),
                 free: free.unwrap_or_default(),
@@ -126,4 +135,17 @@ impl Disk {
             tokio::time::sleep(problems.settings().report_every()).await;
         }
     }
+}
+
+fn folder_id(folder: &Path) -> Option<FolderId> {
+    let about = folder.metadata().ok()?;
+    let created = about
+        .created()
+        .ok()
+        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    Some(FolderId {
+        device: about.dev(),
+        inode: about.ino(),
+        created: created.unwrap_or_default(),
+    })
 }

@@ -22,6 +22,9 @@ pub fn is_pulled(stream: &str) -> Error {
     ))
 }
 
+/// The beginning of the message of [`check_confirmed`].
+pub const STORED: &str = "the change is stored";
+
 /// The error for a kick, a ban or a revocation that is committed, and that these edges have not carried out yet.
 ///
 /// # Errors
@@ -30,7 +33,7 @@ pub fn check_confirmed(unconfirmed: &[String]) -> Result<(), Error> {
     match unconfirmed.is_empty() {
         true => Ok(()),
         false => Err(Error::Unavailable(format!(
-            "the change is stored, but is not in force yet at {}; it will be as soon as that edge answers",
+            "{STORED}, but is not in force yet at {}; it will be as soon as that edge answers",
             unconfirmed.join(", ")
         ))),
     }

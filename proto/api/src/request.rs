@@ -190,7 +190,7 @@ impl Request {
                 let after = crate::some(&after).map(str::parse).transpose();
                 Self::EventLog(crate::events::Wanted {
                     after: after.map_err(|()| {
-                        invalid("after: expected the ID of an event, or 0 for all")
+                        invalid("after: expected a position from next or from a line id:, or 0 for all events")
                     })?,
                     limit,
                     resumes: query.flag("resumes")?,

@@ -259,7 +259,13 @@ impl Host {
         let entry = entry.trim();
         let name = entry.strip_prefix("*.").unwrap_or(entry);
         let is_plain = |it: char| it.is_alphanumeric() || ".-_:[]".contains(it);
-        entry == "*" || !name.is_empty() && name.chars().all(is_plain)
+        // An IPv6 address without brackets has no port.
+        let port = name
+            .rsplit_once(':')
+            .filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
+        let has_port = port.is_none_or(|(_, port)| port.parse::<u16>().is_ok_and(|it| it > 0));
+        entry == "*"
+            || !name.is_empty() && !name.starts_with('.') && has_port && name.chars().all(is_plain)
     }
 
     fn bracketed(&self) -> String {

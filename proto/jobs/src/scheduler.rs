@@ -3,7 +3,7 @@
 mod exchanges;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::limits::{JOBS_MAX, PULL_LINGER, SETTLES_WITHIN, SILENT_AFTER};
 use crate::via::Via;
@@ -23,6 +23,8 @@ pub struct Scheduler {
     jobs: BTreeMap<JobId, Job>,
     /// Jobs that were ended, and that their workers still report.
     ending: BTreeSet<JobId>,
+    /// Jobs whose rule has left with the last edge that had it: that edge, and when the scheduler noticed.
+    orphans: BTreeMap<JobId, (String, Option<Instant>)>,
 }
 
 #[derive(Debug)]
@@ -73,6 +75,7 @@ impl Scheduler {
             let about = About::exchange(&name, &stream);
             report.rules.insert(name, about);
         }
+        self.orphans.retain(|_, (edge, _)| *edge != report.edge);
         let (heard, is_silent) = (now, false);
         self.edges.insert(
             report.edge.clone(),
@@ -86,7 +89,28 @@ impl Scheduler {
 
     /// The link to an edge has ended.
     pub fn handle_gone(&mut self, edge: &str) {
-        self.edges.remove(edge);
+        let Some(Edge { report, .. }) = self.edges.remove(edge) else {
+            return;
+        };
+        let own = self
+            .jobs
+            .keys()
+            .filter(|id| report.rules.contains_key(&id.rule));
+        self.orphans
+            .extend(own.map(|id| (id.clone(), (report.edge.clone(), None))));
+    }
+
+    /// The jobs that have ended within this time because the last edge with their rule has gone, each with that edge.
+    pub fn orphans(
+        &mut self,
+        within: Duration,
+        now: Instant,
+    ) -> impl Iterator<Item = (&JobId, &str)> {
+        self.orphans
+            .retain(|_, (_, since)| since.is_none_or(|since| now < since + within));
+        self.orphans
+            .iter()
+            .map(|(id, (edge, _))| (id, edge.as_str()))
     }
 
     /// Sets the rules from the API.
@@ -130,6 +154,13 @@ impl Scheduler {
         }
         if !self.catalog.rules.iter().eq(rules.values().copied()) {
             self.catalog.rules = rules.values().map(|it| (*it).clone()).collect();
+        }
+        self.orphans.retain(|id, (_, since)| {
+            since.get_or_insert(now);
+            !rules.contains_key(id.rule.as_str()) && !replaced.contains_key(id.rule.as_str())
+        });
+        while self.orphans.len() > JOBS_MAX {
+            self.orphans.pop_last();
         }
         let reported = self.reported();
         let mut jobs = self.wanted(published, &reported, now);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::code::Code;
-use crate::inspection::{Counted, Inspection};
+use crate::inspection::{Counted, Held, Inspection};
 
 /// What the system says about a folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,8 +15,21 @@ pub struct Sample {
     pub free: u64,
     /// Why no file can be created.
     pub error: Option<String>,
+    /// Which folder the path names; `None` if there is none.
+    pub folder: Option<FolderId>,
     /// Bytes that the server has written and will not remove again by itself.
     pub kept: u64,
+}
+
+/// Tells a folder from another one at the same path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FolderId {
+    /// Its file system.
+    pub device: u64,
+    /// Its inode.
+    pub inode: u64,
+    /// When it was created, since 1970, if the file system knows. Inodes are used again.
+    pub created: Duration,
 }
 
 /// Follows one folder.
@@ -24,6 +37,10 @@ pub struct Sample {
 pub struct Watch {
     folder: String,
     reserve: u64,
+    is_log: bool,
+    /// The folder that the server has begun with.
+    original: Option<FolderId>,
+    replaced: Held,
     samples: Counted,
     marks: VecDeque<Mark>,
 }
@@ -43,12 +60,16 @@ const TREND: Duration = Duration::from_secs(15 * 60);
 const MARK_EVERY: Duration = Duration::from_secs(10);
 
 impl Watch {
-    /// The server stops writing to `folder` when less than `reserve` bytes are free.
+    /// The server stops writing to `folder` when less than `reserve` bytes are free. `is_log` says that it holds the Raft log, whose
+    /// open files do not follow to another folder.
     #[must_use]
-    pub fn new(folder: String, reserve: u64) -> Self {
+    pub fn new(folder: String, reserve: u64, is_log: bool) -> Self {
         Self {
             folder,
             reserve,
+            is_log,
+            original: None,
+            replaced: Held::default(),
             samples: Counted::default(),
             marks: VecDeque::new(),
         }
@@ -58,6 +79,7 @@ impl Watch {
     pub fn inspect(&mut self, sample: &Sample, inspection: &mut Inspection) {
         let unanswered = self.samples.still_for(sample.number, inspection);
         let full_in = self.forecast(sample, inspection);
+        let is_lost = self.is_lost(sample, inspection);
         let (folder, free, settings) = (&self.folder, size(sample.free), inspection.settings);
         let (code, cause) = if unanswered >= settings.stall {
             let cause = format!("The disk of {folder} does not answer.");
@@ -67,6 +89,15 @@ impl Watch {
         } else if let Some(error) = &sample.error {
             let cause = format!("No file can be created in {folder}: {error}.");
             (Code::DiskUnwritable, cause)
+        } else if is_lost {
+            let loss = match self.is_log {
+                true => "Keys, objects and rules of this origin will be gone after its restart",
+                false => "Its earlier recordings are gone",
+            };
+            (
+                Code::FolderLost,
+                format!("{folder} was removed, replaced or unmounted. {loss}."),
+            )
         } else if sample.free <= self.reserve {
             let reserve = size(self.reserve);
             let cause = format!(
@@ -89,6 +120,22 @@ impl Watch {
             return;
         };
         inspection.find_here(code, folder, &cause);
+    }
+
+    /// Recording goes on in a new folder, so one on the same disk is accepted after a while.
+    fn is_lost(&mut self, sample: &Sample, inspection: &Inspection) -> bool {
+        self.original = self.original.or(sample.folder);
+        let replaced = self
+            .replaced
+            .held_for(self.original != sample.folder, inspection);
+        let is_same_disk = sample
+            .folder
+            .zip(self.original)
+            .is_none_or(|(now, before)| now.device == before.device);
+        if !self.is_log && is_same_disk && replaced >= inspection.settings.remember {
+            self.original = sample.folder;
+        }
+        self.original != sample.folder
     }
 
     /// When the disk will be full at the present rate.

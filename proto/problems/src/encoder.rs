@@ -35,6 +35,11 @@ struct Track {
     run_ms: u64,
     /// The last pauses, the newest first; 0 where there was none.
     pauses_ms: [u64; 3],
+    /// The sum of all pauses.
+    paused_ms: u64,
+    has_key_frame: bool,
+    /// Its codec cannot be decoded without a configuration.
+    needs_config: bool,
 }
 
 /// What the ingest has measured of the encoder's settings.
@@ -91,6 +96,16 @@ const STILL: u64 = 10;
 /// From this key frame interval on, viewers wait noticeably for their first frame, and HLS is more than 12 s behind.
 const KEY_FRAMES_APART_MS: u64 = 4_500;
 
+/// The bytes of an H.264 message before its picture.
+const AVC_HEADER: usize = 5;
+
+/// Codecs whose frames need a sequence header.
+const CONFIGURED_CODECS: [&[u8; 4]; 3] = [b"avc1", b"hvc1", b"mp4a"];
+
+/// For how much media time a track may lack its first key frame or its sequence header. A pull may join in the middle of a
+/// group of pictures.
+const UNDECODABLE_MS: u64 = 12_000;
+
 /// Flash Player sends no frames of these codecs while the microphone is silent.
 const VOICE_CODECS: [&str; 2] = ["Speex", "Nellymoser"];
 
@@ -103,7 +118,13 @@ impl Progress {
             Kind::Data => return self.messages += u64::from(frame.class == Class::Data),
         };
         match frame.class {
-            Class::Key | Class::Delta | Class::Audio => track.note(frame.time.0),
+            Class::Key | Class::Delta
+                if frame.codec.0 == *b"avc1" && frame.payload.len() <= AVC_HEADER => {}
+            Class::Key | Class::Delta | Class::Audio => {
+                track.has_key_frame |= frame.class != Class::Delta;
+                track.needs_config = CONFIGURED_CODECS.contains(&&frame.codec.0);
+                track.note(frame.time.0);
+            }
             Class::Config => track.is_announced = true,
             // The encoder has ended the track on purpose.
             Class::Clear => *track = Track::default(),
@@ -128,6 +149,7 @@ impl Track {
         self.played_ms = self.played_ms.saturating_add(step);
         if step > PAUSE_MS {
             self.pauses_ms = [step, self.pauses_ms[0], self.pauses_ms[1]];
+            self.paused_ms = self.paused_ms.saturating_add(step);
             (self.run_frames, self.run_ms) = (0, 0);
         } else {
             (self.run_frames, self.run_ms) = (self.run_frames + 1, self.run_ms + step);
@@ -135,7 +157,21 @@ impl Track {
     }
 
     const fn is_continuous(&self) -> bool {
-        self.run_frames >= RUN_FRAMES && (self.pauses_ms[0] == 0 || self.run_ms >= RUN_MS)
+        let runs = self.run_frames >= RUN_FRAMES && (self.paused_ms == 0 || self.run_ms >= RUN_MS);
+        // A camera that stutters is no slide show.
+        let has_only_hiccups = self.played_ms >= RUN_MS && self.paused_ms <= self.played_ms / 4;
+        runs || has_only_hiccups && self.frames > RUN_FRAMES
+    }
+
+    /// What a decoder has never got of the track.
+    fn lacks(&self) -> Option<&'static str> {
+        if self.played_ms < UNDECODABLE_MS {
+            None
+        } else if self.needs_config && !self.is_announced {
+            Some("sequence header")
+        } else {
+            (!self.has_key_frame).then_some("key frame")
+        }
     }
 
     /// How long the next frame may take; `None` if the track promises none.
@@ -233,6 +269,12 @@ impl Watch {
             }
         }
 
+        let lacking =
+            [("video", video), ("audio", audio)].map(|(name, it)| Some((name, it.lacks()?)));
+        if let Some((name, what)) = lacking.into_iter().flatten().next() {
+            let cause = format!("The {name} has no {what}, so nobody can play it.");
+            find(Code::Undecodable, &cause, Duration::ZERO);
+        }
         let speeds = || video_verdict.speed.into_iter().chain(audio_verdict.speed);
         if speeds().any(|speed| speed < STILL) {
             let cause = "Frames arrive, but their timestamps do not advance.";

@@ -74,6 +74,8 @@ pub enum Happening {
         kind: String,
         stream: String,
     },
+    #[serde(rename = "origin.started")]
+    OriginStarted,
     #[serde(rename = "problem.began")]
     ProblemBegan(Problem),
     #[serde(rename = "problem.ended")]

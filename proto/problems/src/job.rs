@@ -47,6 +47,10 @@ pub struct Progress<'a> {
     pub error: &'a str,
     /// Whether the last failure was a timeout, so that the job had made no progress for a while before it.
     pub has_timed_out: bool,
+    /// Whether a pull uses another URL than its first.
+    pub is_on_fallback: bool,
+    /// Whether a viewer has chosen its stream, so that the name may not exist.
+    pub is_unproven: bool,
     /// SRT handshakes that have failed for a wrong or missing passphrase.
     pub wrong_passphrases: u64,
 }
@@ -56,13 +60,20 @@ pub struct Progress<'a> {
 pub struct Watch {
     failures: u64,
     failing: Option<Failing>,
+    /// When the last series of failures began, the newest first.
+    series: [Option<Duration>; 3],
+    /// When media last waited for the destination, and when the destination last missed frames because of that.
+    behind_at: Option<Duration>,
+    skipped_at: Option<Duration>,
     /// The uptime at which the encoder of an SRT listener left.
     left_at: Option<Duration>,
     wrong_passphrases: u64,
     refused_at: Option<Duration>,
     has_run: bool,
+    /// It has worked for long enough since its last failure.
+    has_recovered: bool,
     bytes: Counted,
-    skips: Counted,
+    skips: u64,
     working: Held,
     starting: Held,
     behind: Held,
@@ -85,13 +96,23 @@ impl Watch {
         subject: &dyn Fn() -> Subject,
         inspection: &mut Inspection,
     ) {
+        let still = self.bytes.still_for(progress.bytes, inspection);
+        let on_fallback = progress.is_on_fallback && progress.activity == Activity::Running;
+        let cause = "The pull uses a fallback, because its first URL has failed.";
         let found = [
             self.judge_encoder(progress, inspection),
-            self.judge_failures(progress, inspection),
-            self.judge_flow(progress, inspection),
+            self.judge_failures(progress, still, inspection),
+            self.judge_flow(progress, still, inspection),
+            on_fallback.then_some((Code::OnFallback, cause, Duration::ZERO)),
         ];
         // The first is the most specific, and the others are its consequences.
         if let Some((code, cause, lasted)) = found.into_iter().flatten().next() {
+            // A viewer's typing error must not wake the operator.
+            let code = if progress.is_unproven && progress.bytes == 0 {
+                Code::DemandUnmet
+            } else {
+                code
+            };
             inspection.find(code, subject(), cause).lasted = lasted;
         }
     }
@@ -129,6 +150,7 @@ impl Watch {
     fn judge_failures<'a>(
         &mut self,
         progress: &Progress<'a>,
+        still: Duration,
         inspection: &Inspection,
     ) -> Option<(Code, &'a str, Duration)> {
         let (now, stall) = (inspection.now.uptime, inspection.settings.stall);
@@ -139,7 +161,23 @@ impl Watch {
             Activity::Idle | Activity::Listening => true,
             Activity::AwaitingLease | Activity::Connecting | Activity::BackingOff => false,
         };
-        if self.working.held_for(works && !has_failed, inspection) >= stall {
+        // A connection that has moved nothing since its beginning proves no repair.
+        let idle = if progress.activity == Activity::Running {
+            still
+        } else {
+            Duration::ZERO
+        };
+        let worked = self
+            .working
+            .held_for(works && !has_failed, inspection)
+            .saturating_sub(idle);
+        let long_stall = inspection.settings.long_stall();
+        if has_failed && (self.failing.is_none() || self.has_recovered) {
+            self.series = [Some(now), self.series[0], self.series[1]];
+        }
+        let flaps = self.series[2].is_some_and(|at| inspection.since(at) < long_stall);
+        self.has_recovered = worked >= stall;
+        if self.has_recovered && !flaps {
             self.failing = None;
         }
         if has_failed {
@@ -155,7 +193,7 @@ impl Watch {
         let lasted = inspection.since(failing.first);
         let is_down = !works && progress.activity != Activity::Running && lasted >= stall * 3 / 4;
         let repeats = failing.last - failing.first >= stall * 3 / 8;
-        failing.is_confirmed |= is_down || repeats;
+        failing.is_confirmed |= is_down || repeats || flaps;
         failing
             .is_confirmed
             .then_some((Code::JobFailed, progress.error, lasted))
@@ -164,6 +202,7 @@ impl Watch {
     fn judge_flow(
         &mut self,
         progress: &Progress<'_>,
+        still: Duration,
         inspection: &Inspection,
     ) -> Option<(Code, &'static str, Duration)> {
         let (activity, stall) = (progress.activity, inspection.settings.stall);
@@ -173,9 +212,17 @@ impl Watch {
             .held_for(is_starting && !progress.may_wait, inspection);
         let is_behind = activity == Activity::Running && progress.is_behind;
         let behind = self.behind.held_for(is_behind, inspection);
-        let still = self.bytes.still_for(progress.bytes, inspection);
-        let since_skip = self.skips.still_for(progress.skips, inspection);
-        let has_skipped = progress.skips > 0 && since_skip < 2 * stall;
+        let is_within =
+            |at: Option<Duration>, time| at.is_some_and(|at| inspection.since(at) < time);
+        let now = Some(inspection.now.uptime);
+        self.behind_at = now.filter(|_| is_behind).or(self.behind_at);
+        // A reader also skips over a gap in the stream.
+        if std::mem::replace(&mut self.skips, progress.skips) != progress.skips
+            && is_within(self.behind_at, stall)
+        {
+            self.skipped_at = now;
+        }
+        let has_skipped = is_within(self.skipped_at, 2 * stall);
         let start_max = match progress.awaits_key_frame {
             true => stall * 3 / 2,
             false => stall,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::code::Code;
 use crate::event::{Cursor, End, Event, Happening, SOURCES_MAX, Tracing};
 use crate::problem::{Problem, Subject};
 
@@ -28,6 +29,10 @@ pub(crate) struct Journal {
     pub(crate) streams: BTreeMap<(String, u64), Opened>,
     /// The streams whose publisher is gone without having ended them.
     pub(crate) lost: BTreeMap<String, Lost>,
+    /// The streams whose last publishes were all short and lost.
+    pub(crate) unsteady: BTreeMap<String, Unsteady>,
+    /// The jobs that have begun and not ended, by rule, stream and source, each with its kind.
+    pub(crate) jobs: BTreeMap<(String, String, u32), (String, Opened)>,
     /// The problems that have begun and not ended, by code, subject and node. The node is empty for a cluster-wide problem.
     pub(crate) problems: BTreeMap<(String, Subject, String), (Problem, Opened)>,
 }
@@ -38,12 +43,25 @@ pub(crate) struct Opened {
     pub(crate) node: String,
     pub(crate) source: u32,
     pub(crate) tracing: Tracing,
+    at_ms: u64,
 }
+
+#[derive(Debug, Default)]
+pub(crate) struct Unsteady {
+    pub(crate) losses: u32,
+    /// When the last one was lost.
+    pub(crate) at_ms: u64,
+}
+
+/// A publish that is lost within this time has not brought its stream on the air.
+pub(crate) const SHORT_MS: u64 = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Lost {
     pub(crate) reason: End,
     pub(crate) at_ms: u64,
+    /// The stream had the problem `no_media` when it was lost.
+    pub(crate) was_off_air: bool,
     epoch: u64,
     tracing: Tracing,
 }
@@ -78,6 +96,7 @@ impl Journal {
         let opened = || Opened {
             node: event.node.clone(),
             source: event.source,
+            at_ms: event.at_ms,
             tracing: event.tracing.clone(),
         };
         let key = |it: &Problem| {
@@ -95,13 +114,26 @@ impl Journal {
                 reason,
             }) => {
                 self.forget_loss(&name, epoch);
-                self.streams.remove(&(name.clone(), epoch));
+                let began = self.streams.remove(&(name.clone(), epoch));
+                let is_short =
+                    began.is_some_and(|it| event.at_ms.saturating_sub(it.at_ms) < SHORT_MS);
+                if is_short && reason == End::Lost && self.unsteady.len() < EVENTS_MAX {
+                    let unsteady = self.unsteady.entry(name.clone()).or_default();
+                    (unsteady.losses, unsteady.at_ms) =
+                        (unsteady.losses.saturating_add(1), event.at_ms);
+                } else {
+                    self.unsteady.remove(&name);
+                }
+                let subject = Subject::stream(&name);
+                let silence = (Code::NoMedia.name().to_owned(), subject, event.node.clone());
+                let was_off_air = self.problems.contains_key(&silence);
                 let is_lost = !matches!(reason, End::Unpublished | End::Closed);
                 let has_successor = self.newest_publish(&name).is_some_and(|it| it.0 > epoch);
                 if is_lost && !has_successor && self.lost.len() < EVENTS_MAX {
                     self.lost.entry(name).or_insert(Lost {
                         reason,
                         at_ms: event.at_ms,
+                        was_off_air,
                         epoch,
                         tracing: event.tracing.clone(),
                     });
@@ -111,12 +143,26 @@ impl Journal {
                 self.problems.insert(key(&problem), (problem, opened()));
             }
             Some(Happening::ProblemEnded(problem)) => drop(self.problems.remove(&key(&problem))),
+            Some(Happening::JobBegan { name, kind, stream }) => {
+                self.jobs
+                    .insert((name, stream, event.source), (kind, opened()));
+            }
+            Some(Happening::JobEnded { name, stream, .. }) => {
+                // The leader records the end for a lost worker, under its own source.
+                let own = self
+                    .jobs
+                    .remove(&(name.clone(), stream.clone(), event.source));
+                let sources = (name.clone(), stream.clone(), 0)..=(name, stream, u32::MAX);
+                let oldest = self.jobs.range(sources).min_by_key(|(_, (_, it))| it.at_ms);
+                if let Some(key) = oldest.filter(|_| own.is_none()).map(|(key, _)| key.clone()) {
+                    self.jobs.remove(&key);
+                }
+            }
             Some(
                 Happening::RecordingBegan { .. }
                 | Happening::RecordingEnded { .. }
-                | Happening::JobBegan { .. }
                 | Happening::JobFailed { .. }
-                | Happening::JobEnded { .. },
+                | Happening::OriginStarted,
             )
             | None => {}
         }

@@ -1,6 +1,6 @@
 //! Decides when findings begin and end the problems of one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::event::Tracing;
@@ -71,11 +71,18 @@ impl Monitor {
                 changes.push(entry.change(true));
             }
         }
+        // A problem stays while its successor is being confirmed, so that the status is not healthy in between.
+        let pending = self
+            .entries
+            .values()
+            .filter(|it| it.begins_at.is_some() && it.last_found == now.uptime);
+        let pending: BTreeSet<_> = pending.map(|it| it.problem.subject.clone()).collect();
         self.entries.retain(|_, entry| {
             if entry.begins_at.is_some() {
                 return entry.last_found == now.uptime;
             }
-            let stays = now.uptime < entry.last_found + inspection.settings.confirm();
+            let stays = now.uptime < entry.last_found + inspection.settings.confirm()
+                || pending.contains(&entry.problem.subject);
             changes.extend((!stays).then(|| entry.change(false)));
             stays
         });

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::event::{Cursor, Event, Happening, Tracing};
 use crate::inspection::{Inspection, Now, Settings};
-use crate::journal::{Batch, Journal};
+use crate::journal::{Batch, Journal, SHORT_MS};
 use crate::monitor::{Change, Monitor};
 use crate::peers::{Lead, Peers};
 use crate::problem::Problem;
@@ -82,6 +82,9 @@ impl Node {
             .wall_ms
             .saturating_sub(self.settings.remember.as_secs() * 1_000);
         self.journal.lost.retain(|_, it| it.at_ms >= oldest);
+        self.journal
+            .unsteady
+            .retain(|_, it| now.wall_ms.saturating_sub(it.at_ms) < 2 * SHORT_MS);
         match (std::mem::replace(&mut self.is_leader, lead.is_some()), lead) {
             (false, Some(_)) => self.adopt(now),
             (true, None) => self.monitor.release(),
@@ -263,6 +266,13 @@ impl Node {
             return None;
         }
         self.journal.after(&self.delivered, 1).events.pop()
+    }
+
+    /// How many events the webhook lacks that no other origin would send.
+    #[must_use]
+    pub fn stranded(&self, now: Now) -> usize {
+        let lacking = || self.journal.after(&self.delivered, usize::MAX).events.len();
+        self.undelivered(now).map_or(0, |_| lacking())
     }
 
     /// The webhook has taken an event.

@@ -112,6 +112,7 @@ impl Peers {
     ) {
         let first = inspection.findings.len();
         self.find_silent(lead, inspection);
+        self.keep_silent(lead, journal, inspection);
         self.find_skew(inspection);
         for (subject, why) in &lead.unserved {
             let (cause, stall) = (
@@ -150,11 +151,27 @@ impl Peers {
         for (name, peer) in &self.all {
             let silent = inspection.since(peer.heard);
             if !peer.is_origin && !peer.is_leaving && silent >= stall {
-                let cause =
-                    format!("The edge {name} has stopped reporting, without having shut down.");
+                let cause = silent_edge(name);
                 inspection
                     .find(Code::NodeSilent, Subject::node(name), &cause)
                     .lasted = silent;
+            }
+        }
+    }
+
+    /// Continues the problems about lost edges that this origin has never heard, because it has started later.
+    fn keep_silent(&self, lead: &Lead, journal: &Journal, inspection: &mut Inspection) {
+        for (problem, _) in journal.problems.values() {
+            let name = &problem.subject.name;
+            let is_known =
+                self.all.contains_key(name) || lead.origins.iter().any(|it| it.0 == *name);
+            let lasted = (inspection.now.wall_ms / 1_000).saturating_sub(problem.since);
+            if problem.code == Code::NodeSilent.name()
+                && !is_known
+                && problem.cause == silent_edge(name)
+                && lasted < inspection.settings.remember.as_secs()
+            {
+                inspection.find(Code::NodeSilent, problem.subject.clone(), &problem.cause);
             }
         }
     }
@@ -262,9 +279,22 @@ impl Peers {
                 ));
             }
         }
+        for ((name, stream, _), (kind, opened)) in &journal.jobs {
+            if !reporter(opened).is_some_and(|it| it.is_heard(now, &settings)) {
+                let (name, kind, stream) = (name.clone(), kind.clone(), stream.clone());
+                missing.push((
+                    Happening::JobEnded { name, kind, stream },
+                    Tracing::default(),
+                ));
+            }
+        }
         self.unclaimed = unclaimed;
         missing
     }
+}
+
+fn silent_edge(name: &str) -> String {
+    format!("The edge {name} has stopped reporting, without having shut down.")
 }
 
 fn find_lost(lead: &Lead, journal: &mut Journal, inspection: &mut Inspection) {
@@ -285,11 +315,15 @@ fn find_lost(lead: &Lead, journal: &mut Journal, inspection: &mut Inspection) {
             }
             End::Lost | End::Unpublished | End::Closed => "The publisher's connection has broken",
         };
-        if away >= inspection.settings.stall {
+        if away >= inspection.settings.stall || lost.was_off_air {
             let cause = format!("{what}, and the encoder has not connected again.");
             inspection
                 .find(Code::PublisherLost, Subject::stream(name), &cause)
                 .lasted = away;
         }
+    }
+    for (name, _) in journal.unsteady.iter().filter(|(_, it)| it.losses >= 3) {
+        let cause = "The publisher loses its connection again and again, within seconds.";
+        inspection.find(Code::PublisherLost, Subject::stream(name), cause);
     }
 }

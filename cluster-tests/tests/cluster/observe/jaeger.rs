@@ -379,8 +379,8 @@ fn slow_viewers_are_found() {
     let (_, flv) = request
         .begin(dial_from_elsewhere(edge).unwrap(), "1.1")
         .unwrap();
-    // Far more than sockets and backlogs hold.
-    live.go_on(3_000);
+    // Twice what sockets and backlogs hold. More could take so long that the edge closes both viewers.
+    live.go_on(2_000);
     while rtmp.next_status().unwrap() != "NetStream.Play.InsufficientBW" {}
     // The viewer over HTTP has lost frames only once the edge has received all of that.
     let newest = live.newest();

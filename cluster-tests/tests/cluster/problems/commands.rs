@@ -40,6 +40,8 @@ fn doctor_has_an_exit_code_for_each_verdict() {
         "\n  The encoder is connected, but sends nothing",
     );
     says(&scene, "doctor --json", 2, r#""status":"critical""#);
+    says(&scene, "doctor live/other", 3, "");
+    let _other = Camera::start(scene.site.public(0), "other");
     says(&scene, "doctor live/other", 0, "OK");
     scene.site.cluster.edges[0].process.kill();
     says(&scene, "doctor", 3, "");
@@ -104,11 +106,18 @@ fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
     );
 
     site.cluster.edges[1].process.freeze();
-    let (status, refusal) = api.ask(r#"POST /kicks {"address":"192.0.2.7","seconds":60}"#);
-    assert!(
-        status == 503 && refusal.to_string().contains("not in force yet at edge-1"),
-        "{refusal}"
-    );
+    for _ in 0..2 {
+        let (status, refusal) = api.ask(r#"POST /kicks {"address":"192.0.2.7","seconds":60}"#);
+        assert!(
+            status == 503 && refusal.to_string().contains("not in force yet at edge-1"),
+            "{refusal}"
+        );
+    }
+    site.cluster.edges[1].process.thaw();
+    until("the edge confirms again", SOON, || {
+        api.ask("DELETE /bans/192.0.2.7").0 != 503
+    });
+    assert_eq!(api.ask(r#"POST /recordings/live/* {"record":true}"#).0, 409);
 }
 
 #[test]
@@ -244,7 +253,14 @@ fn check_tries_what_the_configuration_names() {
         "listen.rtmps = '{free}'\ntls.self_signed = true\nfms_admin.listen = '{free}'\nfms_admin.users_file = 'file'"
     );
     let url = format!("jobs.hosts = ['rtmp://example.com/live/{PLANTED}']");
+    let [listed, misplaced] = [
+        format!("[[access.allow]]\nkey = ['{PLANTED}']"),
+        format!("[[pull]]\nstreams = 'live/a'\nurl_file = 'rtsp://amy:{PLANTED}@camera/a'"),
+    ];
     for (text, code, message) in [
+        (listed.as_str(), 64, "***"),
+        (&misplaced, 64, "looks like a URL"),
+        ("jobs.hosts = ['a.com:99999']", 64, "matches no host"),
         (
             "vod.folder = 'none'",
             64,

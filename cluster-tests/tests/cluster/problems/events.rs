@@ -174,6 +174,7 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
     valve.set(Flow::Open);
     scene.all_end();
     has(&[
+        "origin.started",
         "stream.began live/rec",
         "stream.ended live/rec",
         "recording.began live/rec",

@@ -1,11 +1,12 @@
 //! Changes of files while a node runs take effect, or are problems.
 
 use std::fs;
+use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{SOON, http, peer, ports, until};
+use selvage_cluster_tests::lab::{SOON, http, peer, ports, stays, until};
 
 use super::scene::{Scene, Timeouts};
 use crate::product::serve::Server;
@@ -126,6 +127,11 @@ fn a_file_that_is_created_after_the_start_of_one_server_takes_effect() {
         "{cause}"
     );
     until("the stream is private", SOON, || {
+        http::get(server.rtmp, "/live/main/tracks.json").unwrap().0 == 403
+    });
+    // As a program does that writes the file anew.
+    fs::write(folder.path().join("selvage.toml"), "").unwrap();
+    stays("the stream is private", Duration::from_secs(3), || {
         http::get(server.rtmp, "/live/main/tracks.json").unwrap().0 == 403
     });
     let (_, metrics) = http::get(server.process.listening("edge-0", "http"), "/metrics").unwrap();

@@ -26,6 +26,8 @@ pub(super) struct Scene {
     pub site: Site,
     /// The API that is asked. It is that of the last edge, unless a test replaces it.
     pub api: Api,
+    /// The lines of the configuration that all nodes of the scene have.
+    pub keys: String,
     jaeger: Option<Jaeger>,
     timeouts: Timeouts,
     failed_at: Instant,
@@ -54,16 +56,18 @@ impl Scene {
     /// `plan.tables` follow the table `admin` of the edges, which has `require_tls`, so that a healthy scene has no problem.
     pub(super) fn start(timeouts: Timeouts, mut plan: Plan) -> Self {
         let jaeger = (timeouts == Timeouts::Quick).then(Jaeger::start);
-        if let Some(jaeger) = &jaeger {
-            let keys = format!("{QUICK}{}{}", jaeger.setting(), sampling());
-            plan.origin_keys += &keys;
-            plan.edge_keys += &keys;
-        }
+        let keys = jaeger
+            .as_ref()
+            .map(|it| format!("{QUICK}{}{}", it.setting(), sampling()));
+        let keys = keys.unwrap_or_default();
+        plan.origin_keys += &keys;
+        plan.edge_keys += &keys;
         plan.tables.insert_str(0, "require_tls = true\n");
         let site = plan.start();
         Self {
             api: site.edges.last().unwrap().clone(),
             site,
+            keys,
             jaeger,
             timeouts,
             failed_at: Instant::now(),

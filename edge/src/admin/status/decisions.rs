@@ -80,6 +80,9 @@ impl Status {
         let closed = closed.len();
         match told {
             Ok(()) => Ok(ApiReply::new(200, &json!({ "closed": closed }))),
+            Err(Error::Unavailable(why)) if why.starts_with(api::live::STORED) => {
+                Err(Error::Unavailable(why))
+            }
             Err(Error::Unavailable(why)) if closed == 0 => Err(Error::Unavailable(format!(
                 "no client of this edge is meant, and the other edges were not told: {why}"
             ))),

@@ -272,6 +272,60 @@ fn an_origin_that_has_shut_down_is_missed_after_a_while_and_a_lost_edge_is_forgo
 }
 
 #[test]
+fn an_encoder_that_keeps_losing_its_connection_is_one_problem() {
+    let mut cluster = Cluster::start();
+    for epoch in 1..20 {
+        cluster.publish(3, epoch);
+        cluster.run(6);
+        cluster.unpublish(3, End::Lost);
+        cluster.run(1);
+    }
+    assert_eq!(cluster.problems(), ["publisher_lost live/a"]);
+    cluster.publish(3, 20);
+    cluster.run(30);
+    let told = cluster.told();
+    let told: Vec<_> = told
+        .iter()
+        .filter(|it| it.starts_with("problem."))
+        .collect();
+    assert_eq!(
+        told,
+        [
+            "problem.began publisher_lost",
+            "problem.ended publisher_lost"
+        ]
+    );
+}
+
+#[test]
+fn a_lost_worker_ends_its_job_once_and_stays_a_problem_while_the_origins_restart() {
+    let mut cluster = Cluster::start();
+    let [name, kind, stream] = ["youtube", "push", "live/a"].map(str::to_owned);
+    let began = Happening::JobBegan { name, kind, stream };
+    cluster.record(3, &began);
+    cluster.run(5);
+    cluster.processes[3] = None;
+    cluster.run(3);
+    cluster.record(4, &began);
+    for origin in 0..ORIGINS {
+        cluster.run(PROMISED);
+        cluster.leader = (origin + 1) % ORIGINS;
+        cluster.restart(origin);
+    }
+    cluster.run(60);
+    assert_eq!(cluster.problems(), ["node_silent edge-0"]);
+    assert_eq!(
+        cluster.told(),
+        [
+            "job.began",
+            "job.began",
+            "job.ended",
+            "problem.began node_silent"
+        ]
+    );
+}
+
+#[test]
 fn the_node_with_the_wrong_clock_is_blamed_even_if_it_leads() {
     for index in [0, 1, 3] {
         let mut cluster = Cluster::start();

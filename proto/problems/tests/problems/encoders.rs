@@ -40,6 +40,8 @@ struct Publish {
     progress: Progress,
     format: Format<'static>,
     time_ms: u64,
+    /// Of its video frames.
+    class: Class,
 }
 
 fn frame(kind: Kind, class: Class, ms: u64) -> Frame {
@@ -61,13 +63,14 @@ impl Publish {
             progress: Progress::default(),
             format: Format::default(),
             time_ms: 0,
+            class: Class::Key,
         }
     }
 
     fn send(&mut self, seconds: u64, sends: Sends) -> String {
         self.bench.run(seconds, |inspection| {
             for (kind, class, count) in [
-                (Kind::Video, Class::Delta, sends.video),
+                (Kind::Video, self.class, sends.video),
                 (Kind::Audio, Class::Audio, sends.audio),
             ] {
                 for index in 0..count {
@@ -129,6 +132,40 @@ fn a_publisher_that_never_sends_and_a_track_that_is_only_announced_are_problems(
     assert_eq!(
         publish.bench.cause(),
         "The encoder has announced video, but sends none."
+    );
+}
+
+#[test]
+fn video_that_stutters_and_then_dies_is_a_problem() {
+    let mut publish = Publish::new();
+    let before = publish.send(10, HEALTHY) + &publish.send(2, RADIO) + &publish.send(3, HEALTHY);
+    assert_eq!(before + &publish.send(PROMISED, RADIO), "+video_stopped");
+}
+
+#[test]
+fn video_without_a_key_frame_or_a_sequence_header_or_pictures_is_a_problem() {
+    let mut publish = Publish::new();
+    publish.class = Class::Delta;
+    assert_eq!(publish.send(PROMISED, HEALTHY), "+undecodable");
+    let h264 = |publish: &mut Publish, payload: &'static [u8]| {
+        publish.progress.note(&Frame {
+            codec: FourCc(*b"avc1"),
+            payload: Bytes::from_static(payload),
+            ..frame(Kind::Video, Class::Key, publish.time_ms)
+        });
+        publish.send(1, RADIO)
+    };
+    let mut send = |payload| {
+        (0..PROMISED)
+            .map(|_| h264(&mut publish, payload))
+            .collect::<String>()
+    };
+    assert_eq!(send(b"header and picture"), "");
+    assert_eq!(send(b"empty"), "+video_stopped");
+    publish.note(Kind::Video, Class::Config);
+    assert_eq!(
+        publish.send(PROMISED, HEALTHY),
+        "-undecodable -video_stopped"
     );
 }
 

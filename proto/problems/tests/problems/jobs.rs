@@ -93,7 +93,36 @@ fn a_job_without_input_is_not_to_blame() {
 fn a_destination_that_has_missed_frames_lags_for_a_while() {
     let mut job = Job::running();
     job.progress.skips += 1;
+    assert_eq!(job.run(60, works), "", "the stream had a gap");
+    job.run(1, |it| it.is_behind = true);
+    job.progress.skips += 1;
     assert_eq!(job.run(60, works), "+job_lagging -job_lagging");
+}
+
+#[test]
+fn a_source_that_hangs_after_each_connection_and_one_that_drops_often_are_one_problem() {
+    let mut job = Job::running();
+    job.progress.has_timed_out = true;
+    let hangs: String = (0..20)
+        .map(|_| job.run(1, fails) + &job.run(1, works) + &job.run(10, |_| {}))
+        .collect();
+    assert_eq!(hangs, "+job_failed");
+
+    let mut job = Job::running();
+    let drops: String = (0..20)
+        .map(|_| job.run(1, fails) + &job.run(11, works))
+        .collect();
+    assert_eq!(drops + &job.run(80, works), "+job_failed-job_failed");
+}
+
+#[test]
+fn a_fallback_and_a_name_that_a_viewer_has_invented_are_only_warnings() {
+    let mut job = Job::running();
+    job.progress.is_on_fallback = true;
+    assert_eq!(job.run(PROMISED, works), "+on_fallback");
+    let mut job = Job::running();
+    (job.progress.is_unproven, job.progress.bytes) = (true, 0);
+    assert_eq!(job.run(PROMISED, fails), "+demand_unmet");
 }
 
 #[test]

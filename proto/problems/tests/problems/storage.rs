@@ -1,6 +1,6 @@
 //! Disks, recordings, their copies, and certificates.
 
-use selvage_problems::disk::{self, Sample};
+use selvage_problems::disk::{self, FolderId, Sample};
 use selvage_problems::recording::{self, CopiesWatch, Progress};
 
 use crate::bench::{Bench, EPOCH_MS, PROMISED};
@@ -17,7 +17,7 @@ impl Disk {
     fn with(free: u64) -> Self {
         Self {
             bench: Bench::new(),
-            watch: disk::Watch::new("/data".to_owned(), GIB),
+            watch: disk::Watch::new("/data".to_owned(), GIB, false),
             sample: Sample {
                 free,
                 ..Sample::default()
@@ -59,6 +59,36 @@ fn each_failure_of_a_disk_begins_one_problem_which_ends_after_the_repair() {
         let repair = |it: &mut Sample| (it.free, it.error) = (100 * GIB, None);
         assert_eq!(disk.run(PROMISED, repair), format!("-{code}"));
     }
+}
+
+#[test]
+fn a_disk_that_goes_from_low_to_full_is_never_healthy() {
+    let mut disk = Disk::with(GIB + 1);
+    assert_eq!(disk.run(PROMISED, |_| {}), "+disk_low");
+    assert_eq!(disk.run(PROMISED, |it| it.free = 0), "+disk_full -disk_low");
+}
+
+#[test]
+fn a_lost_disk_is_a_problem_until_it_is_back_and_a_new_folder_for_a_while() {
+    let at = |device, inode| {
+        move |it: &mut Sample| {
+            it.folder = Some(FolderId {
+                device,
+                inode,
+                ..FolderId::default()
+            });
+        }
+    };
+    let mut disk = Disk::with(100 * GIB);
+    assert_eq!(disk.run(60, |_| {}) + &disk.run(60, at(1, 2)), "");
+    assert_eq!(disk.run(3_600, at(7, 2)), "+folder_lost");
+    assert_eq!(disk.run(PROMISED, at(1, 2)), "-folder_lost");
+    assert_eq!(disk.run(3_600, at(1, 3)), "+folder_lost -folder_lost");
+    disk.watch = disk::Watch::new("/data".to_owned(), GIB, true);
+    assert_eq!(
+        disk.run(60, at(1, 2)) + &disk.run(3_600, at(1, 3)),
+        "+folder_lost"
+    );
 }
 
 #[test]

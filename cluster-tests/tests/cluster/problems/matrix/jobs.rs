@@ -6,10 +6,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::camera::{Camera, State};
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, http, ports, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, http, ports, until_ok};
 
 use crate::jobs::stage::{encoder, with};
 use crate::problems::scene::{Scene, Timeouts};
@@ -144,6 +145,29 @@ pub(super) fn pulls(timeouts: Timeouts) {
     }
 }
 
+pub(super) fn workers(timeouts: Timeouts) {
+    let (other, mut scene) = (Cluster::start(1, 1), Scene::start(timeouts, Plan::of(1, 1)));
+    let _camera = Camera::start(other.edges[0].addr, "a");
+    let first = format!("rtmp://{}/live/a", ports::free(1)[0]);
+    let fallback = format!("fallback = ['{}']", other.url(0, "live", "a"));
+    let settings =
+        Settings::new(&(scene.keys.clone() + &rule("pull", "camera", "a", &first) + &fallback));
+    let worker = Node::lasting_edge(1, &[scene.site.cluster.origins[0].addr], &settings.args());
+    scene.site.cluster.edges.push(worker);
+    scene.fail();
+    scene.begins("on_fallback job camera", "first URL has failed");
+    scene.forget();
+
+    scene.fail();
+    scene.site.cluster.edges[1].process.terminate();
+    scene.begins(
+        "no_worker job camera",
+        "edge-1 was the last edge with its rule",
+    );
+    scene.site.cluster.edges[1].restart();
+    scene.all_end();
+}
+
 pub(super) fn srt(timeouts: Timeouts) {
     let addr = ports::free(1)[0];
     let url = |passphrase: &str| format!("srt://{addr}?passphrase={PLANTED}-{passphrase}");
@@ -233,4 +257,26 @@ pub(super) fn transcodes(timeouts: Timeouts) {
     scene.begins("job small", "slower than the stream");
     restart(&mut scene, "");
     scene.all_end();
+}
+
+#[test]
+fn a_push_of_a_few_kilobits_notices_a_destination_that_reads_nothing() {
+    let other = Cluster::start(1, 1);
+    let valve = Valve::before(other.edges[0].addr);
+    let rule = rule(
+        "push",
+        "radio",
+        "a",
+        &format!("rtmp://{}/live/a", valve.addr),
+    );
+    let scene = Scene::start(Timeouts::Quick, Plan::of(1, 1).with(&rule));
+    let _camera = Camera::with_bitrate(scene.site.public(0), "a", 48_000);
+    scene.site.until_running("radio");
+    valve.set(Flow::Blocked);
+    let job = scene
+        .site
+        .until_job("radio", |it| it["error"]["code"] == "stalled");
+    // The buffers of the edge and its kernel hold more than that.
+    assert!(job["bytes"].as_u64() < Some(256 << 10), "{job}");
+    scene.begins("job_failed job radio", "");
 }

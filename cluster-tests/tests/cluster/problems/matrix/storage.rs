@@ -105,6 +105,17 @@ pub(super) fn recorder(timeouts: Timeouts) {
         .until("/streams/live/rec", |it| it["recording"] == true);
 }
 
+pub(super) fn data(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    let data = scene.site.cluster.origins[0].data();
+    scene.api.until("/problems", |it| it["status"] == "ok");
+    scene.fail();
+    fs::rename(&data, data.with_extension("away")).unwrap();
+    scene.begins("folder_lost node origin-0", "gone after its restart");
+    fs::rename(data.with_extension("away"), &data).unwrap();
+    scene.all_end();
+}
+
 pub(super) fn repair(timeouts: Timeouts) {
     let mut scene = Scene::start(timeouts, Plan::of(3, 1));
     let _camera = Camera::start(scene.site.public(0), "rec");
