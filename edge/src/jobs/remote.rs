@@ -63,6 +63,13 @@ pub(super) fn failure(error: &Error, endpoint: &Endpoint, is_early: bool) -> Fai
     if matches!(error, Error::Io(it) if it.kind() == std::io::ErrorKind::TimedOut) {
         return deaf(endpoint);
     }
+    if matches!(
+        error,
+        Error::Closed(session::client::Closed::ConnectTimeout)
+    ) {
+        let why = format!("{endpoint} accepts the connection, but does not answer");
+        return Failure::new("unreachable", &why);
+    }
     let is_closed = matches!(error, Error::Disconnected | Error::Io(_) | Error::Closed(_));
     if is_closed && is_early {
         return Failure::new(

@@ -113,7 +113,12 @@ impl Watch {
             } else {
                 code
             };
-            inspection.find(code, subject(), cause).lasted = lasted;
+            let finding = inspection.find(code, subject(), cause);
+            finding.lasted = lasted;
+            // The timeout of the attempt has confirmed it already.
+            if code == Code::JobFailed && progress.has_timed_out {
+                finding.confirm = Duration::ZERO;
+            }
         }
     }
 

@@ -73,7 +73,7 @@ impl Site {
 
     /// The message of a job's failure with this code.
     #[track_caller]
-    pub(super) fn until_error(&self, rule: &str, code: &str) -> String {
+    pub(crate) fn until_error(&self, rule: &str, code: &str) -> String {
         let job = self.until_job(rule, |it| it["error"]["code"] == code);
         job["error"]["message"].as_str().unwrap().to_owned()
     }

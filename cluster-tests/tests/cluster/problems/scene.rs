@@ -31,6 +31,8 @@ pub(super) struct Scene {
     jaeger: Option<Jaeger>,
     timeouts: Timeouts,
     failed_at: Instant,
+    /// The problems that the API has listed since then, each with the time at which it first did.
+    seen: RefCell<Vec<(Value, Duration)>>,
     /// The problems that have begun, and that [`Self::all_end`] has not checked.
     begun: RefCell<Vec<Value>>,
 }
@@ -71,6 +73,7 @@ impl Scene {
             jaeger,
             timeouts,
             failed_at: Instant::now(),
+            seen: RefCell::default(),
             begun: RefCell::default(),
         }
     }
@@ -78,6 +81,7 @@ impl Scene {
     /// The failures begin now.
     pub(super) fn fail(&mut self) {
         self.failed_at = Instant::now();
+        self.seen.take();
     }
 
     /// The problems that have begun need not end.
@@ -91,7 +95,14 @@ impl Scene {
 
     fn problems(&self) -> Vec<Value> {
         let (_, answer) = self.api.ask("GET /problems?limit=1000");
-        answer["problems"].as_array().cloned().unwrap_or_default()
+        let all = answer["problems"].as_array().cloned().unwrap_or_default();
+        let mut seen = self.seen.borrow_mut();
+        for problem in &all {
+            if !seen.iter().any(|(it, _)| it == problem) {
+                seen.push((problem.clone(), self.failed_at.elapsed()));
+            }
+        }
+        all
     }
 
     fn node(&self, problem: &Value) -> &Node {
@@ -154,7 +165,9 @@ impl Scene {
             }
         });
         if self.timeouts == Timeouts::Default {
-            tier::within(wanted, Duration::from_secs(15), self.failed_at.elapsed());
+            let seen = self.seen.borrow();
+            let (_, took) = seen.iter().find(|(it, _)| *it == problem).unwrap();
+            tier::within(wanted, Duration::from_secs(15), *took);
         }
         self.begun.borrow_mut().push(problem.clone());
         problem

@@ -51,14 +51,26 @@ pub(super) fn pushes(timeouts: Timeouts) {
     for (valve, (_, flow, ..)) in valves.iter().zip(failures) {
         valve.set(flow);
     }
-    // The blocked one comes first, because its attempt fails after 10 s.
-    for (name, _, code, cause) in [failures[1], failures[0], failures[2]] {
-        let problem = scene.begins(&format!("{code} job {name}"), cause);
+    for (name, _, code, cause) in failures {
+        // A push gives up on a blocked destination after 10 s, about when the default timeouts would report it.
+        let problem = match (code, timeouts) {
+            ("job_stalled", Timeouts::Default) => scene.begins("job blocked", "nothing"),
+            _ => scene.begins(&format!("{code} job {name}"), cause),
+        };
         assert_eq!(problem["subject"]["stream"], "live/a");
     }
     scene.api.until("/streams/live/a", |it| {
         it["problems"][2]["subject"]["kind"] == "job"
     });
+
+    if timeouts == Timeouts::Quick {
+        assert!(
+            scene
+                .site
+                .until_error("blocked", "unreachable")
+                .contains("does not answer")
+        );
+    }
 
     for valve in &valves {
         valve.set(Flow::Open);
