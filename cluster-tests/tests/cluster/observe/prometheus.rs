@@ -399,11 +399,19 @@ mod needs_system {
         }
         println!("{all} queries had data after {:?}", started.elapsed());
 
+        until_costly("the failing push fires an alert", SOON, || {
+            let alert = r#"ALERTS{alertstate="firing", code="job_failed", stream="live/a"}"#;
+            (numbers(&prometheus.ask(alert)) == [1.0]).then_some(())
+        });
         let rules = rules(&prometheus);
         assert!(rules.len() > 15, "{} rules", rules.len());
         for (name, query, state) in &rules {
             prometheus.ask(query);
-            assert_ne!(state, "firing", "{name}, of a cluster that is well");
+            assert_eq!(
+                state == "firing",
+                name == "SelvageProblemCritical",
+                "{name} is {state}"
+            );
             for selector in selectors(query) {
                 // Edges of the ingest pool have the same metrics, and this cluster has one pool.
                 let pool = |name| format!("pod=~\"{RELEASE}-{name}-");

@@ -4,9 +4,10 @@
 
 mod timed {
     use std::net::SocketAddr;
+    use std::path::{Path, PathBuf};
     use std::time::{Duration, Instant};
 
-    use selvage_cluster_tests::fixture::Fixture;
+    use selvage_cluster_tests::fixture::{Fixture, encoded};
     use selvage_cluster_tests::lab::cluster::Node;
     use selvage_cluster_tests::lab::mediamtx::MediaMtx;
     use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
@@ -16,23 +17,27 @@ mod timed {
 
     use crate::jobs::stage::encoder;
 
-    /// The streams, with the arguments of their encoders.
-    const STREAMS: [(&str, &str); 3] = [
-        (
-            "slides",
-            "-f lavfi -i testsrc=s=160x120:r=1,select='eq(mod(n\\,17)\\,0)+eq(mod(n\\,17)\\,13)',realtime=limit=20 \
-             -re -f lavfi -i sine=r=16000 -fps_mode passthrough -c:v libx264 -tune zerolatency -g 1 -pix_fmt yuv420p \
-             -c:a aac -max_interleave_delta 100000",
-        ),
-        ("radio", "-re -f lavfi -i sine=r=16000 -c:a aac"),
-        (
-            "talk",
-            "-re -f lavfi -i color=s=64x48:r=10 -c:v libx264 -tune zerolatency -g 20",
-        ),
-    ];
+    /// Slides that stay for 13 s and 4 s, beside speech.
+    fn slides() -> PathBuf {
+        encoded(
+            "slides-with-speech",
+            "-f lavfi -i testsrc=s=160x120:r=1 -f lavfi -i sine=r=16000 -t 34 -vf select=eq(mod(n\\,17)\\,0)+eq(mod(n\\,17)\\,13) \
+             -fps_mode passthrough -c:v libx264 -tune zerolatency -g 1 -pix_fmt yuv420p -c:a aac -max_interleave_delta 0",
+        )
+    }
 
     fn start(stream: usize, edge: SocketAddr) -> Process {
-        let (name, source) = STREAMS[stream];
+        let looped = |file: &Path| {
+            format!(
+                "-re -stream_loop -1 -i {} -c copy -max_interleave_delta 100000",
+                file.display()
+            )
+        };
+        let (name, source) = match stream {
+            0 => ("slides", looped(&slides())),
+            1 => ("radio", looped(&Fixture::H264.path()) + " -vn"),
+            _ => ("talk", looped(&Fixture::H264.path())),
+        };
         encoder(
             Ffmpeg::Legacy,
             &format!("{source} -f flv rtmp://{edge}/live/{name}"),

@@ -216,8 +216,14 @@ mod needs_system {
             names.all(|name| name.to_str().unwrap().ends_with(".flv"))
         });
         let said = studio.origin.stderr();
-        let warnings = said.lines().filter(|line| line.contains("WARN")).count();
-        assert!(warnings < 20, "{said}");
+        let warnings = said.lines().filter(|line| line.contains("WARN"));
+        let (of_streams, others): (Vec<_>, Vec<_>) =
+            warnings.partition(|it| it.contains("subject=\"recording "));
+        // Each stream has one problem for the full disk, and up to two for the slow one.
+        assert!(
+            others.len() < 20 && of_streams.len() <= 3 * studio.count,
+            "{said}"
+        );
         assert_eq!(studio.edge.ended(), None);
         studio.origin.terminate();
         until("the origin ends", PLAYER, || {

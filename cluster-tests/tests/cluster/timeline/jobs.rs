@@ -111,7 +111,7 @@ fn judge(stage: &Stage, destination: &Stage, case: &Case) -> Result<(), String> 
         };
         if !is_right {
             return Err(format!(
-                "source and rendition have {frames:?} frames of video and audio"
+                "source and rendition have {frames:?} frames of video and audio: {source:?} and {rendition:?}"
             ));
         }
     }
