@@ -56,7 +56,7 @@ struct Inner {
     /// The grants of HTTP clients by address, to count whom a kick disconnects.
     http_clients: Mutex<HashMap<IpAddr, usize>>,
     sessions: Sessions,
-    /// Why the configured rules are not those in force.
+    /// Why the last reload of the access rules has failed.
     not_loaded: LastError,
 }
 

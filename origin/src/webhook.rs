@@ -129,7 +129,7 @@ impl Webhook {
     }
 }
 
-/// The error does not name the file: the secret itself may stand in its place.
+/// Reads `events.secret_file`. Errors omit the path, because an operator may have configured the secret in place of a path.
 fn read_signer(file: Option<&Path>) -> Result<Option<Hmac<Sha256>>, Failure> {
     let text = file
         .map(|it| node::text::read(it, SECRET_FILE_MAX))

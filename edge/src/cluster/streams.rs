@@ -181,7 +181,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// See [`Handle::why_absent`].
+    /// Why the subscribed stream has no media.
     pub(crate) fn why_absent(&self, is_published: bool) -> Fault {
         self.streams.why_absent(&self.key, is_published)
     }

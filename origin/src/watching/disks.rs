@@ -36,7 +36,7 @@ struct Disk {
     on_sample: OnSample,
 }
 
-/// Is told why a folder takes no files, or that it does.
+/// Called after each sample with the reason why the folder is not writable, or with `None` if it is writable.
 type OnSample = Box<dyn Fn(Option<&str>) + Send>;
 
 pub(super) fn watch(

@@ -26,7 +26,7 @@ pub struct Token {
     pub fault: Option<TokenFault>,
 }
 
-/// Why no token allows a request. Later variants are nearer to a valid token, and say more.
+/// Why no token allows a request. If a client presents several tokens, the refusal names the fault that is last in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TokenFault {
     /// The client presents none.

@@ -6,7 +6,7 @@ use ::problems::Code;
 use ::problems::encoder::Format;
 use fabric::v1::Encoder;
 
-/// An edge renews the figures of an encoder each second while it sends.
+/// An encoder with older statistics is silent: its edge updates them each second while frames arrive.
 const SILENT_MS: u64 = 4_000;
 
 /// The codes and messages of the warnings about an encoder whose edge reports no problems.

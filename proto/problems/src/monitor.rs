@@ -7,7 +7,7 @@ use crate::event::Tracing;
 use crate::inspection::Inspection;
 use crate::problem::{Problem, Subject};
 
-/// A problem has begun or ended.
+/// The beginning or the end of a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The problem, with its last cause.
@@ -21,7 +21,7 @@ pub struct Change {
 #[derive(Debug, Default)]
 pub(crate) struct Monitor {
     entries: BTreeMap<(String, Subject), Entry>,
-    /// Changes with the list of problems, so that an unchanged list is not reported again.
+    /// Counts the changes of the list of problems. A report omits the list if the origin has this revision.
     pub(crate) revision: u64,
 }
 

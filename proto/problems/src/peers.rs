@@ -35,7 +35,7 @@ pub(crate) struct Peers {
     pub(crate) all: BTreeMap<String, Peer>,
     /// When each origin last answered the leader, or became known to it.
     answered: BTreeMap<String, Duration>,
-    /// Since when an open stream has been missing from the Raft log.
+    /// The streams with `stream.began` and without a claim in the Raft log, each with the uptime at which that was first seen.
     unclaimed: BTreeMap<(String, u64), Duration>,
 }
 
@@ -255,7 +255,7 @@ impl Peers {
                 None if opened.source == own => Some(End::Closed),
                 Some(_) | None => Some(End::EdgeLost),
             };
-            // The leader's view of the Raft log may be older than the event.
+            // `lead` may have been read before the stream was claimed, so the claim must be missing for two report intervals.
             match reason.filter(|_| inspection.since(since) >= 2 * settings.report_every()) {
                 Some(reason) => {
                     let (name, epoch) = key.clone();

@@ -1,4 +1,4 @@
-//! What an operator is told.
+//! A problem and its subject, as the API, the log and events show them.
 
 use std::fmt;
 

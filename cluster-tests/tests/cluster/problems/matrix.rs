@@ -52,36 +52,39 @@ rows! {
     the_authorization_webhook_ends: nodes::authorization,
 }
 
+/// The ways in which a camera fails: its stream, its state, and the code and cause of the problem.
+const CAMERA_FAILURES: [(&str, State, &str, &str); 5] = [
+    ("silent", State::Silent, "no_media", "sends nothing"),
+    (
+        "dark",
+        State::NoVideo,
+        "video_stopped",
+        "The video has stopped",
+    ),
+    (
+        "mute",
+        State::NoAudio,
+        "audio_stopped",
+        "The audio has stopped",
+    ),
+    (
+        "frozen",
+        State::FrozenClock,
+        "time_stopped",
+        "timestamps do not advance",
+    ),
+    (
+        "slow",
+        State::Slow,
+        "encoder_slow",
+        "more slowly than real time",
+    ),
+];
+
 fn encoders(timeouts: Timeouts) {
     let mut scene = Scene::start(timeouts, Plan::of(1, 2));
     let edge = scene.site.public(0);
-    let failures = [
-        ("silent", State::Silent, "no_media", "sends nothing"),
-        (
-            "dark",
-            State::NoVideo,
-            "video_stopped",
-            "The video has stopped",
-        ),
-        (
-            "mute",
-            State::NoAudio,
-            "audio_stopped",
-            "The audio has stopped",
-        ),
-        (
-            "frozen",
-            State::FrozenClock,
-            "time_stopped",
-            "timestamps do not advance",
-        ),
-        (
-            "slow",
-            State::Slow,
-            "encoder_slow",
-            "more slowly than real time",
-        ),
-    ];
+    let failures = CAMERA_FAILURES;
     let cameras = failures.map(|(name, ..)| Camera::start(edge, name));
     let lost = Camera::start(edge, "lost");
     let source = "-re -f lavfi -i color=s=64x48:r=10 -c:v flv -f flv";

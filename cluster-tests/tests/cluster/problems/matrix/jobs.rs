@@ -89,27 +89,7 @@ pub(super) fn pushes(timeouts: Timeouts) {
 pub(super) fn pulls(timeouts: Timeouts) {
     let other = Cluster::start(1, 1);
     let source = other.edges[0].addr;
-    let failures = [
-        ("silent", State::Silent, "no_media", "sends nothing"),
-        (
-            "dark",
-            State::NoVideo,
-            "video_stopped",
-            "The video has stopped",
-        ),
-        (
-            "frozen",
-            State::FrozenClock,
-            "time_stopped",
-            "timestamps do not advance",
-        ),
-        (
-            "slow",
-            State::Slow,
-            "encoder_slow",
-            "more slowly than real time",
-        ),
-    ];
+    let failures = super::CAMERA_FAILURES;
     let cameras = failures.map(|(name, ..)| Camera::start(source, name));
     let (_behind_valve, valve) = (Camera::start(source, "dead"), Valve::before(source));
     let pull = |name: &str, addr| rule("pull", name, name, &format!("rtmp://{addr}/live/{name}"));
