@@ -72,6 +72,8 @@ struct Progress {
     publish: Option<SpanPlace>,
     /// Whether the event `job.began` has no end yet.
     has_begun: bool,
+    /// The number of the last failure that was a timeout, although its code does not say so.
+    timeout: Option<u64>,
 }
 
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
@@ -130,6 +132,7 @@ impl Job {
                 is_logged: false,
                 publish: None,
                 has_begun: false,
+                timeout: None,
             }),
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
@@ -282,6 +285,12 @@ impl Job {
         self.progress().status.skips += 1;
     }
 
+    /// The present attempt is about to fail for lack of progress.
+    pub(super) fn note_timeout(&self) {
+        let mut progress = self.progress();
+        progress.timeout = Some(progress.status.failures + 1);
+    }
+
     pub(super) fn set_behind(&self, is_behind: bool) {
         self.is_behind.store(is_behind, Ordering::Relaxed);
     }
@@ -318,8 +327,8 @@ impl Job {
             skips: status.skips,
             failures: status.failures,
             error: error.map_or("", |it| &it.message),
-            has_timed_out: error
-                .is_some_and(|it| ["stalled", "absent"].contains(&it.code.as_str())),
+            has_timed_out: progress.timeout == Some(status.failures)
+                || error.is_some_and(|it| ["stalled", "absent"].contains(&it.code.as_str())),
             wrong_passphrases: self.wrong_passphrases.load(Ordering::Relaxed),
         };
         let before = inspection.findings.len();

@@ -242,6 +242,7 @@ impl Session<'_> {
                     if !is_concluded && !self.transcoder.expects_output() {
                         progress = now;
                     } else if now >= progress + STALL {
+                        self.job.note_timeout();
                         return Err(Failure::new("ffmpeg", &format!("FFmpeg has written nothing for {} s", STALL.as_secs())));
                     }
                 }

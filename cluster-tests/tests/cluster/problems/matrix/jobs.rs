@@ -230,7 +230,8 @@ pub(super) fn transcodes(timeouts: Timeouts) {
     scene.site.until_running("small");
     scene.fail();
     signal(&scene, Signal::STOP);
-    scene.begins("job_stalled job small", "takes nothing");
+    // An FFmpeg that stops before its first frames has no lag, so only its timeout is reported.
+    scene.begins("job small", "nothing");
     signal(&scene, Signal::CONT);
     scene.all_end();
 
