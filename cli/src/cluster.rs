@@ -7,6 +7,7 @@
 mod size;
 
 use std::cell::Cell;
+use std::hash::{BuildHasher as _, RandomState};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -41,9 +42,12 @@ pub(crate) enum Command {
     Remove {
         #[command(flatten)]
         at: OriginArgs,
-        /// Skip the check that a majority of the remaining origins is reachable.
+        /// Skip the checks that a majority of the remaining origins is reachable, and that no recording is lost.
         #[arg(long)]
         force: bool,
+        /// Give up moving recordings after this time, with exit code 3. A second attempt continues.
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = crate::operate::time)]
+        timeout: Duration,
         /// Names or numbers.
         #[arg(value_name = "NAME|NODE", required = true)]
         origins: Vec<String>,
@@ -56,7 +60,7 @@ pub(crate) enum Command {
         #[arg(value_name = "NAME|NODE")]
         to: Option<String>,
     },
-    /// Wait until an origin or its disk may be replaced: all origins vote, and all recordings have their copies.
+    /// Wait until an origin or its disk may be replaced: all origins vote, and all recordings have verified copies.
     Wait {
         #[command(flatten)]
         at: OriginArgs,
@@ -194,7 +198,7 @@ struct Certificates {
 
 const REMOVE_HELP: &str = "\
 If the leader is removed, it transfers leadership first. Numbers are not reused. Removing an origin again
-is no error.
+is no error. Origins first copy their recordings to the remaining ones.
 
 A majority of the current members must be running, and a majority of the remaining ones, unless --force
 is given. The last origin cannot be removed. To go from three origins to one, name both in one command: a
@@ -317,7 +321,9 @@ async fn run<'a>(
                     format!("added node={node}\n"),
                 ))
             }
-            Command::Remove { at, force, origins } => Ok(Outcome::removed(
+            Command::Remove {
+                at, force, origins, ..
+            } => Ok(Outcome::removed(
                 &remove(at, *force, origins, &mut refused).await?,
             )),
             Command::Transfer { at, to } => {
@@ -349,15 +355,16 @@ async fn run<'a>(
     let timeout = match command {
         Command::Wait { timeout, .. }
         | Command::Check { timeout, .. }
+        | Command::Remove { timeout, .. }
         | Command::Retire { timeout, .. } => *timeout,
-        Command::Status(_)
-        | Command::Add { .. }
-        | Command::Remove { .. }
-        | Command::Transfer { .. } => PATIENCE,
+        Command::Status(_) | Command::Add { .. } | Command::Transfer { .. } => PATIENCE,
     };
     let done = tokio::time::timeout(timeout, work).await;
-    let late = || tonic::Status::unavailable("no answer in time");
     done.unwrap_or_else(|_| Err(refused.unwrap_or_else(late)))
+}
+
+fn late() -> tonic::Status {
+    tonic::Status::unavailable("no answer in time")
 }
 
 /// Polls until the cluster can lose an origin. The origin that is asked may be starting.
@@ -366,9 +373,11 @@ async fn wait(
     refused: &mut Option<tonic::Status>,
 ) -> Result<Outcome, tonic::Status> {
     let mut client = at.client(&at.origin)?;
+    let audit = RandomState::new().hash_one(std::process::id()).max(1);
     loop {
         let request = StatusRequest {
             fresh_copies: true,
+            audit,
             ..StatusRequest::default()
         };
         *refused = Some(match client.status(request).await {
@@ -408,16 +417,22 @@ async fn remove(
     origins: &[String],
     refused: &mut Option<tonic::Status>,
 ) -> Result<Vec<Removed>, tonic::Status> {
-    let started = tokio::time::Instant::now();
+    let mut started = tokio::time::Instant::now();
     loop {
         let request = RemoveRequest {
             origins: origins.to_vec(),
             force,
         };
-        let why = match at.client_with_leader().await?.remove(request).await {
-            Ok(reply) => return Ok(reply.into_inner().removed),
-            Err(why) => why,
+        let asked = async { at.client_with_leader().await?.remove(request).await };
+        let why = match tokio::time::timeout_at(started + PATIENCE, asked).await {
+            Ok(Ok(reply)) => return Ok(reply.into_inner().removed),
+            Ok(Err(why)) if started.elapsed() < PATIENCE => why,
+            Ok(Err(why)) => return Err(why),
+            Err(_) => return Err(refused.take().unwrap_or_else(late)),
         };
+        if why.metadata().contains_key(fabric::pieces::MOVING) {
+            started = tokio::time::Instant::now();
+        }
         let too_few = why.code() == tonic::Code::Aborted && started.elapsed() < RETRY_FOR;
         if why.code() != tonic::Code::Unavailable && !too_few {
             return Err(why);

@@ -147,6 +147,7 @@ fn table(answer: &Value) -> String {
         let stream = recording["stream"].as_str().unwrap_or_default();
         let more = match recording["recording"].as_bool() {
             Some(true) => " (recording)",
+            Some(false) | None if recording["importing"] == true => " (import not finished)",
             Some(false) | None => "",
         };
         text.push_str(&format!(

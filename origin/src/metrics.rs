@@ -309,8 +309,19 @@ pub(crate) fn of_copies(metrics: &Metrics, repair: crate::recorder::Repair) {
         "selvage_recording_copies_missing",
         "Copies of recording segments that this origin has yet to make, at other origins or in the object store.",
     );
+    let unverified = metrics.gauge(
+        "selvage_recording_segments_unverified",
+        "Recording segments that this origin has found or that have changed, and that it has yet to verify.",
+    );
+    let comparisons = metrics.counter(
+        "selvage_recording_comparisons_total",
+        "Times that this origin has listed the segments of a recording for the repair.",
+    );
     metrics.on_scrape(move || {
-        missing.set(level(repair.health().missing));
+        let health = repair.health(0);
+        missing.set(level(health.missing));
+        unverified.set(level(health.unverified));
+        catch_up(&comparisons, repair.comparisons());
         std::future::ready(())
     });
 }

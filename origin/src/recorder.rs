@@ -13,6 +13,7 @@
 mod bucket;
 pub(crate) mod catalog;
 mod commands;
+mod copies;
 mod copying;
 mod elsewhere;
 mod files;
@@ -82,6 +83,9 @@ const FOLLOWED_TIME: Duration = Duration::from_secs(5);
 
 /// How many states of the newest piece can be read: edges ask for one within 2 s. They share their memory.
 const NEWEST_KEPT: usize = 4;
+
+/// What the name of a segment in the trash ends with. No scan takes such a file for a segment.
+const TRASHED: &str = ".removed";
 
 /// Clones are the same recorder.
 #[derive(Clone)]
@@ -169,7 +173,7 @@ impl Recorder {
             problems.watch_error(code, key.to_owned(), error.clone());
             error
         };
-        let folder = Folder::new(config.recordings());
+        let folder = Folder::new(config.recordings(), config.record.clone());
         let bucket = config.record.store.as_deref().map(Bucket::open);
         let bucket = bucket.transpose().map_err(bucket::plain)?.map(Arc::new);
         // They were validated.
@@ -182,8 +186,8 @@ impl Recorder {
             folder: folder.clone(),
             bucket: bucket.clone(),
             rules: rules.clone(),
-            copies: config.record.copies,
-            after: config.record.repair_after,
+            settings: config.record.clone(),
+            retention_error: watched(Code::RepairFailed, "retention"),
             error: watched(Code::RepairFailed, "repair"),
         });
         let remote = bucket.map(|bucket| {
@@ -227,7 +231,7 @@ impl Recorder {
             outcomes: Outcomes::new(problems.clone()),
         });
         let (files, writer_of_files) = Files::start(
-            rules.clone(),
+            rules,
             config.folder().join("record-files"),
             Elsewhere::new(raft.clone()),
             notices,
@@ -241,9 +245,8 @@ impl Recorder {
             notes,
             repair: repair.clone(),
             remote: remote.clone(),
-            retention: watched(Code::RepairFailed, "retention"),
         };
-        let (storing, writer) = Storing::start(folder.clone(), config.record.clone(), rules, told)?;
+        let (storing, writer) = Storing::start(folder.clone(), config.record.keep_free, told)?;
         let reader = Reader {
             shared: shared.clone(),
             hub: hub.clone(),
@@ -412,24 +415,6 @@ impl Recorder {
         shared.notify(key, epoch, Event::Begin);
         hub.links().notify_recorded(by, state);
         shared.wake_reader();
-    }
-
-    /// Stores a piece that another origin has made. A repair leaves room for new recordings.
-    pub(crate) fn keep_copy(
-        &self,
-        (key, piece): (&StreamKey, &Piece),
-        file: Bytes,
-        is_repair: bool,
-    ) -> io::Result<()> {
-        let keep_free = self.keep_free.saturating_mul(1 + u64::from(is_repair));
-        if self.folder.free()? < keep_free.saturating_add(piece.bytes) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        self.folder.put(key, piece, &[file])?;
-        if let Some(remote) = &self.remote {
-            remote.uploading.wake();
-        }
-        Ok(())
     }
 
     /// What there is of the piece that is being made, for players that follow a recording.
@@ -673,6 +658,15 @@ impl Output for Shared {
         ready.streams.remove(&id);
         ready.reads.remove(&id);
     }
+}
+
+/// A name for the files about a stream. The name of one stream may be a prefix of another.
+fn hashed_name(key: &StreamKey) -> String {
+    let hash = access::issued::hash(&key.to_string());
+    format!(
+        "{:032x}",
+        hash.first_chunk().copied().map_or(0, u128::from_be_bytes)
+    )
 }
 
 /// A panic in another critical section has ended one thread, and leaves no half change.

@@ -104,10 +104,14 @@ pub(super) async fn retire(
                     outcome.text += &format!("members={members}\n");
                     return Ok(outcome);
                 }
-                Ok(step) => {
-                    removed.extend(remove(&at, false, &step, refused).await?);
-                    None
-                }
+                Ok(step) => match remove(&at, false, &step, refused).await {
+                    Ok(more) => {
+                        removed.extend(more);
+                        None
+                    }
+                    Err(why) if why.code() == tonic::Code::Unavailable => Some(why),
+                    Err(why) => return Err(why),
+                },
                 Err(why) => Some(why),
             },
             Err(_) if removed.is_empty() && are_absent(names, domain).await => {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use http::Method;
 use indicatif::ProgressBar;
 use node::admin::bodies;
-use recording::Importer;
+use recording::{ImportQueue, Imported, Importer};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -22,7 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Imports an FLV file; `-` is standard input.
 pub(super) async fn import(path: &Path, stream: &str, admin: &Admin) -> Result<(), Failure> {
-    if items(&super::list(admin).await?).any(|recording| recording["stream"] == stream) {
+    // A server of release 0.3.0 would replace it.
+    let is_in_the_way = |it: &serde_json::Value| it["stream"] == stream && it["importing"] != true;
+    if items(&super::list(admin).await?).any(is_in_the_way) {
         let why = "there is a recording of it. To replace it, delete it first";
         return Err(Failure::Refused(format!("{stream}: {why}")));
     }
@@ -71,7 +73,7 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
     let now = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
     let mut importer = Importer::new(now.saturating_sub(duration));
     let progress = ProgressBar::new(duration);
-    let mut is_over = false;
+    let (mut queue, mut is_over) = (ImportQueue::default(), false);
     while !is_over {
         let parts: Vec<_> = match tags.next()? {
             Some(tag) => {
@@ -83,14 +85,36 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
                 importer.end().into_iter().collect()
             }
         };
-        for part in parts {
-            let target = bodies::segments(stream, Some(&part.piece.to_string()));
-            let stored = admin.call(PATIENCE, Method::PUT, &target, part.data.concat().into());
-            stored.await?.value().map_err(Failure::Unhealthy)?;
+        for segment in parts.into_iter().filter_map(|it| queue.push(it)) {
+            store(segment, stream, admin).await?;
         }
     }
+    let nothing = || {
+        Failure::Refused(format!(
+            "{stream}: the file has nothing that can be recorded"
+        ))
+    };
+    store(queue.end().ok_or_else(nothing)?, stream, admin).await?;
     progress.finish_and_clear();
     let answer = json!({"stream": stream, "seconds": duration / 1_000});
     let duration = clock(model::MediaTime(duration));
     admin.print(&answer, &format!("imported {stream}: {duration}\n"))
+}
+
+async fn store(segment: Imported, stream: &str, admin: &Admin) -> Result<(), Failure> {
+    let position = match (segment.is_first, segment.is_last) {
+        (true, true) => "only",
+        (true, false) => "first",
+        (false, false) => "middle",
+        (false, true) => "last",
+    };
+    let target = bodies::segments(stream, Some(&segment.finished.piece.to_string()));
+    let (target, file) = (
+        format!("{target}&position={position}"),
+        segment.finished.data.concat(),
+    );
+    let stored = admin
+        .call(PATIENCE, Method::PUT, &target, file.into())
+        .await?;
+    stored.value().map(drop).map_err(Failure::Unhealthy)
 }

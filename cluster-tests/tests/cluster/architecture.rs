@@ -141,6 +141,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         &[
             "consensus",
             "fabric",
+            "flv",
             "jobs",
             "ledger",
             "media",

@@ -32,6 +32,12 @@ pub struct Record {
     /// How long an origin may be away before the others make its copies again.
     #[serde(with = "node::config::duration")]
     pub repair_after: Duration,
+    /// How long deleted and replaced segments stay in the trash; 0 removes them at once.
+    #[serde(with = "node::config::duration")]
+    pub keep_trash: Duration,
+    /// Bytes a second at which stored segments are read again and verified; 0 turns that off.
+    #[serde(with = "node::config::bytes")]
+    pub scrub_rate: u64,
     /// Space that is left on the disk. Below it nothing is recorded.
     #[serde(with = "node::config::bytes")]
     pub keep_free: u64,
@@ -56,6 +62,8 @@ impl Default for Record {
             files: Files::default(),
             copies: None,
             repair_after: Duration::from_secs(120),
+            keep_trash: Duration::from_secs(86_400),
+            scrub_rate: 8 << 20,
             keep_free: 1 << 30,
             max_age: Duration::ZERO,
             max_size: 0,

@@ -81,8 +81,8 @@ impl Running {
                 Request::Segment(key, piece) => {
                     return self.read(&key, piece).await.map(ApiReply::segment);
                 }
-                Request::StoreSegment(key, piece) => {
-                    Ok(json!({"copies": self.store(&key, piece, body).await?}))
+                Request::StoreSegment(key, piece, position) => {
+                    Ok(json!({"copies": self.store(&key, piece, body, position).await?}))
                 }
                 Request::Apps => Ok(self.applications().await),
                 Request::AppLog(after) => self.app_log(&after).await,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::Error;
-use api::recordings::{check_segment, incomplete};
+use api::recordings::{ImportPosition, check_segment, incomplete};
 use bytes::{Bytes, BytesMut};
 use fabric::pieces;
 use fabric::v1::piece_query::Purpose;
@@ -46,11 +46,12 @@ impl Running {
         key: &StreamKey,
         piece: Piece,
         file: Bytes,
+        position: ImportPosition,
     ) -> Result<usize, Error> {
         check_segment(&piece, &file)?;
         let kept = self
             .recordings
-            .keep(key.clone(), piece, file.clone(), Purpose::Unspecified);
+            .keep(key.clone(), piece, file.clone(), position.into());
         decided(SEGMENT_TIMEOUT, kept).await?;
         let (others, mut copies) = (self.raft.others().await, 1);
         let wanted = pieces::copies(others.len() + 1);
@@ -62,7 +63,13 @@ impl Running {
                 key,
                 piece.to_string(),
                 std::slice::from_ref(&file),
-                Purpose::Unspecified,
+                // The catalog has the segment of an import by now.
+                if piece.is_imported() {
+                    Purpose::Copy
+                } else {
+                    Purpose::Unspecified
+                }
+                .into(),
             );
             let mut origin = RecordingsClient::new(channel);
             let stored = decided(
@@ -79,7 +86,7 @@ impl Running {
         let query = PieceQuery {
             key: Some(key.into()),
             piece: piece.to_string(),
-            purpose: 0,
+            ..PieceQuery::default()
         };
         let others = self
             .raft

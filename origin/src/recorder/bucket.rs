@@ -3,6 +3,8 @@
 
 mod index;
 mod listing;
+mod proof;
+mod trash;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path as FilePath;
@@ -26,6 +28,7 @@ use recording::Piece;
 pub(super) use self::index::may_be_indexed;
 use self::listing::Listing;
 pub(crate) use self::listing::Problem;
+pub(super) use self::proof::Logs;
 use super::catalog::stream_named;
 use super::lock;
 use crate::config::parse_store;
@@ -35,6 +38,9 @@ pub(super) const LATE_MS: u64 = 60_000;
 
 /// How often a name that the catalog lacks may be looked up in the store.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
+
+/// Small requests for one recording that are under way at a time.
+const REQUESTS: usize = 16;
 
 /// How much of an error is logged. Servers may answer with whole pages.
 const ERROR_MAX: usize = 300;

@@ -48,7 +48,7 @@ impl Copying {
         let task = node::task::spawn(async move {
             let queue = UnboundedReceiverStream::new(queue);
             let copied = queue.for_each_concurrent(COPIES, async |(key, finished, trace)| {
-                if !copy(copies, &stores, &key, &finished, &trace).await {
+                if !copy(copies, &stores, &repair, &key, &finished, &trace).await {
                     repair.check(&key);
                 }
                 uncopied.fetch_sub(finished.piece.bytes, Ordering::Relaxed);
@@ -75,6 +75,7 @@ impl Copying {
 async fn copy(
     copies: Option<NonZeroU64>,
     stores: &Stores,
+    repair: &Repair,
     key: &StreamKey,
     Finished { piece, data }: &Finished,
     trace: &SegmentTrace,
@@ -82,14 +83,18 @@ async fn copy(
     let Some(mut peers) = stores.peers() else {
         return false;
     };
-    let mut missing = (pieces::copies_of(copies, peers.len() + 1) - 1).min(peers.len());
+    let leaving = repair.leaving();
+    peers.retain(|peer| !leaving.contains(&peer.node.0.get()));
+    // The copy of this origin does not count if the origin is about to be removed.
+    let own = usize::from(leaving.is_empty());
+    let mut missing = (pieces::copies_of(copies, peers.len() + own) - own).min(peers.len());
     peers.sort_by_cached_key(|peer| (peer.health.is_none(), preference(key, &peer.name)));
     for peer in peers {
         if missing == 0 {
             break;
         }
         let mut phase = trace.copy(&peer.name);
-        match peer.store((key, piece), data, Purpose::Copy).await {
+        match peer.store((key, piece), data, Purpose::Copy.into()).await {
             Ok(()) => missing -= 1,
             Err(why) => {
                 debug!(origin = peer.name, why = why.message(), %piece, "no copy there");

@@ -7,7 +7,9 @@ use fabric::v1::{PieceQuery, RecordingQuery};
 use futures_util::future::join_all;
 use model::StreamKey;
 use node::link::Address;
+use node::metrics::Timed;
 use recording::{Piece, Timeline};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::raft::RaftHandle;
@@ -123,20 +125,7 @@ impl Elsewhere {
     ) -> Result<Vec<u8>, Status> {
         let channel = self.0.connector().channel(&address);
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        let query = PieceQuery {
-            key: Some(key.into()),
-            piece: piece.to_string(),
-            ..PieceQuery::default()
-        };
-        let mut messages = RecordingsClient::new(channel)
-            .read(query)
-            .await?
-            .into_inner();
-        let mut file = Vec::new();
-        while let Some(message) = messages.message().await? {
-            file.extend_from_slice(&message.data);
-        }
-        Ok(file)
+        load(RecordingsClient::new(channel), key, piece).await
     }
 
     async fn list(
@@ -168,4 +157,22 @@ impl Elsewhere {
         }
         Ok((pieces, is_file))
     }
+}
+
+/// The file of a segment from one origin.
+pub(super) async fn load(
+    mut origin: RecordingsClient<Timed<Channel>>,
+    key: &StreamKey,
+    piece: &Piece,
+) -> Result<Vec<u8>, Status> {
+    let query = PieceQuery {
+        key: Some(key.into()),
+        piece: piece.to_string(),
+        ..PieceQuery::default()
+    };
+    let (mut messages, mut file) = (origin.read(query).await?.into_inner(), Vec::new());
+    while let Some(message) = messages.message().await? {
+        file.extend_from_slice(&message.data);
+    }
+    Ok(file)
 }

@@ -1,28 +1,69 @@
 //! The recordings of an origin as files: `live/_definst_/a/` has the pieces of the stream `live/a`.
 //!
 //! A file has the name of a piece only when it is whole. What a crash leaves behind has another name, or not the length
-//! that its name says.
+//! that its name says. The folder `.selvage` has the [manifests], the [markers] and the [trash].
+
+mod manifests;
+mod markers;
+mod trash;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, Write as _};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use model::{StreamKey, VhostName};
 use recording::Piece;
 use recording::limits::PIECE_BYTES_MAX;
+use recording::manifest::Change;
 
-/// The folder of all recordings.
+use self::manifests::{Manifests, stamp};
+use self::markers::Marker;
+use crate::config::Record;
+
+/// The folder of all recordings. Clones are the same.
 #[derive(Clone, Debug)]
-pub(crate) struct Folder {
+pub(crate) struct Folder(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
     root: PathBuf,
-    pace: Arc<Pace>,
+    settings: Record,
+    pace: Pace,
+    /// The name of the Raft log; 0 while it is not known.
+    log: AtomicU64,
+    manifests: Manifests,
+    marker: Mutex<Marker>,
 }
+
+/// A segment was verified, and an origin of this cluster knows it as part of the recording.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Vouched {
+    pub(crate) checksum: u32,
+    /// When its first copy was stored, unless that is now: milliseconds since 1970.
+    pub(crate) stored_ms: Option<u64>,
+}
+
+/// The streams that have files in the folder.
+pub(crate) struct Found {
+    pub(crate) streams: BTreeSet<StreamKey>,
+    /// A folder that was left out, and why.
+    pub(crate) unreadable: Option<String>,
+}
+
+/// The folder for everything but segments.
+const OWN: &str = ".selvage";
+
+/// Every ext4 disk has this folder, which only root can read.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Files that are removed at a time. New segments of the stream wait meanwhile.
+const REMOVALS: usize = 256;
 
 /// How much the disk takes in [`TURN`], bytes. The log of the origins may be on the same disk, and waits behind what is
 /// being written. So a slow disk gets pieces in small parts.
@@ -62,13 +103,29 @@ const DEPTH_MAX: usize = 256;
 
 impl Folder {
     /// The folder at this path, which is created with the first recording.
-    pub(crate) fn new(root: PathBuf) -> Self {
-        let pace = Arc::new(Pace(AtomicUsize::new(*PARTS.end())));
-        Self { root, pace }
+    pub(crate) fn new(root: PathBuf, settings: Record) -> Self {
+        Self(Arc::new(Shared {
+            root,
+            settings,
+            pace: Pace(AtomicUsize::new(*PARTS.end())),
+            log: AtomicU64::new(0),
+            manifests: Manifests::default(),
+            marker: Mutex::default(),
+        }))
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.root
+        &self.0.root
+    }
+
+    /// The name of the Raft log; 0 while it is not known.
+    pub(crate) fn log(&self) -> u64 {
+        self.0.log.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the name is new.
+    pub(crate) fn set_log(&self, name: u64) -> bool {
+        self.0.log.swap(name, Ordering::Relaxed) != name
     }
 
     /// Works with the files without holding up the runtime.
@@ -83,33 +140,66 @@ impl Folder {
 
     fn of(&self, key: &StreamKey) -> PathBuf {
         // Names have no `..`.
-        self.root.join(key.to_string())
+        self.path().join(key.to_string())
     }
 
-    /// Stores a piece. One that is there already is the same.
-    pub(crate) fn put(&self, key: &StreamKey, piece: &Piece, data: &[Bytes]) -> io::Result<()> {
-        let folder = self.of(key);
-        let path = folder.join(piece.to_string());
+    fn file(&self, key: &StreamKey, piece: &Piece) -> PathBuf {
+        self.of(key).join(piece.to_string())
+    }
+
+    fn own(&self, name: &str) -> PathBuf {
+        self.path().join(OWN).join(name)
+    }
+
+    /// Stores a piece, in the place of any file of its name. Unless it is `vouched` for, the repair decides whether to claim it.
+    pub(crate) fn put(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+        data: &[Bytes],
+        vouched: Option<Vouched>,
+    ) -> io::Result<()> {
+        if key.at.app.as_str() == OWN {
+            return Err(io::Error::other(format!(
+                "{OWN} is no name for an application that records"
+            )));
+        }
+        let (folder, path) = (self.of(key), self.file(key, piece));
         // Two origins may send the same piece at the same time.
         let unfinished = folder.join(format!("{piece}.{:x}{UNFINISHED}", crate::chance()));
+        let finish = |file: File| {
+            if let Some(stored_ms) = vouched.and_then(|it| it.stored_ms) {
+                // The age of a segment does not begin again with each copy.
+                let _ = file.set_modified(UNIX_EPOCH + Duration::from_millis(stored_ms));
+            }
+            let _held = self.hold(key);
+            fs::rename(&unfinished, &path)?;
+            if let (Some(Vouched { checksum, .. }), Ok(about)) = (vouched, file.metadata()) {
+                let stamp = stamp(&about);
+                // Without this line, the next sweep claims and verifies the file.
+                let _ = self.note(key, [(piece, Change::Verified { checksum, stamp })]);
+            }
+            Ok(())
+        };
         let mut written = Err(io::ErrorKind::NotFound.into());
         for _ in 0..ATTEMPTS {
             fs::create_dir_all(&folder)?;
-            written = self
-                .write(&unfinished, data)
-                .and_then(|()| fs::rename(&unfinished, &path));
+            written = self.write(&unfinished, data).and_then(finish);
             if !matches!(&written, Err(error) if error.kind() == io::ErrorKind::NotFound) {
                 break;
             }
         }
-        if written.is_err() {
-            // It takes space that may be missing.
-            let _ = fs::remove_file(&unfinished);
-        }
+        // A part takes space that may be missing. The sweep reports a marker that cannot be written.
+        let _ = if written.is_ok() {
+            self.mark()
+        } else {
+            fs::remove_file(&unfinished)
+        };
         written
     }
 
-    fn write(&self, path: &Path, data: &[Bytes]) -> io::Result<()> {
+    fn write(&self, path: &Path, data: &[Bytes]) -> io::Result<File> {
+        let pace = &self.0.pace;
         let mut file = File::create(path)?;
         // Tags alternate with the bytes around them, so most parts are small.
         let mut slices: Vec<IoSlice<'_>> = data.iter().map(|part| IoSlice::new(part)).collect();
@@ -118,7 +208,7 @@ impl Folder {
         let (mut unsynced, mut since) = (0, Instant::now());
         while !left.is_empty() {
             let mut len = 0;
-            let most = self.pace.part() - unsynced.min(self.pace.part());
+            let most = pace.part() - unsynced.min(pace.part());
             let count = left.iter().take_while(|slice| {
                 len += slice.len();
                 len <= most
@@ -133,85 +223,85 @@ impl Folder {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
-            if left.is_empty() || unsynced >= self.pace.part() / 2 && len > most {
+            if left.is_empty() || unsynced >= pace.part() / 2 && len > most {
                 // Otherwise the kernel collects what a slow disk does not take, and everyone waits who uses this disk.
                 file.sync_data()?;
-                self.pace.note(unsynced, since.elapsed());
+                pace.note(unsynced, since.elapsed());
                 (unsynced, since) = (0, Instant::now());
             }
         }
-        Ok(())
+        Ok(file)
     }
 
     /// The pieces of a stream, in no order.
     pub(crate) fn pieces(&self, key: &StreamKey) -> io::Result<Vec<Piece>> {
-        self.pieces_by(key, piece)
+        self.list(key, piece)
     }
 
-    /// Those of them that have the length that their names say, in order. A damaged copy counts as missing.
-    pub(crate) fn whole_pieces(&self, key: &StreamKey) -> io::Result<Vec<Piece>> {
-        let mut pieces = self.pieces_by(key, |entry| {
-            let len = fs::metadata(entry.path()).ok()?.len();
-            piece(entry).filter(|piece| piece.bytes == len)
-        })?;
-        pieces.sort();
-        Ok(pieces)
-    }
-
-    fn pieces_by(
-        &self,
-        key: &StreamKey,
-        read: fn(&fs::DirEntry) -> Option<Piece>,
-    ) -> io::Result<Vec<Piece>> {
+    fn list<T>(&self, key: &StreamKey, read: fn(&fs::DirEntry) -> Option<T>) -> io::Result<Vec<T>> {
         let entries = match fs::read_dir(self.of(key)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if is_absent(&error) => return Ok(Vec::new()),
             entries => entries?,
         };
-        let mut pieces = Vec::new();
+        let mut all = Vec::new();
         for entry in entries {
-            pieces.extend(read(&entry?));
+            all.extend(read(&entry?));
         }
-        Ok(pieces)
+        Ok(all)
     }
 
     /// How long ago a piece was written.
     pub(crate) fn age(&self, key: &StreamKey, piece: &Piece) -> io::Result<Duration> {
-        let written = fs::metadata(self.of(key).join(piece.to_string()))?.modified()?;
+        let written = fs::metadata(self.file(key, piece))?.modified()?;
         Ok(written.elapsed().unwrap_or_default())
     }
 
-    /// The file of a piece.
-    pub(crate) fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Vec<u8>> {
-        fs::read(self.of(key).join(piece.to_string()))
+    /// Removes pieces of a stream for good, and its folder if nothing is left. Returns how many were there.
+    pub(crate) fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<u64> {
+        self.take_out(key, pieces, |_, path| fs::remove_file(path))
     }
 
-    /// Removes pieces of a stream, and its folder if nothing is left. Returns how many were there.
-    pub(crate) fn remove<'a>(
+    /// `take` makes the file of a piece disappear. One that fails does not hold up the others.
+    fn take_out(
         &self,
         key: &StreamKey,
-        pieces: impl IntoIterator<Item = &'a Piece>,
+        pieces: &[Piece],
+        take: impl Fn(&Piece, &Path) -> io::Result<()>,
     ) -> io::Result<u64> {
-        let folder = self.of(key);
-        let mut removed = 0;
-        for piece in pieces {
-            match fs::remove_file(folder.join(piece.to_string())) {
-                Ok(()) => removed += 1,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+        let (folder, mut removed, mut result) = (self.of(key), 0, Ok(()));
+        for some in pieces.chunks(REMOVALS) {
+            let (_held, mut gone) = (self.hold(key), Vec::new());
+            for piece in some {
+                let path = self.file(key, piece);
+                match take(piece, &path) {
+                    Ok(()) => removed += 1,
+                    Err(error) if is_absent(&error) && !path.exists() => {}
+                    Err(error) => {
+                        result = Err(io::Error::new(
+                            error.kind(),
+                            format!("{}: {error}", path.display()),
+                        ));
+                        continue;
+                    }
+                }
+                gone.push((piece, Change::Removed));
+            }
+            let mut empty = folder.ancestors().take_while(|it| *it != self.path());
+            if empty.next().is_some_and(|it| fs::remove_dir(it).is_ok()) {
+                self.drop_manifest(key);
+                empty.all(|it| fs::remove_dir(it).is_ok());
+            } else if !gone.is_empty() && folder.exists() {
+                // Without these lines, the repair finds that the files are not needed.
+                let _ = self.note(key, gone);
             }
         }
-        let mut empty = folder.as_path();
-        while empty != self.root && fs::remove_dir(empty).is_ok() {
-            let Some(above) = empty.parent() else { break };
-            empty = above;
-        }
-        Ok(removed)
+        result.map(|()| removed)
     }
 
     /// All streams with a recording, and its pieces.
     pub(crate) fn all(&self) -> io::Result<Vec<(StreamKey, Vec<Piece>)>> {
         let mut all = Vec::new();
-        self.walk(|folder, files| {
+        walk(self.path(), |folder, files| {
             let pieces: Vec<Piece> = files.iter().filter_map(piece).collect();
             if let Some(key) = self.stream_in(folder).filter(|_| !pieces.is_empty()) {
                 all.push((key, pieces));
@@ -222,24 +312,27 @@ impl Folder {
     }
 
     /// All streams with a recording.
-    pub(crate) fn streams(&self) -> io::Result<BTreeSet<StreamKey>> {
-        let mut all = BTreeSet::new();
-        self.walk(|folder, files| {
+    pub(crate) fn streams(&self) -> io::Result<Found> {
+        let mut streams = BTreeSet::new();
+        let unreadable = walk(self.path(), |folder, files| {
             if files.iter().any(|file| piece(file).is_some()) {
-                all.extend(self.stream_in(folder));
+                streams.extend(self.stream_in(folder));
             }
         })?;
-        Ok(all)
+        Ok(Found {
+            streams,
+            unreadable,
+        })
     }
 
     fn stream_in(&self, folder: &Path) -> Option<StreamKey> {
-        let path = folder.strip_prefix(&self.root).ok()?.to_str()?;
+        let path = folder.strip_prefix(self.path()).ok()?.to_str()?;
         StreamKey::at_path(VhostName::default_vhost(), path).ok()
     }
 
     /// Removes what crashes have left: files that were being written, and were not for so long.
     pub(crate) fn remove_unfinished(&self, age: Duration) -> io::Result<()> {
-        self.walk(|_, files| {
+        walk(self.path(), |_, files| {
             for file in files {
                 let is_unfinished = file.file_name().to_str().is_some_and(|name| {
                     let name = name.strip_suffix(UNFINISHED);
@@ -253,39 +346,52 @@ impl Folder {
                 }
             }
         })
-    }
-
-    /// Visits every folder with its files.
-    fn walk(&self, mut visit: impl FnMut(&Path, &[fs::DirEntry])) -> io::Result<()> {
-        let mut folders = vec![(self.root.clone(), 0)];
-        while let Some((folder, depth)) = folders.pop() {
-            let entries = match fs::read_dir(&folder) {
-                // It was removed meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                entries => entries?,
-            };
-            let mut files = Vec::new();
-            for entry in entries {
-                let entry = entry?;
-                if !entry.file_type()?.is_dir() {
-                    files.push(entry);
-                } else if depth < DEPTH_MAX {
-                    folders.push((entry.path(), depth + 1));
-                }
-            }
-            visit(&folder, &files);
-        }
-        Ok(())
+        .map(drop)
     }
 
     /// Bytes that can be written. The folder need not exist.
     pub(crate) fn free(&self) -> io::Result<u64> {
-        let mut folders = self.root.ancestors();
+        let mut folders = self.path().ancestors();
         let existing = folders.find(|folder| folder.is_dir());
         let of = existing.unwrap_or_else(|| Path::new("."));
         let found = rustix::fs::statvfs(of)?;
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
+}
+
+/// Visits every folder below `root` with its files, except [`OWN`]. Only `root` itself must be readable. Returns another folder
+/// that is not, and why.
+fn walk(root: &Path, mut visit: impl FnMut(&Path, &[fs::DirEntry])) -> io::Result<Option<String>> {
+    let (mut folders, mut unreadable) = (vec![(root.to_owned(), 0)], None);
+    while let Some((folder, depth)) = folders.pop() {
+        let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        {
+            Ok(entries) => entries,
+            // It was removed meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if depth == 0 => return Err(error),
+            Err(_) if folder.ends_with(LOST_AND_FOUND) => continue,
+            Err(error) => {
+                unreadable = Some(format!("{}: {error}", folder.display()));
+                continue;
+            }
+        };
+        let is_folder = |it: &fs::DirEntry| it.file_type().is_ok_and(|it| it.is_dir());
+        let (below, files): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_folder);
+        let below = below
+            .iter()
+            .filter(|it| depth < DEPTH_MAX && (depth > 0 || it.file_name() != OWN));
+        folders.extend(below.map(|it| (it.path(), depth + 1)));
+        visit(&folder, &files);
+    }
+    Ok(unreadable)
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
 }
 
 fn piece(entry: &fs::DirEntry) -> Option<Piece> {
@@ -319,7 +425,7 @@ mod tests {
     #[test]
     fn pieces_are_found_under_the_names_of_their_streams() {
         let temporary = tempfile::tempdir().unwrap();
-        let folder = Folder::new(temporary.path().join("recordings"));
+        let folder = Folder::new(temporary.path().join("recordings"), Record::default());
         assert!(folder.free().unwrap() > 0);
         assert_eq!(folder.all().unwrap(), []);
         let data: Vec<Bytes> = (0..3_000).map(|_| Bytes::from_static(b"x")).collect();
@@ -332,7 +438,7 @@ mod tests {
         ];
         for name in names {
             for first in [0, 1] {
-                folder.put(&key(name), &piece(first), &data).unwrap();
+                folder.put(&key(name), &piece(first), &data, None).unwrap();
             }
         }
         let unfinished = folder.of(&key("live/a")).join("film.flv.part");
@@ -349,7 +455,7 @@ mod tests {
         folder.remove_unfinished(Duration::ZERO).unwrap();
         assert!(!crashed.exists() && unfinished.exists());
         assert_eq!(
-            folder.read(&key("live/a"), &piece(1)).unwrap(),
+            fs::read(folder.file(&key("live/a"), &piece(1))).unwrap(),
             vec![b'x'; 3_000]
         );
 
@@ -362,5 +468,35 @@ mod tests {
             !folder.path().join("chat").exists(),
             "nothing is left of it"
         );
+    }
+
+    #[test]
+    fn the_trash_keeps_files_until_their_time_is_over_or_their_space_is_needed() {
+        let (temporary, key) = (tempfile::tempdir().unwrap(), key("live/a"));
+        let settings = Record {
+            keep_free: 0,
+            ..Record::default()
+        };
+        let folder = Folder::new(temporary.path().to_owned(), settings);
+        let fill = || {
+            let data = [Bytes::from(vec![0; 3_000])];
+            folder.put(&key, &piece(0), &data, None).unwrap();
+            assert_eq!(folder.discard(&key, &[piece(0)]).unwrap(), 1);
+            assert_eq!(folder.all().unwrap(), []);
+        };
+        let is_empty = || fs::read_dir(folder.own("trash")).unwrap().count() == 0;
+        let now_ms = node::clock::now_ms();
+        fill();
+        folder.empty_trash(now_ms, Some(3_000)).unwrap();
+        assert!(folder.make_room(1) && !is_empty());
+        folder.empty_trash(now_ms, Some(2_999)).unwrap();
+        assert!(is_empty());
+        fill();
+        folder
+            .empty_trash(node::clock::now_ms() + 1_000, None)
+            .unwrap();
+        assert!(is_empty());
+        fill();
+        assert!(!folder.make_room(u64::MAX) && is_empty());
     }
 }

@@ -1,45 +1,53 @@
-//! Compares the stores with the catalog in the background: restores missing copies, removes what was deleted or replaced, and
-//! lists what the catalog lacks. [`recording::repair`] decides; [`stream`] carries it out for one recording.
+//! Compares the stores with the catalog in the background. The crate [`recording`] decides; these modules carry it out.
 //!
-//! All recordings are swept when an origin starts, leaves or returns, and from time to time. Single ones are handled when
-//! their row changes, or a copy fails.
+//! | module | job |
+//! |---|---|
+//! | [`sweep`] | finds the recordings that need work: when an origin starts, leaves or returns, and from time to time |
+//! | [`stream`] | updates the row of one recording, and restores its copies |
+//! | [`removal`] | moves deleted and replaced segments to the trash, and adopts those of other servers |
+//! | [`scrub`] | verifies the files |
+//! | [`retention`] | removes old segments, and empties the trash |
+//! | [`leaving`] | moves recordings off origins before they are removed |
+//! | [`report`] | tells other origins and the operator how the recordings are |
 
 mod deletion;
+mod leaving;
+mod removal;
+mod report;
+mod retention;
 mod scan;
+mod scrub;
 mod stream;
+mod sweep;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::num::NonZeroU64;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use fabric::v1::{Copies, StoreHealth};
 use futures_util::StreamExt as _;
 use model::StreamKey;
 use node::problems::LastError;
-use problems::Inspection;
-use problems::recording::CopiesWatch;
 use recording::Recording;
+use recording::repair::Digest;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
-use tonic::Status;
-use tracing::{debug, info, warn};
+use tonic::{Code, Status};
 
+use self::leaving::Leaving;
+use self::report::Findings;
 use self::stream::Work;
+use self::sweep::Sweeps;
 use super::bucket::Bucket;
 use super::catalog::stream_named;
 use super::folder::Folder;
 use super::lock;
-use super::stores::{Peer, Stores};
-use crate::config::Rules;
+use super::stores::Stores;
+use crate::config::{Record, Rules};
 use crate::raft::{Leadership, RaftHandle, Update};
 
 /// How often the other origins are asked how they are.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-
-/// How often all recordings are swept without a reason, at most. People may add or remove files.
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
 /// How often missing copies are tried again, at most.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
@@ -53,6 +61,9 @@ const STREAMS: usize = 8;
 /// Recordings that wait to be handled singly. With more, all are swept.
 const QUEUED_MAX: usize = 10_000;
 
+/// The code of errors of this origin's folder. They are reported, and do not hold up other recordings.
+const FOLDER_ERROR: Code = Code::DataLoss;
+
 /// The repair of this origin. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Repair(Arc<Shared>);
@@ -65,11 +76,11 @@ pub(super) struct Setup {
     pub(super) folder: Folder,
     pub(super) bucket: Option<Arc<Bucket>>,
     pub(super) rules: Arc<Rules>,
-    pub(super) copies: Option<NonZeroU64>,
-    /// How long an origin may be away before its copies are made again.
-    pub(super) after: Duration,
+    pub(super) settings: Record,
     /// Why the folder of this origin cannot be compared with the catalog.
     pub(super) error: LastError,
+    /// Why old recordings cannot be removed.
+    pub(super) retention_error: LastError,
 }
 
 struct Shared {
@@ -77,27 +88,45 @@ struct Shared {
     /// Differs after a restart: the folder may be another one then.
     incarnation: u64,
     state: Mutex<State>,
+    /// The folder of this origin; `None` until it was read. Held while it is read.
+    digests: tokio::sync::Mutex<Option<BTreeMap<StreamKey, Digest>>>,
     /// Copies that are being made of new segments, and segments that wait for the object store.
     copying: AtomicU64,
     uploading: AtomicU64,
-    /// Segments that began before this wall time were removed for lack of space.
-    evicted_ms: AtomicU64,
-    /// Everything must be swept.
-    is_stale: AtomicBool,
+    /// See [`recording::repair::Store::evicted_before_ms`].
+    evicted_before_ms: AtomicU64,
+    /// Times that the segments of a recording were listed.
+    comparisons: AtomicU64,
     is_unwritable: AtomicBool,
     sweep: Notify,
     single: Notify,
+    verify: Notify,
+    retain: Notify,
 }
 
 #[derive(Default)]
 struct State {
     queued: BTreeMap<StreamKey, Work>,
+    /// Recordings that have left the queue, and whose copies are not counted yet.
+    counting: usize,
     missing: BTreeMap<StreamKey, u64>,
-    /// The [`view`] of the last complete sweep.
-    checked: u64,
-    watch: CopiesWatch,
+    unverified: BTreeMap<StreamKey, u64>,
+    sweeps: Sweeps,
+    leaving: Option<Leaving>,
+    findings: Findings,
     /// The last error of the folder since the present sweep began.
     folder_error: Option<String>,
+    /// The last sweep had such an error.
+    is_failing: bool,
+}
+
+/// Keeps only counts above 0. Returns whether the stream is new in `counts`.
+fn set_count(counts: &mut BTreeMap<StreamKey, u64>, key: &StreamKey, count: u64) -> bool {
+    if count == 0 {
+        counts.remove(key);
+        return false;
+    }
+    counts.insert(key.clone(), count).is_none()
 }
 
 impl Repair {
@@ -106,13 +135,16 @@ impl Repair {
             setup,
             incarnation: crate::chance(),
             state: Mutex::default(),
+            digests: tokio::sync::Mutex::default(),
             copying: AtomicU64::new(0),
             uploading: AtomicU64::new(0),
-            evicted_ms: AtomicU64::new(0),
-            is_stale: AtomicBool::new(true),
+            evicted_before_ms: AtomicU64::new(0),
+            comparisons: AtomicU64::new(0),
             is_unwritable: AtomicBool::new(false),
             sweep: Notify::new(),
             single: Notify::new(),
+            verify: Notify::new(),
+            retain: Notify::new(),
         }))
     }
 
@@ -122,7 +154,11 @@ impl Repair {
         tasks.spawn(node::task::boxed(self.clone().watch_rows()));
         tasks.spawn(node::task::boxed(self.clone().handle_singles()));
         tasks.spawn(node::task::boxed(self.clone().sweep_for_ever()));
+        tasks.spawn(node::task::boxed(self.clone().verify_new_files()));
+        tasks.spawn(node::task::boxed(self.clone().scrub_for_ever()));
+        tasks.spawn(node::task::boxed(self.clone().retain_for_ever()));
         tasks.spawn(node::task::boxed(self.clone().scan_bucket()));
+        tasks.spawn(node::task::boxed(self.clone().tend_bucket()));
     }
 
     /// The catalog or the copies of a recording may be incomplete.
@@ -135,97 +171,26 @@ impl Repair {
         &self.0.copying
     }
 
+    pub(crate) fn comparisons(&self) -> u64 {
+        self.0.comparisons.load(Ordering::Relaxed)
+    }
+
     /// So many segments wait for the object store.
     pub(super) fn set_uploading(&self, segments: usize) {
         self.0.uploading.store(segments as u64, Ordering::Relaxed);
     }
 
-    /// Segments up to this wall time were removed for lack of space, and are not wanted back.
-    pub(super) fn note_evicted(&self, wall_ms: u64) {
-        self.0.evicted_ms.store(wall_ms + 1, Ordering::Relaxed);
-    }
-
     /// The folder of this origin takes no files, or does again.
     pub(crate) fn set_unwritable(&self, is_unwritable: bool) {
-        self.0.is_unwritable.store(is_unwritable, Ordering::Relaxed);
-    }
-
-    /// Reports copies that are missing and are not being made.
-    pub(super) fn inspect(&self, inspection: &mut Inspection) {
-        let has_missing = !lock(&self.0.state).missing.is_empty();
-        let peers = has_missing.then(|| self.0.setup.stores.peers()).flatten();
-        let is_origin_away = peers.iter().flatten().any(|it| it.health.is_none());
-        let State { missing, watch, .. } = &mut *lock(&self.0.state);
-        watch.inspect(
-            missing.values().sum(),
-            missing.len(),
-            is_origin_away,
-            inspection,
-        );
-    }
-
-    /// How the store of this origin is.
-    pub(crate) fn health(&self) -> StoreHealth {
-        let state = lock(&self.0.state);
-        let under_way = [&self.0.copying, &self.0.uploading].map(|it| it.load(Ordering::Relaxed));
-        let unchecked = state.queued.values().any(|work| *work != Work::Tidy);
-        StoreHealth {
-            node: self.0.setup.raft.running().map_or(0, |it| it.0.0.get()),
-            incarnation: self.0.incarnation,
-            missing: state.missing.values().chain(&under_way).sum(),
-            checked: if unchecked { 0 } else { state.checked },
-            evicted_ms: self.0.evicted_ms.load(Ordering::Relaxed),
-            is_unwritable: self.0.is_unwritable.load(Ordering::Relaxed),
+        if self.0.is_unwritable.swap(is_unwritable, Ordering::Relaxed) && !is_unwritable {
+            self.sweep_soon();
         }
-    }
-
-    /// The copies in the whole cluster. With `is_fresh` the other origins are asked now.
-    pub(crate) async fn copies(&self, is_fresh: bool) -> Copies {
-        let stores = &self.0.setup.stores;
-        let peers = match is_fresh {
-            true => stores.poll().await,
-            false => stores.peers(),
-        };
-        let (own, peers) = (self.health(), peers.unwrap_or_default());
-        let view = self.view(&peers);
-        let name = self.0.setup.raft.name();
-        let all = peers.iter().map(|peer| (peer.name.as_str(), peer.health));
-        let all: Vec<_> = all.chain([(name, Some(own))]).collect();
-        let missing = all.iter().filter_map(|it| Some(it.1?.missing)).sum();
-        let is_behind =
-            |it: &&(&str, Option<StoreHealth>)| it.1.is_some_and(|it| it.checked != view);
-        let unsettled = if let Some((name, _)) = all.iter().find(|it| it.1.is_none()) {
-            format!("{name} does not answer")
-        } else if let Some((name, _)) = all
-            .iter()
-            .find(|it| it.1.is_some_and(|it| it.is_unwritable))
-        {
-            format!("{name} cannot write to its folder for recordings")
-        } else if let Some((name, _)) = all.iter().find(is_behind) {
-            format!("{name} has not compared its recordings with the others yet")
-        } else if missing > 0 {
-            format!("{missing} copies of recording segments are missing")
-        } else {
-            String::new()
-        };
-        Copies { missing, unsettled }
-    }
-
-    /// A hash of the members, and of the processes that answer for them. It is the same at all origins that reach each other.
-    fn view(&self, peers: &[Peer]) -> u64 {
-        let own = self.health();
-        let members = peers.iter().map(|peer| {
-            let incarnation = peer.health.map_or(0, |health| health.incarnation);
-            (peer.node.0.get(), incarnation)
-        });
-        let members = members.chain([(own.node, own.incarnation)]);
-        let hashes = members.map(|(node, incarnation)| (node ^ incarnation).wrapping_mul(node | 1));
-        hashes.fold(0, u64::wrapping_add).max(1)
     }
 
     fn queue(&self, key: &StreamKey, work: Work) {
         let mut state = lock(&self.0.state);
         if state.queued.len() >= QUEUED_MAX {
+            drop(state);
             return self.sweep_soon();
         }
         let queued = state.queued.entry(key.clone()).or_insert(work);
@@ -233,14 +198,25 @@ impl Repair {
         self.0.single.notify_one();
     }
 
-    fn sweep_soon(&self) {
-        self.0.is_stale.store(true, Ordering::Relaxed);
-        self.0.sweep.notify_one();
+    /// Tells the folder the name of the Raft log, which a restore changes. Returns that name.
+    pub(super) async fn learn_log(&self) -> Result<u64, Status> {
+        let raft = &self.0.setup.raft;
+        raft.running()?;
+        let name = raft.read(|ledger| ledger.name().0).await?;
+        // Logs of the first release have no name.
+        let name = if name == 0 { raft.cluster() } else { name };
+        if self.0.setup.folder.set_log(name) {
+            lock(&self.0.state).sweeps.rescan();
+            self.0.sweep.notify_one();
+            self.0.retain.notify_one();
+        }
+        Ok(name)
     }
 
     async fn watch_peers(self) {
         let mut known = 0;
         loop {
+            let _ = self.learn_log().await;
             let peers = self.0.setup.stores.poll().await;
             let view = peers.map_or(0, |peers| self.view(&peers));
             if std::mem::replace(&mut known, view) != view {
@@ -288,80 +264,6 @@ impl Repair {
         }
     }
 
-    async fn sweep_for_ever(self) {
-        let (mut sweep_at, mut was_missing) = (Instant::now(), false);
-        loop {
-            let began = Instant::now();
-            if self.0.is_stale.swap(false, Ordering::Relaxed) || sweep_at <= began {
-                let swept = self.sweep().await;
-                // Other failures, such as a lost majority, have problems of their own.
-                let failed = lock(&self.0.state)
-                    .folder_error
-                    .take()
-                    .filter(|_| swept.is_err());
-                let folder = self.0.setup.folder.path().display();
-                let cause = |why| {
-                    format!("The recordings in {folder} cannot be checked or repaired: {why}.")
-                };
-                self.0.setup.error.set(failed.map(cause));
-                sweep_at = match swept {
-                    Ok(()) => Instant::now() + SWEEP_EVERY.max(REST_FACTOR * began.elapsed()),
-                    Err(why) => {
-                        debug!(why = why.message(), "the recordings are compared later");
-                        Instant::now() + RETRY_EVERY.max(began.elapsed())
-                    }
-                };
-            }
-            let count = || lock(&self.0.state).missing.values().sum::<u64>();
-            let (began, before) = (Instant::now(), count());
-            let short: Vec<_> = lock(&self.0.state).missing.keys().cloned().collect();
-            let _ = self
-                .handle_all(short.into_iter().map(|key| (key, Work::Copy)))
-                .await;
-            let missing = count();
-            match (std::mem::replace(&mut was_missing, missing > 0), missing) {
-                (false, 1..) => warn!(missing, "copies of recording segments are missing"),
-                (true, 0) => info!("all recording segments have their copies again"),
-                (true, 1..) | (false, 0) => {}
-            }
-            let rest = if missing < before { 0 } else { REST_FACTOR };
-            let retry_at = Instant::now() + RETRY_EVERY.max(rest * began.elapsed());
-            let next = if missing > 0 {
-                sweep_at.min(retry_at)
-            } else {
-                sweep_at
-            };
-            let _ = tokio::time::timeout_at(next.into(), self.0.sweep.notified()).await;
-        }
-    }
-
-    /// Counts the copies of all recordings. They are made afterwards, so that the count is known early.
-    async fn sweep(&self) -> Result<(), Status> {
-        let setup = &self.0.setup;
-        let tables = setup.raft.tables();
-        tables.enabled().ok_or_else(crate::raft::not_enabled)?;
-        super::catalog::note_start(&setup.raft).await?;
-        let peers = setup.stores.poll().await;
-        let view = self.view(&peers.ok_or_else(|| Status::unavailable("it is no member"))?);
-        let mut streams: BTreeSet<StreamKey> = self.with_folder(Folder::streams).await?;
-        streams.extend(lock(&self.0.state).missing.keys().cloned());
-        if setup.lead.borrow().here {
-            // Recordings that may have no file in any folder.
-            let is_local = setup.bucket.is_none();
-            let is_due = |row: &Recording| match is_local {
-                true => row.summary().is_some(),
-                false => row.has_garbage,
-            };
-            let rows = tables.rows::<Recording>().filter(|(_, row)| is_due(row));
-            streams.extend(rows.filter_map(|(name, _)| stream_named(name)));
-        }
-        self.handle_all(streams.into_iter().map(|key| (key, Work::Count)))
-            .await?;
-        self.mark_scanned(setup.raft.name(), "").await?;
-        lock(&self.0.state).checked = view;
-        Ok(())
-    }
-
     /// Returns the last error. A recording that fails does not hold up the others.
     async fn handle_all(
         &self,
@@ -370,16 +272,7 @@ impl Repair {
         let works: Vec<_> = works.into_iter().collect();
         let handle = |(key, work): (StreamKey, Work)| {
             let this = self.clone();
-            node::task::boxed(async move {
-                let queued = lock(&this.0.state).queued.remove(&key);
-                let done = this
-                    .handle(&key, queued.map_or(work, |it| it.max(work)))
-                    .await;
-                if let (Err(_), Some(queued)) = (&done, queued) {
-                    lock(&this.0.state).queued.entry(key).or_insert(queued);
-                }
-                done
-            })
+            node::task::boxed(async move { this.handle_queued(key, work).await })
         };
         let mut handled = futures_util::stream::iter(works)
             .map(handle)
@@ -391,14 +284,40 @@ impl Repair {
         result
     }
 
+    async fn handle_queued(&self, key: StreamKey, work: Work) -> Result<(), Status> {
+        let (queued, counts) = {
+            let mut state = lock(&self.0.state);
+            let queued = state.queued.remove(&key);
+            let counts = usize::from(queued > Some(Work::Tidy));
+            state.counting += counts;
+            (queued, counts)
+        };
+        let done = self
+            .handle(&key, queued.map_or(work, |it| it.max(work)))
+            .await;
+        let mut state = lock(&self.0.state);
+        state.counting -= counts;
+        match (done, queued) {
+            (Err(why), _) if why.code() == FOLDER_ERROR => Ok(()),
+            (Err(why), Some(queued)) => {
+                state.queued.entry(key).or_insert(queued);
+                Err(why)
+            }
+            (done, _) => done,
+        }
+    }
+
     async fn with_folder<T: Send + 'static>(
         &self,
         act: impl FnOnce(&Folder) -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
+        if self.0.setup.folder.log() == 0 {
+            self.learn_log().await?;
+        }
         let done = self.0.setup.folder.in_thread(act).await;
         done.map_err(|error| {
             lock(&self.0.state).folder_error = Some(error.to_string());
-            Status::unavailable(error.to_string())
+            Status::new(FOLDER_ERROR, error.to_string())
         })
     }
 }

@@ -1,18 +1,22 @@
 //! The folders of the other origins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fabric::pieces;
-use fabric::v1::piece_query::Purpose;
+use fabric::v1::inventory_query::Before;
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::{InventoryQuery, StoreHealth, StoreHealthQuery};
+use fabric::v1::{
+    Evacuated, Evacuation, InventoryQuery, PieceQuery, RecordingNamesQuery, StoreHealth,
+    StoreHealthQuery,
+};
 use futures_util::future::join_all;
 use model::{NodeId, StreamKey};
 use node::link::Address;
 use node::metrics::Timed;
+use recording::repair::Store;
 use recording::{Piece, packed};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -48,6 +52,13 @@ pub(super) struct Peer {
     link: Option<(Address, RecordingsClient<Timed<Channel>>)>,
 }
 
+/// The segments of a stream in the folder of another member.
+#[derive(Default)]
+pub(super) struct Inventory {
+    pub(super) offered: Vec<Piece>,
+    pub(super) damaged: Vec<Piece>,
+}
+
 impl Stores {
     pub(super) fn new(raft: RaftHandle) -> Self {
         let known = Arc::default();
@@ -81,19 +92,24 @@ impl Stores {
 
     /// Asks all other members how they are, and returns them.
     pub(super) async fn poll(&self) -> Option<Vec<Peer>> {
-        let ask = async |peer: Peer| {
-            let asked = async { peer.client()?.health(StoreHealthQuery {}).await };
+        self.audit(0).await
+    }
+
+    /// The same with the token of an audit. The result has the answers to this call, whatever others ask meanwhile.
+    pub(super) async fn audit(&self, audit: u64) -> Option<Vec<Peer>> {
+        let ask = async |mut peer: Peer| {
+            let asked = async { peer.client()?.health(StoreHealthQuery { audit }).await };
             let health = within(HEALTH_TIMEOUT, asked).await.ok();
             // Another origin may have its address by now.
             let health = health.map(tonic::Response::into_inner);
             let health = health.filter(|health| health.node == peer.node.0.get());
             if let Some(known) = lock(&self.known).get_mut(&peer.node) {
                 known.seen = health.map_or(known.seen, |_| Instant::now());
-                known.health = health;
+                (known.health, peer.seen) = (health, known.seen);
             }
+            Peer { health, ..peer }
         };
-        join_all(self.peers()?.into_iter().map(ask)).await;
-        self.peers()
+        Some(join_all(self.peers()?.into_iter().map(ask)).await)
     }
 }
 
@@ -103,26 +119,69 @@ impl Peer {
         client.ok_or_else(|| Status::unavailable("its address is unknown"))
     }
 
-    /// The whole segments of a stream in its folder. With `tidy` it first removes those that were deleted or replaced.
+    pub(super) fn evicted_before_ms(&self) -> u64 {
+        self.health.map_or(0, |it| it.evicted_before_ms)
+    }
+
+    /// Its folder for the repair of one recording.
+    pub(super) fn store_with<'a>(&'a self, inventory: Option<&'a Inventory>) -> Store<'a> {
+        Store {
+            name: &self.name,
+            pieces: inventory.map(|it| it.offered.as_slice()),
+            evicted_before_ms: self.evicted_before_ms(),
+            is_unwritable: self.health.is_some_and(|it| it.is_unwritable),
+        }
+    }
+
     pub(super) async fn inventory(
         &self,
         key: &StreamKey,
-        tidy: bool,
-    ) -> Result<Vec<Piece>, Status> {
-        let key = Some(key.into());
+        before: Before,
+    ) -> Result<Inventory, Status> {
+        let query = InventoryQuery {
+            key: Some(key.into()),
+            before: before.into(),
+        };
+        let unpack = |list: &[u8]| {
+            packed::unpack(list).ok_or_else(|| Status::internal("the list is damaged"))
+        };
         within(LIST_TIMEOUT, async {
-            let lists = self
-                .client()?
-                .inventory(InventoryQuery { key, tidy })
-                .await?;
-            let (mut lists, mut pieces) = (lists.into_inner(), Vec::new());
+            let mut lists = self.client()?.inventory(query).await?.into_inner();
+            let mut all = Inventory::default();
             while let Some(list) = lists.message().await? {
-                let unpacked = packed::unpack(&list.packed);
-                pieces.extend(unpacked.ok_or_else(|| Status::data_loss("the list is damaged"))?);
+                all.offered.extend(unpack(&list.packed)?);
+                if !list.damaged.is_empty() {
+                    all.damaged.extend(unpack(&list.damaged)?);
+                }
             }
-            Ok(pieces)
+            Ok(all)
         })
         .await
+    }
+
+    /// The digests of its folder, by the hash of the stream.
+    pub(super) async fn digests(&self) -> Result<HashMap<u64, u64>, Status> {
+        within(LIST_TIMEOUT, async {
+            let messages = self.client()?.digests(RecordingNamesQuery {}).await?;
+            let (mut messages, mut all) = (messages.into_inner(), HashMap::new());
+            while let Some(some) = messages.message().await? {
+                all.extend(some.streams.into_iter().zip(some.hashes));
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    pub(super) async fn evacuate(&self, nodes: &[u64]) -> Result<Evacuated, Status> {
+        let nodes = nodes.to_vec();
+        let asked = async { self.client()?.evacuate(Evacuation { nodes }).await };
+        Ok(within(HEALTH_TIMEOUT, asked).await?.into_inner())
+    }
+
+    /// Its copy of a segment.
+    pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Status> {
+        let read = async { super::elsewhere::load(self.client()?, key, piece).await };
+        within(COPY_TIMEOUT, read).await.map(Bytes::from)
     }
 
     /// Has it keep a copy.
@@ -130,9 +189,9 @@ impl Peer {
         &self,
         (key, piece): (&StreamKey, &Piece),
         data: &[Bytes],
-        purpose: Purpose,
+        details: PieceQuery,
     ) -> Result<(), Status> {
-        let messages = pieces::store(key, piece.to_string(), data, purpose);
+        let messages = pieces::store(key, piece.to_string(), data, details);
         let messages = futures_util::stream::iter(messages);
         let stored = async { self.client()?.store(messages).await };
         within(COPY_TIMEOUT, stored).await.map(drop)

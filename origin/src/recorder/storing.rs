@@ -7,16 +7,13 @@ use std::time::{Duration, Instant};
 
 use fabric::v1::recorded::State;
 use model::{Epoch, StreamKey};
-use recording::{Finished, Piece};
+use recording::Finished;
+use recording::seal::Seal;
 use tracing::{info, warn};
 
-use super::folder::Folder;
+use super::folder::{Folder, Vouched};
 use super::traces::SegmentTrace;
-use crate::config::{Record, Rules};
 use crate::limits::RECORDINGS_UNWRITTEN;
-
-/// How often old recordings are looked for.
-const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
 /// What was being written when an origin crashed is removed once, so long after the next start. Files that are not changed for
 /// so long are not written by others.
@@ -73,26 +70,20 @@ pub(super) trait Told: Send {
     fn ended(&self, key: &StreamKey, epoch: Epoch);
     /// Pieces of this stream can be written, or cannot for the reason in `failure`.
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>);
-    /// Old recordings were removed, or cannot be.
-    fn cleaned(&self, result: &io::Result<()>);
-    /// The oldest piece was removed for lack of space.
-    fn evicted(&self, piece: &Piece);
 }
 
 impl Storing {
     /// Starts the thread. It ends when all handles are dropped and everything is written.
     pub(super) fn start(
         folder: Folder,
-        settings: Record,
-        rules: Arc<Rules>,
+        keep_free: u64,
         told: impl Told + 'static,
     ) -> io::Result<(Self, std::thread::JoinHandle<()>)> {
         let (works, queue) = mpsc::channel();
         let backlog = Arc::new(Backlog::default());
         let writer = Writer {
             folder,
-            settings,
-            rules,
+            keep_free,
             told,
             backlog: backlog.clone(),
             is_failing: false,
@@ -125,8 +116,7 @@ impl Storing {
 
 struct Writer<T> {
     folder: Folder,
-    settings: Record,
-    rules: Arc<Rules>,
+    keep_free: u64,
     told: T,
     backlog: Arc<Backlog>,
     /// The last piece could not be written.
@@ -135,10 +125,9 @@ struct Writer<T> {
 
 impl<T: Told> Writer<T> {
     fn run(mut self, works: &mpsc::Receiver<Work>) {
-        let mut clean_at = Instant::now();
-        let mut tidy_at = Some(clean_at + TIDY_AFTER);
+        let mut tidy_at = Some(Instant::now() + TIDY_AFTER);
         loop {
-            match works.recv_timeout(clean_at.saturating_duration_since(Instant::now())) {
+            match works.recv_timeout(TIDY_AFTER) {
                 Ok(Work::Piece(key, finished, ending, trace)) => {
                     self.write(key, finished, ending, trace);
                 }
@@ -152,14 +141,6 @@ impl<T: Told> Writer<T> {
                     warn!(%error, "cannot remove what a crash has left of recordings");
                 }
             }
-            if Instant::now() >= clean_at {
-                let cleaned = self.clean();
-                self.told.cleaned(&cleaned);
-                if let Err(error) = cleaned {
-                    warn!(%error, "cannot remove old recordings");
-                }
-                clean_at = Instant::now() + CLEAN_EVERY;
-            }
         }
     }
 
@@ -170,14 +151,22 @@ impl<T: Told> Writer<T> {
         ending: Ending,
         mut trace: SegmentTrace,
     ) {
+        let queued = finished.piece.bytes;
+        let finished = finished.sealed(self.folder.log());
+        let vouched = finished.data.first().and_then(|head| Seal::read(head));
+        let vouched = vouched.map(|Seal { checksum, .. }| Vouched {
+            checksum,
+            stored_ms: None,
+        });
         let piece = finished.piece;
-        let written = match self.folder.free() {
-            Ok(free) if free < self.settings.keep_free.saturating_add(piece.bytes) => {
-                Err(io::ErrorKind::StorageFull.into())
-            }
-            Ok(_) | Err(_) => self.folder.put(&key, &piece, &finished.data),
+        let written = match self
+            .folder
+            .make_room(self.keep_free.saturating_add(piece.bytes))
+        {
+            true => self.folder.put(&key, &piece, &finished.data, vouched),
+            false => Err(io::ErrorKind::StorageFull.into()),
         };
-        let has_caught_up = self.backlog.handled(piece.bytes);
+        let has_caught_up = self.backlog.handled(queued);
         self.told.handled(&key);
         match written {
             Ok(()) => {
@@ -188,7 +177,7 @@ impl<T: Told> Writer<T> {
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
                     self.told.state(&key, State::Recording, None);
                 }
-                trace.stored();
+                trace.stored(&piece);
                 self.told.stored(&key, finished, ending, trace);
             }
             Err(error) => {
@@ -217,127 +206,5 @@ impl<T: Told> Writer<T> {
                 self.told.state(&key, state, Some(failure));
             }
         }
-    }
-
-    /// Removes what is too old for its stream, and then the oldest pieces if there are too many.
-    fn clean(&self) -> io::Result<()> {
-        let max_size = self.settings.max_size;
-        if max_size == 0 && !self.rules.any(|rule| !rule.max_age.is_zero()) {
-            return Ok(());
-        }
-        let now = node::clock::since_1970();
-        let mut removed = 0;
-        let mut kept: Vec<(Piece, StreamKey)> = Vec::new();
-        for (key, pieces) in self.folder.all()? {
-            let max_age = self.rules.of(&key).max_age;
-            let oldest = match max_age.is_zero() {
-                true => 0,
-                false => millis(now.saturating_sub(max_age)),
-            };
-            let is_old = |piece: &Piece| piece.wall_ms + piece.duration_ms < oldest;
-            let (old, others): (Vec<_>, Vec<_>) = pieces.into_iter().partition(is_old);
-            if !old.is_empty() {
-                removed += self.folder.remove(&key, &old)?;
-            }
-            kept.extend(others.into_iter().map(|piece| (piece, key.clone())));
-        }
-        // Names sort by time.
-        kept.sort();
-        let mut bytes: u64 = kept.iter().map(|(piece, _)| piece.bytes).sum();
-        for (piece, key) in &kept {
-            if max_size == 0 || bytes <= max_size {
-                break;
-            }
-            removed += self.folder.remove(key, [piece])?;
-            bytes -= piece.bytes;
-            self.told.evicted(piece);
-        }
-        if removed > 0 {
-            info!(pieces = removed, "removed old recordings");
-        }
-        Ok(())
-    }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use model::{MediaTime, RecordMode, VhostName};
-
-    use super::*;
-    use crate::config::{RuleSettings, Time};
-
-    struct Nobody;
-
-    impl Told for Nobody {
-        fn handled(&self, _: &StreamKey) {}
-        fn stored(&self, _: &StreamKey, _: Finished, _: Ending, _: SegmentTrace) {}
-        fn ended(&self, _: &StreamKey, _: Epoch) {}
-        fn cleaned(&self, _: &io::Result<()>) {}
-
-        fn state(&self, _: &StreamKey, _: State, _: Option<String>) {}
-        fn evicted(&self, _: &Piece) {}
-    }
-
-    const DAY: Duration = Duration::from_secs(86_400);
-
-    /// A piece of 1,000 bytes and this age in days.
-    fn piece(days: u32) -> Piece {
-        let now = node::clock::since_1970();
-        Piece {
-            wall_ms: millis(now - days * DAY),
-            epoch: Epoch(1),
-            first: 0,
-            next: 1,
-            time: MediaTime(0),
-            duration_ms: 6_000,
-            discontinuity: 0,
-            bytes: 1_000,
-            mode: RecordMode::Append,
-        }
-    }
-
-    #[test]
-    fn each_stream_is_kept_for_as_long_as_its_rule_says() {
-        let rule = |stream: &str, max_age| RuleSettings {
-            streams: vec![stream.into()],
-            max_age: Some(Time(max_age)),
-            ..RuleSettings::default()
-        };
-        let settings = Record {
-            max_age: 30 * DAY,
-            rules: vec![rule("live/cam*", 7 * DAY), rule("lectures", Duration::ZERO)],
-            ..Record::default()
-        };
-        let temporary = tempfile::tempdir().unwrap();
-        let mut writer = Writer {
-            folder: Folder::new(temporary.path().join("recordings")),
-            rules: Arc::new(settings.rules().unwrap()),
-            settings,
-            told: Nobody,
-            backlog: Arc::default(),
-            is_failing: false,
-        };
-        let streams = ["lectures/a", "live/a", "live/cam1"];
-        let streams =
-            streams.map(|path| StreamKey::at_path(VhostName::default_vhost(), path).unwrap());
-        for key in &streams {
-            for days in [1, 10, 40] {
-                writer.folder.put(key, &piece(days), &[]).unwrap();
-            }
-        }
-        let left = |writer: &Writer<Nobody>| {
-            let pieces = streams.each_ref().map(|key| writer.folder.pieces(key));
-            pieces.map(|pieces| pieces.unwrap().len())
-        };
-        writer.clean().unwrap();
-        assert_eq!(left(&writer), [3, 2, 1]);
-        // The oldest two of all that are left.
-        writer.settings.max_size = 4_000;
-        writer.clean().unwrap();
-        assert_eq!(left(&writer), [1, 2, 1]);
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fabric::v1::recorded::State;
 use model::{Epoch, StreamKey};
-use recording::{Finished, Piece};
+use recording::Finished;
 use tokio::sync::mpsc;
 
 use super::catalog::Note;
@@ -25,7 +25,6 @@ pub(super) struct Teller {
     pub(super) notes: mpsc::Sender<(StreamKey, Note)>,
     pub(super) repair: Repair,
     pub(super) remote: Option<Remote>,
-    pub(super) retention: node::problems::LastError,
 }
 
 impl Told for Teller {
@@ -61,14 +60,5 @@ impl Told for Teller {
 
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>) {
         self.shared.tell(&self.hub, key, state, failure);
-    }
-
-    fn cleaned(&self, result: &std::io::Result<()>) {
-        let cause = |why| format!("Old recordings cannot be removed: {why}.");
-        self.retention.set(result.as_ref().err().map(cause));
-    }
-
-    fn evicted(&self, piece: &Piece) {
-        self.repair.note_evicted(piece.wall_ms);
     }
 }

@@ -64,9 +64,7 @@ impl Trace {
             let before = inner.segments.fetch_add(1, Ordering::Relaxed);
             inner.place.filter(|_| before < SEGMENTS_TRACED)
         });
-        let mut phase = Phase::child("record.segment", Kind::Internal, parent);
-        phase.show("selvage.file", piece);
-        phase.count("selvage.bytes", piece.bytes);
+        let phase = Phase::child("record.segment", Kind::Internal, parent);
         let recording = self.clone();
         SegmentTrace { recording, phase }
     }
@@ -91,7 +89,9 @@ impl SegmentTrace {
     }
 
     /// The segment is on the disk, which ends its span.
-    pub(super) fn stored(&mut self) {
+    pub(super) fn stored(&mut self, piece: &Piece) {
+        self.phase.show("selvage.file", piece);
+        self.phase.count("selvage.bytes", piece.bytes);
         self.phase.end_in_place();
     }
 

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use model::StreamKey;
 use node::problems::LastError;
 use recording::Piece;
+use recording::manifest::Manifest;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -116,6 +117,13 @@ impl Mover {
     /// Returns how many segments were moved.
     async fn round(&self) -> usize {
         let mut all = self.folder.in_thread(Folder::all).await.unwrap_or_default();
+        for (key, pieces) in &mut all {
+            // The repair decides about the others.
+            if let Ok(Some(row)) = catalog::read(&self.raft, key).await {
+                *pieces = row.catalog.kept(pieces.drain(..));
+            }
+        }
+        all.retain(|(_, pieces)| !pieces.is_empty());
         let waiting: usize = all.iter().map(|(_, pieces)| pieces.len()).sum();
         self.repair.set_uploading(waiting);
         {
@@ -192,12 +200,6 @@ impl Mover {
             pieces.truncate(ROUND);
             return Ok(None);
         };
-        let mut garbage = row.catalog.garbage(pieces.iter().copied());
-        if !garbage.is_empty() {
-            self.repair.check(key);
-            garbage.sort();
-            pieces.retain(|piece| garbage.binary_search(piece).is_err());
-        }
         if row.catalog.recording.summary().is_none() && !pieces.is_empty() {
             // Nobody looks in the store for a recording that the catalog lacks.
             row = catalog::adopt(&self.raft, key, pieces)
@@ -205,6 +207,7 @@ impl Mover {
                 .map_err(failed)?;
         }
         pieces.truncate(ROUND);
+        self.claim(key, pieces).await?;
         let recording = &row.catalog.recording;
         if let (true, Some(summary), Some(oldest)) = (
             may_be_indexed(recording),
@@ -225,6 +228,30 @@ impl Mover {
         Ok(Some(row))
     }
 
+    /// Carries the claims of the folder over to the bucket. Leaves out the files that the repair has not claimed.
+    async fn claim(&self, key: &StreamKey, pieces: &mut Vec<Piece>) -> io::Result<()> {
+        let log = self.repair.learn_log().await;
+        let log = log.map_err(|status| io::Error::other(status.message().to_owned()))?;
+        let (of, mut all) = (key.clone(), pieces.clone());
+        let sorted = self.folder.in_thread(move |folder| {
+            let mut unsealed = all.clone();
+            unsealed.retain(|it| folder.sealed_by(&of, it) != Some(log));
+            let manifest = match unsealed.is_empty() {
+                true => Manifest::default(),
+                false => folder.manifest(&of)?,
+            };
+            all.retain(|it| !unsealed.contains(it) || manifest.has(it));
+            unsealed.retain(|it| manifest.has(it));
+            Ok((all, unsealed))
+        });
+        let (ours, claimed) = sorted.await?;
+        if ours.len() < pieces.len() {
+            self.repair.check(key);
+        }
+        *pieces = ours;
+        self.bucket.claim(key, log, &claimed).await
+    }
+
     /// Returns the segment if it was moved.
     async fn upload(&self, key: &StreamKey, piece: Piece) -> io::Result<Option<Piece>> {
         let _turn = self.uploads.acquire().await;
@@ -236,17 +263,18 @@ impl Mover {
         {
             // It was deleted.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                // The repair reports it.
+                self.repair.check(key);
+                return Ok(None);
+            }
             read => Bytes::from(read?),
         };
-        if file.len() as u64 != piece.bytes {
-            let why = format!("the file {piece} has another length than its name says");
-            return Err(io::Error::other(why));
-        }
         self.bucket.put(key, piece, file).await?;
         let of = key.clone();
         let removed = self
             .folder
-            .in_thread(move |folder| folder.remove(&of, [&piece]));
+            .in_thread(move |folder| folder.remove(&of, &[piece]));
         removed.await.map(|_| Some(piece))
     }
 

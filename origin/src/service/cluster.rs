@@ -120,8 +120,9 @@ impl Cluster for Service {
             digest,
             live,
             fresh_copies,
+            audit,
         } = request.into_inner();
-        let copies = self.repair.copies(fresh_copies).await;
+        let copies = self.repair.copies(fresh_copies, audit).await;
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
         node::admin::VERSION.clone_into(&mut status.version);
@@ -170,6 +171,9 @@ impl Cluster for Service {
         request: Request<RemoveRequest>,
     ) -> Result<Response<RemoveReply>, Status> {
         let (came, _, remove) = request.into_parts();
+        if !remove.force {
+            self.repair.prepare_removal(&remove.origins).await?;
+        }
         match self.raft.change(Change::Remove(remove.clone())).await {
             Ok(Changed::Removed(reply)) => Ok(Response::new(reply)),
             Ok(_) => Err(unexpected_answer()),

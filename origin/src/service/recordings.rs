@@ -8,17 +8,18 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use fabric::limits::{PIECE_DATA_BYTES, RECORDING_NAMES_MAX};
-use fabric::v1::piece_query::Purpose;
+use fabric::v1::piece_query::{Purpose, Step};
 use fabric::v1::recordings_server::{Recordings, RecordingsServer};
 use fabric::v1::{
-    InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted, RecordingList,
-    RecordingNames, RecordingNamesQuery, RecordingOrders, RecordingQuery, RecordingSummaries,
-    StoreHealth, StoreHealthQuery,
+    Evacuated, Evacuation, InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted,
+    RecordingDigests, RecordingList, RecordingNames, RecordingNamesQuery, RecordingOrders,
+    RecordingQuery, RecordingSummaries, StoreHealth, StoreHealthQuery,
 };
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
-use recording::Piece;
 use recording::limits::FILE_BYTES_MAX;
+use recording::manifest::Condition;
+use recording::{ImportStep, Piece, packed};
 use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -63,15 +64,25 @@ impl Service {
         key: StreamKey,
         piece: Piece,
         file: Bytes,
-        purpose: Purpose,
+        details: PieceQuery,
     ) -> Result<(), Status> {
-        if purpose == Purpose::Unspecified && piece.is_imported() {
-            self.recorder.repair().import(&key, &piece).await?;
+        let (of, received) = (key.clone(), file.clone());
+        let checksum = self
+            .with_files(move |it| it.verify(&of, &piece, &received))
+            .await?;
+        let is_import = details.purpose() == Purpose::Unspecified && piece.is_imported();
+        let (repair, is_last, of) = (self.recorder.repair(), details.is_last, key.clone());
+        if is_import {
+            repair
+                .import(&key, &piece, import_step(details.step()))
+                .await?;
         }
-        let is_repair = purpose == Purpose::Repair;
-        self.with_files(move |recorder| recorder.keep_copy((&key, &piece), file, is_repair))
-            .await
-            .map(drop)
+        self.with_files(move |it| it.keep_copy((&of, &piece), (file, checksum), &details))
+            .await?;
+        match is_import && is_last {
+            true => repair.finish_import(&key, &piece).await,
+            false => Ok(()),
+        }
     }
 
     /// Runs something with the files, without holding up the runtime.
@@ -92,8 +103,21 @@ impl Service {
     }
 }
 
+const fn import_step(step: Step) -> ImportStep {
+    match step {
+        Step::Any => ImportStep::Any,
+        Step::Unmarked => ImportStep::Unmarked,
+        Step::First => ImportStep::First,
+        Step::Over => ImportStep::Over,
+        Step::Next => ImportStep::Next,
+    }
+}
+
 fn status(error: &io::Error) -> Status {
     let kind = error.kind();
+    if kind == io::ErrorKind::InvalidInput {
+        return Status::invalid_argument(format!("the segment is damaged: {error}"));
+    }
     if kind == io::ErrorKind::NotFound {
         return Status::not_found("there is no such piece here");
     }
@@ -139,6 +163,7 @@ impl Recordings for Service {
     type NamesStream = Answer<RecordingNames>;
     type SummariesStream = Answer<RecordingSummaries>;
     type InventoryStream = Answer<RecordingList>;
+    type DigestsStream = Answer<RecordingDigests>;
 
     async fn list(
         &self,
@@ -160,19 +185,42 @@ impl Recordings for Service {
         &self,
         request: Request<InventoryQuery>,
     ) -> Result<Response<Self::InventoryStream>, Status> {
-        let InventoryQuery { key: of, tidy } = request.into_inner();
-        let (key, repair) = (key(of)?, self.recorder.repair());
+        let query = request.into_inner();
+        let (before, key) = (query.before(), key(query.key)?);
         let _thread = self.threads.acquire().await;
-        if tidy {
-            repair.tidy(&key, true).await?;
-        }
-        let pieces = repair.inventory(&key).await?;
-        let lists = listing::in_messages(&RecordingList::default(), &pieces, true);
+        let held = self.recorder.repair().inventory(&key, before).await?;
+        let offered = held.iter().filter(|it| it.is_offered());
+        let offered: Vec<_> = offered.map(|it| it.piece).collect();
+        let mut lists = listing::in_messages(&RecordingList::default(), &offered, true);
+        let damaged = held.iter().filter(|it| it.condition == Condition::Damaged);
+        let damaged: Vec<_> = damaged
+            .map(|it| it.piece)
+            .take(listing::PACKED_MAX)
+            .collect();
+        lists[0].damaged = packed::pack(&damaged).into();
         Ok(answer(lists.into_iter()))
     }
 
-    async fn health(&self, _: Request<StoreHealthQuery>) -> Result<Response<StoreHealth>, Status> {
-        Ok(Response::new(self.recorder.repair().health()))
+    async fn health(
+        &self,
+        query: Request<StoreHealthQuery>,
+    ) -> Result<Response<StoreHealth>, Status> {
+        Ok(Response::new(
+            self.recorder.repair().health(query.get_ref().audit),
+        ))
+    }
+
+    async fn digests(
+        &self,
+        _: Request<RecordingNamesQuery>,
+    ) -> Result<Response<Self::DigestsStream>, Status> {
+        Ok(answer(self.recorder.repair().offer().await?.into_iter()))
+    }
+
+    async fn evacuate(&self, request: Request<Evacuation>) -> Result<Response<Evacuated>, Status> {
+        Ok(Response::new(
+            self.recorder.repair().evacuate(request.into_inner().nodes),
+        ))
     }
 
     async fn read(
@@ -190,15 +238,14 @@ impl Recordings for Service {
         let here = async {
             match film.or(newest) {
                 Some(film) => film.map_err(|error| status(&error)),
-                None => {
-                    let read = move |recorder: &Recorder| recorder.folder().read(&of, &piece);
-                    self.with_files(read).await.map(Bytes::from)
-                }
+                None => self.with_files(move |it| it.read_file(&of, &piece)).await,
             }
         };
         let mut file = match (here.await, self.recorder.bucket()) {
             (Err(status), Some(bucket)) if status.code() == Code::NotFound => {
-                bucket.read(&key, &piece).await.map_err(refusal)?
+                let file = bucket.read(&key, &piece).await.map_err(refusal)?;
+                self.with_files(move |it| it.check_object(&key, &piece, file))
+                    .await?
             }
             (here, _) => here?,
         };
@@ -216,8 +263,7 @@ impl Recordings for Service {
         let mut messages = request.into_inner();
         let first = messages.message().await?.and_then(|first| first.piece);
         let first = first.unwrap_or_default();
-        let purpose = first.purpose();
-        let (key, piece) = piece(first)?;
+        let (key, piece) = piece(first.clone())?;
         let _place = self.reads.clone().acquire_owned().await;
         let mut file = BytesMut::new();
         while let Some(PieceData { data, .. }) = messages.message().await? {
@@ -233,7 +279,7 @@ impl Recordings for Service {
                 "the piece is shorter than its name says",
             ));
         }
-        self.keep(key, piece, file.freeze(), purpose).await?;
+        self.keep(key, piece, file.freeze(), first).await?;
         Ok(Response::new(PieceStored {}))
     }
 

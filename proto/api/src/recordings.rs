@@ -1,24 +1,65 @@
 //! Recordings and their sessions.
 
-use fabric::v1::{CatalogRow, RecordingList, RecordingSummary};
+use fabric::v1::piece_query::Step;
+use fabric::v1::{CatalogRow, PieceQuery, RecordingList, RecordingSummary};
 use ledger::tables::Schema as _;
 use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
-use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed};
+use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed, seal};
 use serde_json::{Value, json};
 
 use crate::{Error, Page};
 
+/// The position of a segment in its import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImportPosition {
+    step: Step,
+    is_last: bool,
+}
+
+impl ImportPosition {
+    /// Reads the parameter `position`.
+    pub(crate) fn read(text: Option<&str>) -> Result<Self, Error> {
+        let (step, is_last) = match text {
+            None => (Step::Unmarked, false),
+            Some("first") => (Step::First, false),
+            Some("middle") => (Step::Next, false),
+            Some("last") => (Step::Next, true),
+            Some("only") => (Step::First, true),
+            Some(_) => {
+                return Err(Error::Invalid(
+                    "position: expected first, middle, last or only".into(),
+                ));
+            }
+        };
+        Ok(Self { step, is_last })
+    }
+}
+
+impl From<ImportPosition> for PieceQuery {
+    fn from(ImportPosition { step, is_last }: ImportPosition) -> Self {
+        Self {
+            step: step.into(),
+            is_last,
+            ..Self::default()
+        }
+    }
+}
+
 /// A recording in a list.
 #[must_use]
 pub fn summary(it: &RecordingSummary) -> Value {
-    json!({
+    let mut shown = json!({
         "stream": it.stream,
         "began": it.began_ms / 1_000,
         "seconds": it.duration_ms / 1_000,
         "bytes": it.bytes,
         "recording": it.recording,
-    })
+    });
+    if it.importing {
+        shown["importing"] = true.into();
+    }
+    shown
 }
 
 /// A page of recordings, in the order of their names.
@@ -41,6 +82,7 @@ pub fn summarize(
         duration_ms: timeline.duration_ms(),
         bytes: timeline.bytes(),
         recording: is_recorded,
+        importing: false,
     })
 }
 
@@ -82,7 +124,10 @@ pub fn segments(timeline: &Timeline, is_recorded: bool) -> Result<Value, Error> 
 /// # Errors
 /// The file is damaged, or belongs to another name.
 pub fn check_segment(piece: &Piece, file: &[u8]) -> Result<(), Error> {
-    match piece.bytes <= FILE_BYTES_MAX && Content::read(piece, file.into()).is_ok() {
+    let is_whole = piece.bytes <= FILE_BYTES_MAX
+        && seal::verify(piece, file, || None).is_ok()
+        && Content::read(piece, file.into()).is_ok();
+    match is_whole {
         true => Ok(()),
         false => Err(Error::Invalid(
             "the body is not the file of the segment with this name".into(),

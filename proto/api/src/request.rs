@@ -12,6 +12,7 @@ use model::{StreamKey, VhostName, url};
 use recording::Piece;
 
 use self::fields::{Body, Query};
+use crate::recordings::ImportPosition;
 use crate::{Error, KeyChange, NewKey, Page};
 
 /// A valid request.
@@ -71,7 +72,7 @@ pub enum Request {
     /// The file of a segment.
     Segment(StreamKey, Piece),
     /// Stores the request's body as a segment.
-    StoreSegment(StreamKey, Piece),
+    StoreSegment(StreamKey, Piece, ImportPosition),
     /// The applications.
     Apps,
     /// What scripts have traced after these places.
@@ -230,7 +231,8 @@ impl Request {
                 Self::Segment(required_stream(&mut query)?, named_segment()?)
             }
             ("PUT", "segments", _) => {
-                Self::StoreSegment(required_stream(&mut query)?, named_segment()?)
+                let position = ImportPosition::read(query.text("position")?.as_deref())?;
+                Self::StoreSegment(required_stream(&mut query)?, named_segment()?, position)
             }
             ("GET", "apps", None) => Self::Apps,
             ("GET", "apps", Some(_)) => Self::AppLog(query.text("after")?.unwrap_or_default()),

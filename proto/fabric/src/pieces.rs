@@ -14,6 +14,18 @@ use crate::v1::{PieceData, PieceQuery};
 /// Origins from which on each piece has two copies.
 const ORIGINS_FOR_COPIES: usize = 3;
 
+/// The metadata key of a refusal to remove origins that ends by itself, because their recordings are being moved.
+pub const MOVING: &str = "selvage-moving";
+
+impl From<Purpose> for PieceQuery {
+    fn from(purpose: Purpose) -> Self {
+        Self {
+            purpose: purpose.into(),
+            ..Self::default()
+        }
+    }
+}
+
 /// How many of so many origins keep a piece, unless it is configured.
 #[must_use]
 pub const fn copies(origins: usize) -> usize {
@@ -52,18 +64,19 @@ pub async fn store_copies<C, T, F: Future<Output = Result<T, Status>>>(
     if stored == 0 { Err(why) } else { Ok(stored) }
 }
 
-/// The messages of `Recordings.Store`: the name of a piece, and its file in messages of a useful size.
+/// The messages of `Recordings.Store`: the name of a piece, and its file in messages of a useful size. `details` has the other
+/// fields of the first message.
 pub fn store(
     key: &StreamKey,
     piece: String,
     parts: &[Bytes],
-    purpose: Purpose,
+    details: PieceQuery,
 ) -> impl Iterator<Item = PieceData> + Send + use<> {
     let first = PieceData {
         piece: Some(PieceQuery {
             key: Some(key.into()),
             piece,
-            purpose: purpose.into(),
+            ..details
         }),
         data: Bytes::new(),
     };

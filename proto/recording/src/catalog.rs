@@ -9,21 +9,39 @@
 //! | from before the catalog | its epoch is not after the catalog began | before all others, by wall time |
 //! | foreign: an import, or of a log that was lost | its epoch was not granted yet when it was found, or it is older than this log | between the others, by wall time |
 //!
+//! A **rank** is a position in the recording. The **floor** is the lowest rank that is played. An **era** is a range of epochs
+//! and wall times whose sessions are foreign, with the epoch that they follow. An example:
+//!
+//! | event | floor | eras | played, with (epoch, wall time) as the rank |
+//! |---|---|---|---|
+//! | publishes 9 and 14 are appended | (0, 0) | | 9 at (9, 0), 14 at (14, 0), whatever their edges' clocks say |
+//! | publish 20 replaces the recording | (20, 0) | | 20 at (20, 0) |
+//! | the recording is deleted at entry 30 | (31, 0) | | nothing, not even a session 25 that an origin still has to report |
+//! | another server's session 9 of last May is copied in | (31, 0) | 9 in May, after 31 | that session at (31, May) |
+//! | publish 40 is appended | (31, 0) | the same | that session, then 40 at (40, 0) |
+//! | the recording is deleted at entry 50 | (51, 0) | the same, now below the floor | nothing |
+//!
+//! A segment below the floor is not played. It is removed only if [`Catalog::verdict`] finds proof.
+//!
 //! A [`Catalog`] that is behind the log takes new sessions for foreign ones. So remove segments, and
 //! [`adopt`](Catalog::adopt) them, only with a catalog that was read *after* they were listed, behind a read barrier.
 
 mod changes;
 mod codec;
+mod imports;
 mod numbers;
+mod proof;
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use model::{Epoch, MediaTime, RecordMode};
+use model::{Epoch, MediaTime};
 
+pub use self::imports::{ImportRefusal, ImportStep};
 use self::numbers::Numbers;
 pub(crate) use self::numbers::{Head, is_discontinuous};
+pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
 use crate::limits::SESSIONS_MAX;
 use crate::piece::Piece;
 
@@ -77,6 +95,8 @@ pub struct Recording {
     /// Segments were deleted or replaced, and the object store may still have them.
     pub has_garbage: bool,
     pub(crate) numbers: Numbers,
+    /// The session that the floor keeps is an import whose last segment is not stored yet.
+    is_unfinished: bool,
 }
 
 /// The position of a session in its recording.
@@ -189,7 +209,7 @@ impl Recording {
 }
 
 impl Catalog {
-    /// The segments that were deleted or replaced.
+    /// The segments whose names say that they were deleted or replaced. See [`Self::verdict`] for whether they were.
     #[must_use]
     pub fn garbage(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
         self.sort(pieces).1
@@ -199,7 +219,11 @@ impl Catalog {
     pub(crate) fn arrange(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Run> {
         let (mut runs, _) = self.sort(pieces);
         // The row may not know of this session yet.
-        if let Some(rank) = last_replacing(&runs).map(|run| run.rank) {
+        if let Some(rank) = runs
+            .iter()
+            .rfind(|run| self.replaces(run))
+            .map(|run| run.rank)
+        {
             runs.retain(|run| run.rank >= rank);
         }
         runs
@@ -236,7 +260,7 @@ impl Catalog {
         let era = self.era(pieces);
         let is_native = self.is_native(pieces);
         let is_kept = match era {
-            Some(era) => era.after == floor.rank.epoch,
+            Some(era) => era.after == floor.rank.epoch && floor.rank.wall_ms != 0,
             // Two logs may grant the same epoch.
             None => epoch <= self.since || is_native == (floor.rank.wall_ms == 0),
         };
@@ -251,7 +275,9 @@ impl Catalog {
             Rank::after(Epoch(0), wall_ms)
         } else if is_native {
             Rank::of(epoch)
-        } else if wall_ms < floor.wall_ms && !is_after_backup {
+        } else if (wall_ms < floor.wall_ms || epoch.min(floor.keeps) >= IMPORTS) && !is_after_backup
+        {
+            // An import ends all other imports, whatever their dates are.
             return None;
         } else {
             let mut sessions = self.recording.sessions.iter();
@@ -281,11 +307,22 @@ impl Catalog {
 
     fn era(&self, pieces: &[Piece]) -> Option<&Era> {
         let (first, last) = (pieces.first()?, pieces.last()?);
-        self.recording.eras.iter().find(|era| {
+        let is_listed = |it: &Session| {
+            it.rank == Rank::of(first.epoch)
+                && first.wall_ms <= it.ended_ms.saturating_add(SAME_MS)
+                && last.wall_ms >= it.began_ms
+        };
+        // An era is only a range, and a session of this log with a wrong clock may lie in it.
+        if self.recording.eras.is_empty() || self.recording.sessions.iter().any(is_listed) {
+            return None;
+        }
+        let eras = self.recording.eras.iter().filter(|era| {
             era.epochs.contains(&first.epoch.0)
                 && first.wall_ms <= *era.walls.end()
                 && last.wall_ms >= *era.walls.start()
-        })
+        });
+        // Sessions may be adopted again after a deletion.
+        eras.max_by_key(|era| era.after)
     }
 }
 
@@ -307,11 +344,6 @@ impl Piece {
     }
 }
 
-fn last_replacing(runs: &[Run]) -> Option<&Run> {
-    let mut runs = runs.iter();
-    runs.rfind(|run| run.pieces[0].mode == RecordMode::Replace)
-}
-
 /// The segments of each session, in order. None is empty.
 fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
     let mut epochs: BTreeMap<_, Vec<Piece>> = BTreeMap::new();
@@ -320,7 +352,8 @@ fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
     }
     let mut sessions: Vec<Vec<Piece>> = Vec::new();
     for mut pieces in epochs.into_values() {
-        pieces.sort_by_key(|piece| (piece.wall_ms, piece.first, Reverse(piece.next)));
+        // Of two segments with the same frames, the sealed one is longer.
+        pieces.sort_by_key(|it| (it.wall_ms, it.first, Reverse((it.next, it.bytes))));
         pieces.dedup();
         // Two logs may have granted the same epoch.
         let runs = pieces.chunk_by(|one, next| match one.first.cmp(&next.first) {

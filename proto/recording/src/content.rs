@@ -29,6 +29,8 @@ pub enum Damage {
         /// Its length.
         bytes: u64,
     },
+    /// Its bytes have changed since it was written.
+    Checksum,
     /// It is no FLV file.
     Format(flv::Error),
     /// It has fewer frames.
@@ -42,6 +44,7 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Length { bytes } => write!(f, "it has {bytes} bytes, which its name denies"),
+            Self::Checksum => f.write_str("its checksum is wrong"),
             Self::Format(error) => error.fmt(f),
             Self::Frames { count } => write!(f, "it has {count} frames, which its name denies"),
         }

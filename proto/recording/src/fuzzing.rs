@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use model::{Class, Epoch, Frame, Kind, MediaTime, Position, RecordMode, Sequenced};
 use segment::Cutter;
 
+use crate::manifest::Manifest;
 use crate::{Content, Finished, Next, Piece, Player, Timeline, Wanted, Writer};
 
 /// The first message is published then: milliseconds since 1970.
@@ -64,6 +65,9 @@ fn read_as_piece(input: &[u8]) {
         mode: RecordMode::Append,
     };
     let _ = Content::read(&piece, BytesMut::from(input));
+    let _ = crate::seal::verify(&piece, input, || None);
+    let text = Manifest::read(input).text();
+    assert_eq!(Manifest::read(text.as_bytes()).text(), text);
     if let Ok(piece) = String::from_utf8_lossy(input).parse::<Piece>() {
         assert_eq!(piece.to_string().as_bytes(), input, "a piece has one name");
     }

@@ -17,6 +17,41 @@ pub struct Importer {
     clock: Unwrapper,
 }
 
+/// A sealed segment of an import.
+#[derive(Clone, Debug)]
+pub struct Imported {
+    /// The segment.
+    pub finished: Finished,
+    /// Whether the import begins with it.
+    pub is_first: bool,
+    /// Whether the import ends with it.
+    pub is_last: bool,
+}
+
+/// Holds each segment of an import back until it is known whether it is the last one.
+#[derive(Debug, Default)]
+pub struct ImportQueue(Option<Imported>);
+
+impl ImportQueue {
+    /// Takes the next segment, and returns the one before it.
+    pub fn push(&mut self, finished: Finished) -> Option<Imported> {
+        self.0.replace(Imported {
+            finished: finished.sealed(0),
+            is_first: self.0.is_none(),
+            is_last: false,
+        })
+    }
+
+    /// Returns the last segment; `None` if there was none.
+    #[must_use]
+    pub fn end(self) -> Option<Imported> {
+        self.0.map(|it| Imported {
+            is_last: true,
+            ..it
+        })
+    }
+}
+
 impl Importer {
     /// The recording began at `began_ms`, milliseconds since 1970. That tells it from others with the same name, too.
     #[must_use]

@@ -13,7 +13,15 @@
 //! Files that people have are cut into pieces, too, without being copied: [`film`](mod@film).
 //!
 //! The name of a [`Piece`] says what is in it. A [`Timeline`] is made of these names and of the recording's row in the
-//! [`Catalog`], which orders sessions and says what was deleted. [`repair`] compares the stores with the catalog.
+//! [`Catalog`], which orders sessions and says what was deleted.
+//!
+//! | module | decides |
+//! |---|---|
+//! | [`seal`] | whether a file is whole, and which Raft log it belongs to |
+//! | [`manifest`] | which files of a folder are claimed, verified, damaged or gone |
+//! | [`Catalog::verdict`] | whether a segment that is not played is removed, adopted or left alone |
+//! | [`repair`] | which copies are made, which segments are lost, and whether a disk may be replaced |
+//! | [`retention`] | what is removed for its age, or for space |
 
 #![forbid(unsafe_code)]
 
@@ -27,6 +35,7 @@ pub mod film;
 pub mod fuzzing;
 mod import;
 pub mod limits;
+pub mod manifest;
 mod metadata;
 mod names;
 pub mod packed;
@@ -34,16 +43,21 @@ mod piece;
 mod player;
 mod playlist;
 pub mod repair;
+pub mod retention;
+pub mod seal;
 mod span;
 pub mod spelling;
 mod timeline;
 mod writer;
 
-pub use catalog::{Catalog, LogStart, Recording, Summary};
+pub use catalog::{
+    Catalog, Evidence, ImportRefusal, ImportStep, LogStart, Owner, Recording, Summary, Verdict,
+    Verdicts,
+};
 pub use content::{Content, Damage};
 pub use continuation::Session;
 pub use export::{Body, EntityTag, Export, Exporter, File, Format, Plan, Reel, Version};
-pub use import::Importer;
+pub use import::{ImportQueue, Imported, Importer};
 pub use names::{Named, name, read_name};
 pub use piece::{NotAPiece, Piece};
 pub use player::{Next, Player, Wanted};

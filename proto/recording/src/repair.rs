@@ -1,23 +1,49 @@
-//! Compares the stores with the catalog: what one origin removes, and what it copies to others.
+//! Decides which copies of a recording one origin makes, and which segments are lost.
 //!
 //! Every origin plans for itself, from the same lists. Of the origins that have a segment, the first in the stream's order
-//! sends it. Copies beyond the wanted number stay: two origins may share one folder.
+//! sends it. An origin whose own copy is damaged or gone fetches a good one. Copies beyond the wanted number stay: two origins
+//! may share one folder. What may be *removed* is decided by [`Catalog::verdict`].
+
+mod digest;
+mod readiness;
 
 use std::collections::BTreeMap;
 
 use model::StreamKey;
 
+pub use self::digest::{Digest, Offer};
+pub use self::readiness::{Report, Unsettled, unsettled};
 use crate::catalog::Catalog;
+use crate::manifest::{Condition, Held};
 use crate::piece::Piece;
 use crate::timeline::Timeline;
 
-/// The folder of one member of the cluster.
-#[derive(Clone, Debug)]
+/// The folder of another member of the cluster.
+#[derive(Clone, Debug, Default)]
 pub struct Store<'a> {
     /// The name of the origin.
     pub name: &'a str,
-    /// Its segments of the stream; `None` if it does not answer.
-    pub pieces: Option<Vec<Piece>>,
+    /// The segments of the stream that it [offers](Held::is_offered); `None` if it does not answer.
+    pub pieces: Option<&'a [Piece]>,
+    /// Its `record.max_size` leaves no room for segments that are [dated](Held::dated_ms) before this time.
+    pub evicted_before_ms: u64,
+    /// Its disk takes no files.
+    pub is_unwritable: bool,
+}
+
+/// One recording in all folders, as one origin sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Survey<'a> {
+    /// The stream.
+    pub key: &'a StreamKey,
+    /// Its row.
+    pub catalog: &'a Catalog,
+    /// The name of this origin.
+    pub name: &'a str,
+    /// The folder of this origin, in order.
+    pub own: &'a [Held],
+    /// The other members.
+    pub others: &'a [Store<'a>],
 }
 
 /// What is wanted of the stores.
@@ -25,75 +51,155 @@ pub struct Store<'a> {
 pub struct Policy {
     /// How many origins keep each segment.
     pub copies: usize,
-    /// Segments that began before this wall time are removed for their age, or for space. They are not restored.
-    pub kept_since_ms: u64,
+    /// Segments that are [dated](Held::dated_ms) before this time are about to be removed for their age.
+    pub expired_before_ms: u64,
 }
 
 /// What one origin does about one recording.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Its segments that were deleted or replaced.
-    pub garbage: Vec<Piece>,
-    /// The segments with too few copies that it is responsible for.
+    /// Segments with too few copies that it sends.
     pub shortages: Vec<Shortage>,
+    /// Segments that are damaged or gone here. `stores` have a copy; it is empty while the only hope is an origin that does
+    /// not answer.
+    pub fetches: Vec<Shortage>,
+    /// Segments that are damaged or gone here, and of which no origin has a good copy.
+    pub lost: Vec<Held>,
+    /// Segments that are gone here, and are not needed.
+    pub forgotten: Vec<Piece>,
 }
 
-/// A segment with too few copies.
+/// A segment that must be copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// The segment.
-    pub piece: Piece,
+    /// The segment at this origin.
+    pub held: Held,
     /// How many copies are missing.
     pub missing: usize,
-    /// Indexes of the stores that can take one, the best first.
-    pub targets: Vec<usize>,
+    /// Indexes in [`Survey::others`] of the origins that can take part, the best first.
+    pub stores: Vec<usize>,
 }
 
-impl Plan {
-    /// The plan of the origin with the store `own`. See [`Catalog`] for when it may remove the garbage.
+/// A segment of [`Survey::own`] that is played.
+struct Played {
+    held: Held,
+    /// The other origins that offer it, in the stream's order.
+    holders: Vec<usize>,
+}
+
+impl Survey<'_> {
+    /// What this origin does.
     #[must_use]
-    pub fn new(
-        key: &StreamKey,
-        catalog: &Catalog,
-        (stores, own): (&[Store<'_>], usize),
-        policy: Policy,
-    ) -> Self {
-        let mut order: Vec<usize> = (0..stores.len()).collect();
-        order.sort_by_cached_key(|store| preference(key, stores[*store].name));
-        let mut holders: BTreeMap<Piece, Vec<usize>> = BTreeMap::new();
-        for store in &order {
-            for piece in stores[*store].pieces.iter().flatten() {
+    pub fn plan(&self, policy: Policy) -> Plan {
+        let (order, mut plan) = (self.order(), Plan::default());
+        let rank = |name| preference(self.key, name);
+        let precedes: Vec<bool> = self
+            .others
+            .iter()
+            .map(|it| (rank(it.name), it.name) < (rank(self.name), self.name))
+            .collect();
+        let all_answer = self.others.iter().all(|it| it.pieces.is_some());
+        let mut played = self.played(&order);
+        played.retain(|it| it.held.dated_ms() >= policy.expired_before_ms);
+        let is_played = |piece| {
+            played
+                .binary_search_by_key(piece, |it| it.held.piece)
+                .is_ok()
+        };
+        let gone = self
+            .own
+            .iter()
+            .filter(|it| it.condition == Condition::Vanished);
+        plan.forgotten = gone
+            .filter(|it| !is_played(&it.piece))
+            .map(|it| it.piece)
+            .collect();
+        for Played { held, holders } in played {
+            let room = self.with_room(&order, &held, &holders);
+            let wanted = policy.copies.min(1 + holders.len() + room.len());
+            if held.is_offered() {
+                let missing = wanted.saturating_sub(1 + holders.len());
+                if missing > 0 && !holders.iter().any(|it| precedes[*it]) {
+                    plan.shortages.push(self.shortage(held, missing, room));
+                }
+            } else if holders.is_empty() && all_answer {
+                plan.lost.push(held);
+            } else if held.condition == Condition::Vanished && holders.len() >= wanted {
+                plan.forgotten.push(held.piece);
+            } else {
+                plan.fetches.push(Shortage {
+                    held,
+                    missing: 1,
+                    stores: holders,
+                });
+            }
+        }
+        plan
+    }
+
+    /// The segments that would leave the cluster with this origin. [`Self::others`] must have only the origins that stay.
+    #[must_use]
+    pub fn stranded(&self) -> Vec<Shortage> {
+        let order = self.order();
+        let played = self.played(&order).into_iter();
+        let alone = played.filter(|it| it.held.is_offered() && it.holders.is_empty());
+        alone
+            .map(|it| self.shortage(it.held, 1, self.with_room(&order, &it.held, &[])))
+            .collect()
+    }
+
+    fn order(&self) -> Vec<usize> {
+        let mut order: Vec<usize> = (0..self.others.len()).collect();
+        order.sort_by_cached_key(|store| preference(self.key, self.others[*store].name));
+        order
+    }
+
+    /// In the order of [`Self::own`].
+    fn played(&self, order: &[usize]) -> Vec<Played> {
+        let own = self.own.iter().map(|held| (held.piece, Vec::new()));
+        let mut holders: BTreeMap<Piece, Vec<usize>> = own.collect();
+        for store in order {
+            for piece in self.others[*store].pieces.into_iter().flatten() {
                 holders.entry(*piece).or_default().push(*store);
             }
         }
-        let mut garbage = catalog.garbage(holders.keys().copied());
-        garbage.retain(|piece| holders[piece].contains(&own));
-        let wanted = policy.copies.min(stores.len());
-        let timeline = Timeline::of(catalog, holders.keys().copied());
-        let shortages = timeline.entries().iter().filter_map(|entry| {
-            let (piece, holders) = (entry.piece, &holders[&entry.piece]);
-            let missing = wanted.saturating_sub(holders.len());
-            let can_take =
-                |store: &usize| stores[*store].pieces.is_some() && !holders.contains(store);
-            (missing > 0 && holders[0] == own && piece.wall_ms >= policy.kept_since_ms).then(|| {
-                let targets = order.iter().copied().filter(can_take).collect();
-                Shortage {
-                    piece,
-                    missing,
-                    targets,
-                }
+        let timeline = Timeline::of(self.catalog, holders.keys().copied());
+        let played = timeline.entries().iter().filter_map(|entry| {
+            let index = self.own.binary_search_by_key(&entry.piece, |it| it.piece);
+            Some(Played {
+                held: self.own[index.ok()?],
+                holders: holders.remove(&entry.piece)?,
             })
         });
-        Self {
-            garbage,
-            shortages: shortages.collect(),
-        }
+        let mut played: Vec<Played> = played.collect();
+        played.sort_by_key(|it| it.held.piece);
+        played
     }
 
+    /// The other origins that lack a segment, and would not evict it at once.
+    fn with_room(&self, order: &[usize], held: &Held, holders: &[usize]) -> Vec<usize> {
+        let has_room = |store: &usize| {
+            !holders.contains(store) && self.others[*store].evicted_before_ms <= held.dated_ms()
+        };
+        order.iter().copied().filter(has_room).collect()
+    }
+
+    fn shortage(&self, held: Held, missing: usize, mut stores: Vec<usize>) -> Shortage {
+        stores.retain(|it| self.others[*it].pieces.is_some() && !self.others[*it].is_unwritable);
+        Shortage {
+            held,
+            missing,
+            stores,
+        }
+    }
+}
+
+impl Plan {
     /// The copies that are missing.
     #[must_use]
     pub fn missing(&self) -> u64 {
-        self.shortages.iter().map(|it| it.missing as u64).sum()
+        let all = self.shortages.iter().chain(&self.fetches);
+        all.map(|it| it.missing as u64).sum()
     }
 }
 
@@ -108,53 +214,4 @@ pub fn preference(key: &StreamKey, origin: &str) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use model::VhostName;
-
-    use super::*;
-
-    fn piece(first: u64) -> Piece {
-        let (wall_ms, next) = (1_766_000_000_000 + first, first + 1);
-        let name = format!("{wall_ms}-7-{first}-{next}-{first}-1-0-100a.flv");
-        name.parse().unwrap()
-    }
-
-    /// The shortages of all origins together: segment, sender, targets.
-    fn shortages(lists: [Option<&[u64]>; 3], since: u64) -> Vec<(u64, usize, Vec<usize>)> {
-        let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
-        let store = |(name, list): (&'static str, Option<&[u64]>)| Store {
-            name,
-            pieces: list.map(|list| list.iter().copied().map(piece).collect()),
-        };
-        let stores: Vec<_> = ["a", "b", "c"].into_iter().zip(lists).map(store).collect();
-        let policy = Policy {
-            copies: 2,
-            kept_since_ms: piece(since).wall_ms,
-        };
-        let mut all = Vec::new();
-        for own in 0..3 {
-            let plan = Plan::new(&key, &Catalog::default(), (&stores, own), policy);
-            for mut shortage in plan.shortages {
-                shortage.targets.sort_unstable();
-                all.push((shortage.piece.first, own, shortage.targets));
-            }
-        }
-        all
-    }
-
-    #[test]
-    fn the_origin_with_the_only_copy_sends_it_to_one_that_answers() {
-        let lists = [Some(&[0, 1][..]), Some(&[1, 2]), Some(&[])];
-        assert_eq!(
-            shortages(lists, 0),
-            [(0, 0, vec![1, 2]), (2, 1, vec![0, 2])]
-        );
-        let one_is_down = [Some(&[0][..]), None, Some(&[])];
-        assert_eq!(shortages(one_is_down, 0), [(0, 0, vec![2])]);
-    }
-
-    #[test]
-    fn what_another_origin_has_removed_for_its_age_is_not_restored() {
-        assert_eq!(shortages([Some(&[0, 1]), Some(&[1]), Some(&[])], 1), []);
-    }
-}
+mod tests;

@@ -124,7 +124,7 @@ fn of_cluster(request: Request, body: &Bytes) -> Option<(HttpRequest, Convert)> 
             get(format!("{}/{piece}", recording(&key))),
             Box::new(ApiReply::segment),
         ),
-        Request::StoreSegment(key, piece) => {
+        Request::StoreSegment(key, piece, _) => {
             let request = HttpRequest::new(Method::PUT, format!("{}/{piece}", recording(&key)));
             (request.with_body(body.clone()), same())
         }

@@ -12,23 +12,23 @@ use selvage_cluster_tests::lab::raw::{Raw, kind};
 use selvage_cluster_tests::lab::{PLAYER, Process, http, ports, tier, until, until_costly};
 use tempfile::TempDir;
 
-const FOLDER: &str = "test/live/_definst_";
+pub(super) const FOLDER: &str = "test/live/_definst_";
 
 /// Origins that record `live/*` into the store, and an edge.
-struct Site {
+pub(super) struct Site {
     origins: Vec<Process>,
     addrs: Vec<SocketAddr>,
     folder: TempDir,
 }
 
-struct Edge {
+pub(super) struct Edge {
     _process: Process,
-    rtmp: SocketAddr,
-    admin: SocketAddr,
+    pub(super) rtmp: SocketAddr,
+    pub(super) admin: SocketAddr,
 }
 
 impl Site {
-    fn start(store: &Minio, origins: usize) -> Self {
+    pub(super) fn start(store: &Minio, origins: usize) -> Self {
         let mut site = Self {
             origins: Vec::new(),
             addrs: ports::free(origins),
@@ -69,7 +69,7 @@ impl Site {
         origin
     }
 
-    fn edge(&self, id: &str) -> Edge {
+    pub(super) fn edge(&self, id: &str) -> Edge {
         let origins: Vec<_> = self.addrs.iter().map(SocketAddr::to_string).collect();
         let mut command = selvage();
         command.args(["edge", "--id", id, "--origins", &origins.join(",")]);
@@ -93,14 +93,14 @@ impl Site {
         }
     }
 
-    fn has_logged(&self, text: &str) -> bool {
+    pub(super) fn has_logged(&self, text: &str) -> bool {
         self.origins
             .iter()
             .any(|origin| origin.stderr().contains(text))
     }
 
     #[track_caller]
-    fn until_scanned(&self, timeout: Duration) {
+    pub(super) fn until_scanned(&self, timeout: Duration) {
         until_costly("the store is in the catalog", timeout, || {
             self.has_logged("the catalog has all recordings of the object store")
                 .then_some(())
@@ -110,7 +110,7 @@ impl Site {
 
 impl Edge {
     #[track_caller]
-    fn record(&self, words: &[&str]) -> String {
+    pub(super) fn record(&self, words: &[&str]) -> String {
         let mut command = selvage();
         command
             .arg("record")
@@ -122,20 +122,20 @@ impl Edge {
             .stdout
     }
 
-    fn status(&self, path: &str) -> u16 {
+    pub(super) fn status(&self, path: &str) -> u16 {
         http::get(self.rtmp, &format!("/recordings/live/{path}"))
             .unwrap()
             .0
     }
 
-    fn frames(&self, path: &str) -> usize {
+    pub(super) fn frames(&self, path: &str) -> usize {
         let file = http::get_bytes(self.rtmp, &format!("/recordings/live/{path}.flv"));
         file.map_or(0, |file| video_frames(&file).len())
     }
 }
 
 /// Six seconds in 12 frames.
-fn clip() -> PathBuf {
+pub(super) fn clip() -> PathBuf {
     encoded(
         "six-seconds",
         "-f lavfi -i testsrc=size=64x36:rate=2 -t 6 -g 12 -c:v libx264 -preset ultrafast",
@@ -210,8 +210,8 @@ fn a_recording_that_is_deleted_during_its_upload_stays_deleted() {
     until("the late upload is removed", PLAYER, || {
         has_sent("POST /recordings?delete")
     });
-    until_costly("the store is empty", PLAYER, || {
-        store.keys("").is_empty().then_some(())
+    until_costly("the store has no segment", PLAYER, || {
+        store.keys(FOLDER).is_empty().then_some(())
     });
     assert_eq!(edge.status("a.flv"), 404);
 }

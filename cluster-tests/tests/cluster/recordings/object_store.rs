@@ -48,12 +48,17 @@ impl Store {
         Self { process, addr }
     }
 
-    /// The names of all objects.
+    /// The names of all objects, except the markers, claims and trash of the cluster.
     fn objects(&self) -> Vec<String> {
         let (status, text) = http::get(self.addr, "/recordings?list-type=2").unwrap();
         assert_eq!(status, 200, "{text}");
         let keys = text.split("<Key>").skip(1);
         keys.map(|key| key.split("</Key>").next().unwrap().to_owned())
+            .filter(|key| {
+                !["logs", "claims", "trash"]
+                    .iter()
+                    .any(|it| key.starts_with(&format!("test/selvage-{it}/")))
+            })
             .collect()
     }
 

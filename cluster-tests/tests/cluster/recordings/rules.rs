@@ -1,7 +1,7 @@
 //! Rules for the recordings of some streams.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish_once_fast};
@@ -23,6 +23,8 @@ fn age(recording: &Path, by: Duration) -> PathBuf {
     let published = published.parse::<u128>().unwrap() - by.as_millis();
     let old = recording.join(format!("{published}-{rest}"));
     std::fs::copy(&first, &old).unwrap();
+    let file = std::fs::File::open(&old).unwrap();
+    file.set_modified(SystemTime::now() - by).unwrap();
     old
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn answer(
         Request::Segment(key, piece) => {
             return library.segment(key, piece).await.map(ApiReply::segment);
         }
-        Request::StoreSegment(key, piece) => store(channels, &key, piece, call.body).await?,
+        Request::StoreSegment(key, piece, _) => store(channels, &key, piece, call.body).await?,
         Request::Deploy { app, files } => deploy(channels, origin, &app, files).await?,
         _ => return origin.call(call).await,
     };
@@ -102,7 +102,7 @@ async fn store(
     check_segment(&piece, &file)?;
     let store = |(_, channel)| {
         let data = std::slice::from_ref(&file);
-        let messages = pieces::store(key, piece.to_string(), data, Purpose::Unspecified);
+        let messages = pieces::store(key, piece.to_string(), data, Purpose::Unspecified.into());
         let mut origin = RecordingsClient::new(channel);
         async move { origin.store(futures_util::stream::iter(messages)).await }
     };

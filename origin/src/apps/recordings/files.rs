@@ -2,10 +2,11 @@
 
 use bytes::BytesMut;
 use fabric::pieces;
-use fabric::v1::piece_query::Purpose;
+use fabric::v1::PieceQuery;
+use fabric::v1::piece_query::Step;
 use flv::file::Tag;
 use model::{Class, Frame, StreamKey};
-use recording::{Content, Finished, Importer};
+use recording::{Content, ImportQueue, Imported, Importer};
 use script::RecordingFile;
 use tonic::Status;
 
@@ -61,6 +62,7 @@ impl Recordings {
         }
         let mut importer =
             Importer::new(node::clock::now_ms().saturating_sub(timeline.duration_ms()));
+        let mut queue = ImportQueue::default();
         for entry in timeline.entries() {
             let file = Elsewhere::new(self.raft.clone())
                 .read(&from, &entry.piece)
@@ -79,23 +81,36 @@ impl Recordings {
                 .chain(frames)
                 .filter_map(|(time, frame)| tag(time, frame))
             {
-                for finished in importer.push(tag) {
-                    self.store(&to, &finished).await?;
+                let segments: Vec<_> = importer.push(tag).filter_map(|it| queue.push(it)).collect();
+                for segment in segments {
+                    self.store(&to, &segment).await?;
                 }
             }
             progress();
         }
-        match importer.end() {
-            Some(finished) => self.store(&to, &finished).await,
-            None => Ok(()),
+        let before_last = importer.end().and_then(|it| queue.push(it));
+        for segment in before_last.into_iter().chain(queue.end()) {
+            self.store(&to, &segment).await?;
         }
+        Ok(())
     }
 
     /// Stores a segment at as many origins as keep the segments of a publish.
-    async fn store(&self, key: &StreamKey, finished: &Finished) -> Result<(), Status> {
+    async fn store(&self, key: &StreamKey, segment: &Imported) -> Result<(), Status> {
+        let finished = &segment.finished;
+        let details = PieceQuery {
+            step: if segment.is_first {
+                Step::Over
+            } else {
+                Step::Next
+            }
+            .into(),
+            is_last: segment.is_last,
+            ..PieceQuery::default()
+        };
         let store = |mut origin: Client| {
             let name = finished.piece.to_string();
-            let messages = pieces::store(key, name, &finished.data, Purpose::Unspecified);
+            let messages = pieces::store(key, name, &finished.data, details.clone());
             async move { origin.store(futures_util::stream::iter(messages)).await }
         };
         pieces::store_copies(self.clients().collect(), PATIENCE, store)

@@ -13,6 +13,7 @@ use object_store::path::Path;
 use recording::{Piece, Recording, Summary, packed};
 
 use super::{Age, Bucket, LATE_MS, plain};
+use crate::recorder::hashed_name;
 
 /// The folder of all indexes, beside the applications.
 const INDEXES: &str = "selvage-index";
@@ -187,10 +188,7 @@ impl Bucket {
         Ok(Index { objects, ..index })
     }
 
-    /// It is named by a hash, since the name of a stream may be a prefix of another.
     fn index_folder(&self, key: &StreamKey) -> Path {
-        let hash = access::issued::hash(&key.to_string());
-        let hash = hash.first_chunk().copied().map_or(0, u128::from_be_bytes);
-        self.folder(&format!("{INDEXES}/{hash:032x}"))
+        self.folder(&format!("{INDEXES}/{}", hashed_name(key)))
     }
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use fabric::v1::inventory_query::Before;
 use model::StreamKey;
-use recording::{Piece, Timeline};
+use recording::{ImportRefusal, ImportStep, Piece, Timeline};
 use tonic::Status;
 use tracing::info;
 
 use super::Repair;
+use super::stream::Gathered;
 use crate::raft::not_enabled;
 use crate::recorder::Elsewhere;
 use crate::recorder::catalog::{self, Row};
@@ -33,18 +34,20 @@ impl Repair {
             // It may have returned a moment ago.
             setup.stores.poll().await;
         }
-        let gathered = tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before)).await;
+        let gathered =
+            tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
         let gathered = gathered.ok().and_then(Result::ok);
-        let pieces = || gathered.iter().flat_map(super::stream::Gathered::pieces);
-        let is_all = gathered
-            .as_ref()
-            .is_some_and(|it| it.folders.iter().all(Option::is_some));
+        let pieces = || gathered.iter().flat_map(Gathered::pieces);
+        let is_all = gathered.as_ref().is_some_and(Gathered::has_all_folders);
         if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
             let why = "the object store does not answer, and may have this recording: try again";
             return Err(Status::unavailable(why));
         }
         setup.raft.barrier().await?;
         catalog::note_start(&setup.raft).await?;
+        if let (Some(gathered), Some(row)) = (&gathered, catalog::read(&setup.raft, key).await?) {
+            self.claim_uploaded(key, &row.catalog, gathered).await?;
+        }
         // Only that origin knows where the new recording begins.
         let open = match catalog::read(&setup.raft, key)
             .await?
@@ -79,20 +82,33 @@ impl Repair {
         Ok(segments)
     }
 
-    /// What fails here is done by the sweep.
-    async fn remove_everywhere(&self, key: &StreamKey) {
-        let mut peers = self.0.setup.stores.peers().unwrap_or_default();
-        peers.retain(|peer| peer.health.is_some());
-        let others = join_all(peers.iter().map(|peer| peer.inventory(key, true)));
-        let _ = tokio::join!(others, self.tidy(key, true), self.purge(key, true));
+    /// Lists a segment of an import before it is stored. Its date alone would put it before a deletion.
+    pub(crate) async fn import(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+        step: ImportStep,
+    ) -> Result<(), Status> {
+        self.change_import(key, |row| row.catalog.import(piece, step, row.live))
+            .await
     }
 
-    /// Lists a segment of an import before it is stored. Its date alone would put it before a deletion.
-    pub(crate) async fn import(&self, key: &StreamKey, piece: &Piece) -> Result<(), Status> {
-        let raft = &self.0.setup.raft;
+    /// The last segment of an import is stored.
+    pub(crate) async fn finish_import(&self, key: &StreamKey, last: &Piece) -> Result<(), Status> {
+        self.change_import(key, |row| row.catalog.finish_import(last))
+            .await
+    }
+
+    async fn change_import(
+        &self,
+        key: &StreamKey,
+        change: impl Fn(&mut Row) -> Result<(), ImportRefusal> + Send + Sync,
+    ) -> Result<(), Status> {
+        let (raft, mut result) = (&self.0.setup.raft, Ok(()));
         raft.until_enabled().await?;
         raft.barrier().await?;
-        let import = &mut |row: &mut Row| row.catalog.import(piece, row.live);
-        catalog::update(raft, key, import).await.map(drop)
+        catalog::note_start(raft).await?;
+        catalog::update(raft, key, &mut |row| result = change(row)).await?;
+        result.map_err(|why| Status::failed_precondition(format!("{}: {why}", key.path())))
     }
 }

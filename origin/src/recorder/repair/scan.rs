@@ -15,6 +15,9 @@ use crate::recorder::catalog::{self, WRITES};
 /// The key of the object store among the names of origins, which have no slash.
 const BUCKET: &str = "/bucket";
 
+/// The same for its claims, which release 0.3.0 does not write.
+const CLAIMS: &str = "/claims";
+
 /// How often it is checked whether the object store must be scanned, and the pause after a failure.
 const SCAN_EVERY: Duration = Duration::from_secs(5);
 
@@ -86,7 +89,9 @@ impl Repair {
         let (mut updates, mut is_failing) = (setup.raft.updates(), false);
         loop {
             let may_scan = setup.lead.borrow().here && setup.raft.tables().enabled().is_some();
-            if may_scan && !self.knows_bucket().await {
+            let is_done =
+                self.knows_bucket().await && self.is_scanned(CLAIMS, bucket.address()).await;
+            if may_scan && !is_done {
                 match self.scan(bucket).await {
                     Ok(recordings) => info!(
                         recordings,
@@ -110,12 +115,18 @@ impl Repair {
     async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
         let failed = |error: std::io::Error| Status::unavailable(error.to_string());
         catalog::note_start(&self.0.setup.raft).await?;
+        let log = self.bucket_logs(bucket).await?.own;
         let (mut scan, mut count) = (Scan::default(), 0);
         while let Some(found) = bucket.scan(&mut scan).await.map_err(failed)? {
             for batch in found.chunks(WRITES) {
                 let adopted = batch.iter().map(|(key, pieces)| {
                     node::task::boxed(async move {
                         let row = catalog::adopt(&self.0.setup.raft, key, pieces).await?;
+                        let kept = row.catalog.kept(pieces.iter().copied());
+                        bucket.claim(key, log, &kept).await.map_err(failed)?;
+                        if kept.len() < pieces.len() || !row.catalog.replacing(kept).is_empty() {
+                            self.check(key);
+                        }
                         let indexed = bucket.index(key, &row.catalog.recording, pieces).await;
                         indexed.map_err(failed)
                     })
@@ -129,6 +140,7 @@ impl Repair {
             count += found.len();
         }
         self.mark_scanned(BUCKET, bucket.address()).await?;
+        self.mark_scanned(CLAIMS, bucket.address()).await?;
         Ok(count)
     }
 }

@@ -35,7 +35,7 @@ const NEWEST_AGAIN: Duration = Duration::from_millis(10);
 const FINISH_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Packed names in one message: about 250 kB, and 1.5 MB at most.
-const PACKED_MAX: usize = 16_384;
+pub(super) const PACKED_MAX: usize = 16_384;
 
 impl Service {
     /// The answer to `List`.
@@ -157,7 +157,7 @@ impl Service {
 
     /// The streams that have a recording here, or in the catalog.
     pub(super) async fn streams(&self) -> Result<BTreeSet<StreamKey>, Status> {
-        let mut all = self.with_files(|it| it.folder().streams()).await?;
+        let mut all = self.with_files(|it| it.folder().streams()).await?.streams;
         let tables = self.raft.tables();
         let rows = tables
             .rows::<Recording>()
@@ -198,6 +198,7 @@ impl Service {
                     duration_ms: summary.duration_ms,
                     bytes: summary.bytes,
                     recording: live.get(&key) == Some(&summary.epoch) && !is_stopped(),
+                    importing: row.is_importing(),
                 })
             });
             let rows: Vec<_> = rows.collect();

@@ -1,10 +1,10 @@
 //! How the row of a recording changes. Each change may be repeated.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use model::{Epoch, MediaTime, RecordMode};
 
-use super::{Catalog, Era, Floor, Rank, Run, Session, last_replacing};
+use super::{Catalog, Era, Floor, Rank, Run, Session};
 use crate::limits::{ERAS_MAX, SESSIONS_MAX};
 use crate::piece::Piece;
 
@@ -12,6 +12,13 @@ impl Catalog {
     /// This origin has stored a segment of a publish that it carries. Returns false if the row lacks segments before it.
     pub fn note_stored(&mut self, piece: &Piece) -> bool {
         (self.bound, self.last) = (self.bound.max(piece.epoch), piece.epoch);
+        let (rank, pieces) = (Rank::of(piece.epoch), vec![*piece]);
+        if piece.epoch > self.since
+            && rank >= self.recording.floor.rank
+            && self.era(&pieces).is_some()
+        {
+            self.take_in(&[Run { rank, pieces }], false);
+        }
         self.add(piece)
     }
 
@@ -31,10 +38,13 @@ impl Catalog {
         self.recording.numbers.has(piece)
     }
 
-    fn add(&mut self, piece: &Piece) -> bool {
+    pub(super) fn add(&mut self, piece: &Piece) -> bool {
         let Some(run) = self.sort([*piece]).0.pop() else {
             return true;
         };
+        if self.raises(&run) {
+            self.replace_with(&run);
+        }
         let known = self.session(&run);
         if let Some(session) = known.map(|index| &mut self.recording.sessions[index]) {
             let follows = piece.first <= session.next;
@@ -57,7 +67,8 @@ impl Catalog {
         }
     }
 
-    /// These segments were found in the stores. `is_all`: no store has others, so what is not among them is gone.
+    /// These segments were found in the stores. `is_all`: no store has others, so what is not among them is gone. None of
+    /// them replaces others here: see [`Self::replacing`].
     pub fn adopt(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
         let (runs, _) = self.sort(pieces);
         self.take_in(&runs, is_all);
@@ -82,37 +93,30 @@ impl Catalog {
         let rank = Rank::of(live);
         self.recording.has_garbage |= !self.recording.sessions.is_empty();
         self.recording.sessions.clear();
+        // The floor can rise only to the running session, so foreign sessions after it move below.
+        for era in &mut self.recording.eras {
+            era.after = era.after.min(Epoch(live.0.saturating_sub(1)));
+        }
         self.raise(rank, (live, from), now_ms);
     }
 
-    /// A segment of an import is about to be stored. The import replaces all publishes except the running one, `live`.
-    pub fn import(&mut self, piece: &Piece, live: Option<Epoch>) {
-        if self.recording.floor.keeps != piece.epoch {
-            let before = live.map_or(self.bound, |live| Epoch(live.0.saturating_sub(1)));
-            let rank = Rank::after(before, u64::MAX).max(self.recording.floor.rank);
-            self.recording.has_garbage |= !self.recording.sessions.is_empty();
-            self.raise(rank, (piece.epoch, 0), piece.wall_ms);
-            self.recording.sessions.retain(|it| it.rank != rank);
-        }
-        self.add(piece);
+    /// The recording begins with this session from now on.
+    pub(super) fn replace_with(&mut self, run: &Run) {
+        let (first, rank) = (run.pieces[0], run.rank);
+        // The row may know it by a later segment.
+        let known = self.session(run);
+        let known = known.map(|index| self.recording.sessions.remove(index));
+        self.raise(rank, (first.epoch, 0), first.wall_ms);
+        let known = known.map(|known| Session { rank, ..known });
+        self.recording.sessions.splice(0..0, known);
     }
 
     fn take_in(&mut self, runs: &[Run], is_all: bool) {
         for run in runs {
-            self.remember_if_foreign(run);
-        }
-        if let Some(run) = last_replacing(runs)
-            && run.rank > self.recording.floor.rank
-        {
             let first = run.pieces[0];
-            self.recording.has_garbage |= runs[0].rank < run.rank;
-            // The row may know it by a later segment.
-            let known = self.session(run);
-            let known = known.map(|index| self.recording.sessions.remove(index));
-            self.raise(run.rank, (first.epoch, 0), first.wall_ms);
-            let rank = run.rank;
-            let known = known.map(|known| Session { rank, ..known });
-            self.recording.sessions.splice(0..0, known);
+            if first.epoch > self.bound && !first.is_imported() && self.era(&run.pieces).is_none() {
+                self.remember(&run.pieces, run.rank.epoch, false);
+            }
         }
         let identities = |sessions: &[Session]| -> Vec<_> {
             sessions.iter().map(|it| (it.epoch, it.rank)).collect()
@@ -164,31 +168,35 @@ impl Catalog {
         }
     }
 
-    fn remember_if_foreign(&mut self, run: &Run) {
-        let (first, last) = (run.pieces[0], run.pieces[run.pieces.len() - 1]);
-        if first.epoch <= self.bound || first.is_imported() || self.era(&run.pieces).is_some() {
-            return;
+    /// Adds a foreign session to the eras. With `is_exact` it gets an era of its own while there are few, because sessions
+    /// of this log may lie between it and others.
+    pub(super) fn remember(&mut self, session: &[Piece], after: Epoch, is_exact: bool) {
+        let (first, last) = (session[0], session[session.len() - 1]);
+        let new = Era {
+            epochs: first.epoch.0..=first.epoch.0,
+            walls: first.wall_ms..=last.wall_ms,
+            after,
+        };
+        let (floor, eras) = (self.recording.floor.rank, &mut self.recording.eras);
+        let may_join = !is_exact || eras.len() >= ERAS_MAX / 2;
+        match eras.iter_mut().rfind(|era| may_join && era.after == after) {
+            Some(era) => era.join(&new),
+            None => eras.push(new),
         }
-        let eras = &mut self.recording.eras;
-        let (epoch, after) = (first.epoch.0, run.rank.epoch);
-        if let Some(era) = eras.iter_mut().find(|era| era.after == after) {
-            era.epochs = epoch.min(*era.epochs.start())..=epoch.max(*era.epochs.end());
-            era.walls = first.wall_ms.min(*era.walls.start())..=last.wall_ms.max(*era.walls.end());
-        } else {
-            if eras.len() == ERAS_MAX {
-                eras.remove(0);
+        if eras.len() > ERAS_MAX {
+            // Without its era, a session that is played could fall below the floor.
+            let oldest = (0..eras.len()).min_by_key(|it| eras[*it].after);
+            let oldest = eras.remove(oldest.unwrap_or_default());
+            let next = eras.iter_mut().min_by_key(|era| era.after);
+            if let Some(next) = next.filter(|_| oldest.after >= floor.epoch) {
+                next.join(&oldest);
             }
-            eras.push(Era {
-                epochs: epoch..=epoch,
-                walls: first.wall_ms..=last.wall_ms,
-                after,
-            });
         }
         self.recording.revision += 1;
     }
 
     /// The recording begins at this rank from now on.
-    fn raise(&mut self, rank: Rank, (keeps, from): (Epoch, u64), wall_ms: u64) {
+    pub(super) fn raise(&mut self, rank: Rank, (keeps, from): (Epoch, u64), wall_ms: u64) {
         let recording = &mut self.recording;
         let mut wall_ms = wall_ms.max(recording.floor.wall_ms);
         for session in recording.sessions.extract_if(.., |it| it.rank < rank) {
@@ -209,7 +217,18 @@ impl Catalog {
             from,
             raised: self.bound.0,
         };
+        recording.is_unfinished = false;
         recording.revision += 1;
+    }
+}
+
+impl Era {
+    fn join(&mut self, other: &Self) {
+        let both = |one: &RangeInclusive<u64>, other: &RangeInclusive<u64>| {
+            *one.start().min(other.start())..=*one.end().max(other.end())
+        };
+        self.epochs = both(&self.epochs, &other.epochs);
+        self.walls = both(&self.walls, &other.walls);
     }
 }
 

@@ -34,6 +34,9 @@ impl Schema for Recording {
             all(&[it.duration_ms, it.bytes]);
         }
         self.numbers.encode(&mut out);
+        if self.is_unfinished {
+            put(&mut out, 1);
+        }
         out.into()
     }
 
@@ -73,7 +76,8 @@ impl Schema for Recording {
                 bytes: next()?,
             });
         }
-        read.numbers = Numbers::decode(bytes)?;
+        read.numbers = Numbers::decode(&mut bytes)?;
+        read.is_unfinished = take(&mut bytes) == Some(1);
         Some(read)
     }
 }

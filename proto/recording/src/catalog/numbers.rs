@@ -231,12 +231,12 @@ impl Numbers {
         }
     }
 
-    /// Reads the rest of a row, which is empty if an earlier release has written it.
-    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+    /// Reads the numbers of a row, which an earlier release may have left out.
+    pub(super) fn decode(bytes: &mut &[u8]) -> Option<Self> {
         if bytes.is_empty() {
             return Some(Self::default());
         }
-        let mut next = || take(&mut bytes);
+        let mut next = || take(bytes);
         let mut read = Self {
             start: Count {
                 segments: next()?,

@@ -1,5 +1,5 @@
 use ledger::tables::Schema as _;
-use model::RecordMode::{Append, Replace};
+use model::RecordMode::{self, Append, Replace};
 
 use super::*;
 use crate::Timeline;
@@ -37,6 +37,14 @@ fn record(catalog: &mut Catalog, pieces: &[Piece]) {
     for piece in pieces {
         assert!(catalog.note_stored(piece));
     }
+}
+
+/// The repair finds these segments, and `owner` is in the seal of those that would replace others.
+fn find(catalog: &mut Catalog, all: &[Piece], owner: Owner) {
+    for first in catalog.replacing(all.to_vec()) {
+        catalog.settle(&first, owner, all.to_vec());
+    }
+    catalog.adopt(all.to_vec(), true);
 }
 
 /// The epochs that are played. The summary and the stored row must agree with them.
@@ -115,7 +123,11 @@ fn sessions_from_before_the_catalog_keep_their_order_by_wall_time() {
     let mut catalog = catalog(1_000, 1_005);
     let (replaced, kept) = (session(900, 0, Replace, 1), session(40, 60, Replace, 3));
     // The origin with the beginning is down.
-    catalog.adopt([&replaced[..], &kept[1..]].concat(), false);
+    find(
+        &mut catalog,
+        &[&replaced[..], &kept[1..]].concat(),
+        Owner::Unknown,
+    );
     assert_eq!(catalog.garbage([kept[0]]), []);
     catalog.adopt(kept.clone(), true);
     let new = session(1_003, -120, Append, 1);
@@ -161,7 +173,7 @@ fn an_import_after_a_deletion_counts_although_it_is_dated_earlier() {
         catalog.delete(None, 0..0, NOW);
         catalog.bound.0 += 1;
         for piece in import {
-            catalog.import(piece, None);
+            catalog.import(piece, ImportStep::Unmarked, None).unwrap();
         }
         assert_eq!(
             played(&catalog, &[&imports[0], &imports[1]]),
@@ -253,4 +265,129 @@ fn a_session_is_not_removed_if_only_wall_times_say_that_it_was_replaced() {
     assert_eq!(catalog.garbage(all.clone()), []);
     catalog.delete(None, 0..0, NOW + 60_000);
     assert_eq!(catalog.garbage(all).len(), 2);
+}
+
+const fn evidence(owner: Owner, is_claimed: bool) -> Evidence {
+    Evidence {
+        owner,
+        is_claimed,
+        claims_since_ms: NOW,
+        may_be_shared: false,
+    }
+}
+
+/// A trial in epoch 9, deleted at entry 30.
+fn after_a_trial() -> (Catalog, Vec<Piece>) {
+    let (mut catalog, trial) = (catalog(2, 2), session(9, 10, Append, 1));
+    restart(&mut catalog, 3, 0);
+    record(&mut catalog, &trial);
+    catalog.bound = Epoch(30);
+    catalog.delete(None, 0..0, NOW + 20_000);
+    (catalog, trial)
+}
+
+#[test]
+fn only_a_seal_of_this_log_or_a_claim_allows_a_removal() {
+    use Verdict::{Adopt, Leave, Remove};
+    let (catalog, trial) = after_a_trial();
+    let verdicts = |owner| [true, false].map(|it| catalog.verdict(&trial[0], evidence(owner, it)));
+    assert_eq!(verdicts(Owner::This), [Remove, Remove]);
+    assert_eq!(verdicts(Owner::Neighbour), [Leave, Leave]);
+    assert_eq!(verdicts(Owner::Other), [Remove, Adopt]);
+    assert_eq!(verdicts(Owner::Unknown), [Remove, Adopt]);
+    // The origin was down for its update during the deletion, so the file may be the deleted one.
+    let updated = Evidence {
+        claims_since_ms: NOW + 60_000,
+        ..evidence(Owner::Unknown, false)
+    };
+    assert_eq!(catalog.verdict(&trial[0], updated), Leave);
+}
+
+#[test]
+fn sessions_that_are_copied_in_after_a_deletion_are_played_until_the_next_one() {
+    for live in [None, Some(Epoch(40))] {
+        let (mut catalog, trial) = after_a_trial();
+        let old = [session(9, -900, Replace, 2), session(70, -600, Replace, 1)].concat();
+        assert_eq!(catalog.garbage(old.clone()), old);
+        catalog.revive(old.clone());
+        find(&mut catalog, &old, Owner::Other);
+        let new = session(40, 60, Append, 1);
+        record(&mut catalog, &new);
+        assert_eq!(played(&catalog, &[&trial, &old, &new]), [9, 70, 40]);
+        assert_eq!(catalog.garbage([&trial[..], &old].concat()), trial);
+        catalog.bound = Epoch(50);
+        catalog.delete(live, 0..0, NOW + 90_000);
+        assert!(played(&catalog, &[&trial, &old, &new]).is_empty());
+    }
+}
+
+#[test]
+fn a_found_session_replaces_the_recording_only_if_it_is_of_this_log() {
+    for (owner, expected) in [
+        (Owner::This, &[14][..]),
+        (Owner::Other, &[9, 14]),
+        (Owner::Neighbour, &[9, 14]),
+        (Owner::Unknown, &[9, 14]),
+    ] {
+        let (mut catalog, own) = (catalog(2, 20), session(9, 0, Append, 1));
+        record(&mut catalog, &own);
+        let found = session(14, 60, Replace, 1);
+        let all = [&own[..], &found].concat();
+        catalog.adopt(all.clone(), true);
+        assert_eq!(catalog.garbage(all.clone()), []);
+        find(&mut catalog, &all, owner);
+        assert_eq!(played(&catalog, &[&all]), expected, "{owner:?}");
+        assert_eq!(catalog.replacing(all), []);
+    }
+}
+
+#[test]
+fn a_session_of_this_log_is_not_removed_for_its_date() {
+    let (mut catalog, _) = after_a_trial();
+    (catalog.bound, catalog.last) = (Epoch(60), Epoch(50));
+    let slow = session(40, -2 * 86_400, Append, 1);
+    assert_eq!(catalog.garbage(slow.clone()), slow);
+    let verdict = catalog.verdict(&slow[0], evidence(Owner::This, true));
+    assert_eq!(verdict, Verdict::Adopt);
+}
+
+#[test]
+fn no_adopted_session_falls_below_the_floor_when_the_eras_run_out() {
+    let (mut catalog, _) = after_a_trial();
+    let mut all = session(9, -900, Append, 1);
+    catalog.revive(all.clone());
+    for round in 1..40_u32 {
+        let (epoch, began) = (40 + u64::from(round), 100 * i64::from(round));
+        let own = session(epoch, began, Append, 1);
+        record(&mut catalog, &own);
+        all.extend([own, session(1_000 + epoch, began + 50, Append, 1)].concat());
+        catalog.adopt(all.clone(), true);
+        assert_eq!(catalog.kept(all.clone()).len(), all.len());
+    }
+}
+
+#[test]
+fn of_two_imports_the_later_one_stays_and_the_earlier_one_fails() {
+    use ImportStep::{First, Next, Unmarked};
+    let [one, other] =
+        [-600, -900].map(|it| session(NOW.saturating_add_signed(it), it, Replace, 2));
+    let mut catalog = catalog(2, 20);
+    catalog.import(&one[0], First, None).unwrap();
+    assert!(catalog.recording.is_importing());
+    assert_eq!(played(&catalog, &[&one[..1]]), [one[0].epoch.0]);
+    catalog.import(&other[0], First, None).unwrap();
+    assert_eq!(
+        catalog.import(&one[1], Next, None),
+        Err(ImportRefusal::Ended)
+    );
+    assert_eq!(catalog.finish_import(&one[1]), Err(ImportRefusal::Ended));
+    catalog.import(&other[1], Next, None).unwrap();
+    catalog.finish_import(&other[1]).unwrap();
+    for step in [First, Unmarked] {
+        assert_eq!(
+            catalog.import(&one[0], step, None),
+            Err(ImportRefusal::Exists)
+        );
+    }
+    assert_eq!(played(&catalog, &[&one, &other]), [other[0].epoch.0]);
 }

@@ -63,6 +63,10 @@ impl World {
     }
 
     fn repair(&mut self) {
+        for first in self.catalog.replacing(self.stored.clone()) {
+            self.catalog
+                .settle(&first, crate::Owner::This, self.stored.clone());
+        }
         self.catalog.adopt(self.stored.clone(), true);
         self.catalog.renumber(self.stored.clone(), true);
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use model::{Class, LogIndex, Position};
-use recording::Piece;
-use recording::repair::{Plan, Policy, Store, preference};
+use recording::manifest::{Condition, Held};
+use recording::repair::{Plan, Policy, Store, Survey, preference};
+use recording::{Evidence, Owner, Piece};
 
 use super::World;
 use crate::durable::log::{Fault, ORIGINS};
@@ -23,6 +24,10 @@ pub(super) struct Origin {
     repair: Option<(LogIndex, Lists)>,
 }
 
+fn others(origin: usize) -> [usize; ORIGINS - 1] {
+    std::array::from_fn(|index| index + usize::from(index >= origin))
+}
+
 impl World<'_> {
     fn reaches(&self, from: usize, to: usize) -> bool {
         from == to || [from, to].map(|it| self.log.faults[it]) == [Fault::None; 2]
@@ -36,16 +41,27 @@ impl World<'_> {
     }
 
     fn plan(&self, origin: usize, lists: &Lists) -> Plan {
-        let stores = NAMES.into_iter().zip(lists.clone());
-        let stores: Vec<_> = stores
-            .map(|(name, pieces)| Store { name, pieces })
-            .collect();
-        let policy = Policy {
-            copies: COPIES,
-            kept_since_ms: 0,
+        let store = |other: usize| Store {
+            name: NAMES[other],
+            pieces: lists[other].as_deref(),
+            ..Store::default()
         };
-        let catalog = self.row(&self.log.ledgers[origin]).0;
-        Plan::new(&self.key, &catalog, (&stores, origin), policy)
+        let held = |piece: &Piece| Held {
+            piece: *piece,
+            condition: Condition::Verified,
+            stored_ms: 0,
+        };
+        let survey = Survey {
+            key: &self.key,
+            catalog: &self.row(&self.log.ledgers[origin]).0,
+            name: NAMES[origin],
+            own: &lists[origin].iter().flatten().map(held).collect::<Vec<_>>(),
+            others: &others(origin).map(store),
+        };
+        survey.plan(Policy {
+            copies: COPIES,
+            expired_before_ms: 0,
+        })
     }
 
     fn copy(&mut self, from: usize, to: usize, piece: &Piece) -> bool {
@@ -75,21 +91,34 @@ impl World<'_> {
         };
         let is_all = lists.iter().all(Option::is_some);
         let pieces = || lists.iter().flatten().flatten().copied();
+        let own = lists[origin].clone().unwrap_or_default();
         if !self.log.barrier(origin)
             || !self.update(origin, &|catalog, version| {
                 catalog.adopt(pieces(), is_all && version == before);
+                let replacing = catalog.replacing(pieces());
+                for first in replacing.iter().filter(|it| own.contains(it)) {
+                    catalog.settle(first, Owner::This, pieces());
+                }
             })
         {
             return;
         }
         let plan = self.plan(origin, &lists);
-        for piece in &plan.garbage {
+        let evidence = Evidence {
+            owner: Owner::This,
+            is_claimed: true,
+            claims_since_ms: 0,
+            may_be_shared: false,
+        };
+        let evidence: Vec<_> = own.iter().map(|piece| (*piece, evidence)).collect();
+        let catalog = self.row(&self.log.ledgers[origin]).0;
+        for piece in &catalog.verdicts(&own, &evidence).removed {
             self.note(format_args!("origin-{origin} removes {piece}"));
             self.origins[origin].folder.remove(piece);
         }
         for shortage in &plan.shortages {
-            for to in shortage.targets.iter().take(shortage.missing) {
-                let copied = self.copy(origin, *to, &shortage.piece);
+            for to in shortage.stores.iter().take(shortage.missing) {
+                let copied = self.copy(origin, others(origin)[*to], &shortage.held.piece);
                 self.counts.repaired += u64::from(copied);
             }
         }

@@ -1,0 +1,107 @@
+//! An import stores its segments one at a time. The row names the newest import of a stream, so that an older one fails
+//! instead of mixing with it.
+
+use std::fmt;
+
+use model::Epoch;
+
+use super::{Catalog, Rank, Recording};
+use crate::piece::Piece;
+
+/// The position of a segment in its import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportStep {
+    /// The client does not say. The segment continues the import that the row names, or begins one if nothing is recorded.
+    Unmarked,
+    /// The first segment. It replaces an unfinished import, but no other recording.
+    First,
+    /// The first segment of an import that replaces any recording.
+    Over,
+    /// A later segment.
+    Next,
+    /// From an origin of release 0.3.0: [`Self::Over`] or [`Self::Next`], whichever fits.
+    Any,
+}
+
+/// Why a segment of an import is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportRefusal {
+    /// The stream has a recording.
+    Exists,
+    /// The row names this import no longer.
+    Ended,
+}
+
+impl fmt::Display for ImportRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Exists => "there is a recording of it. To replace it, delete it first",
+            Self::Ended => {
+                "this import has failed: another import, a publish or a deletion has replaced it"
+            }
+        })
+    }
+}
+
+impl std::error::Error for ImportRefusal {}
+
+impl Recording {
+    /// Whether the recording is an import that still runs, or was interrupted.
+    #[must_use]
+    pub fn is_importing(&self) -> bool {
+        self.is_unfinished && self.sessions.iter().all(|it| it.epoch == self.floor.keeps)
+    }
+}
+
+impl Catalog {
+    /// A segment of an import is about to be stored. The import replaces all publishes except the running one, `live`.
+    ///
+    /// # Errors
+    /// The segment must not be stored. The row is unchanged.
+    pub fn import(
+        &mut self,
+        piece: &Piece,
+        step: ImportStep,
+        live: Option<Epoch>,
+    ) -> Result<(), ImportRefusal> {
+        let recording = &self.recording;
+        let is_named = recording.floor.keeps == piece.epoch;
+        let is_empty = recording.sessions.iter().all(|it| Some(it.epoch) == live);
+        // Two imports have the same epoch if they begin in the same millisecond.
+        let mut sessions = recording.sessions.iter();
+        let is_repeated = sessions.all(|it| it.epoch != piece.epoch || it.bytes == piece.bytes);
+        match step {
+            ImportStep::First | ImportStep::Over if is_named && !is_repeated => {
+                return Err(ImportRefusal::Exists);
+            }
+            _ if is_named => {}
+            ImportStep::Next => return Err(ImportRefusal::Ended),
+            ImportStep::Unmarked if !is_empty => return Err(ImportRefusal::Exists),
+            ImportStep::First if !is_empty && !recording.is_importing() => {
+                return Err(ImportRefusal::Exists);
+            }
+            ImportStep::Unmarked | ImportStep::First | ImportStep::Over | ImportStep::Any => {
+                let before = live.map_or(self.bound, |live| Epoch(live.0.saturating_sub(1)));
+                let rank = Rank::after(before, u64::MAX).max(self.recording.floor.rank);
+                self.recording.has_garbage |= !self.recording.sessions.is_empty();
+                self.raise(rank, (piece.epoch, 0), piece.wall_ms);
+                self.recording.sessions.retain(|it| it.rank != rank);
+                self.recording.is_unfinished = matches!(step, ImportStep::First | ImportStep::Over);
+            }
+        }
+        self.add(piece);
+        Ok(())
+    }
+
+    /// The last segment of an import is stored.
+    ///
+    /// # Errors
+    /// Something has replaced the import meanwhile.
+    pub fn finish_import(&mut self, last: &Piece) -> Result<(), ImportRefusal> {
+        if self.recording.floor.keeps != last.epoch {
+            return Err(ImportRefusal::Ended);
+        }
+        self.recording.is_unfinished = false;
+        Ok(())
+    }
+}

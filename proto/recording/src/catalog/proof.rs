@@ -1,0 +1,198 @@
+//! The row places segments by their names alone, and another Raft log can make the same names. So before a segment is removed,
+//! and before a found session replaces others, there must be evidence that it belongs to this log.
+
+use model::Epoch;
+
+use super::{Catalog, Rank, Run, sessions};
+use crate::piece::Piece;
+
+/// The Raft log that the [seal](crate::seal) of a segment names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// This one.
+    This,
+    /// Another log that uses the same store.
+    Neighbour,
+    /// Another log: the file was copied here, or this log was restored from that one.
+    Other,
+    /// None: the segment has format 1, was imported, or cannot be read.
+    Unknown,
+}
+
+/// What is known about a segment in a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Evidence {
+    /// What its seal says.
+    pub owner: Owner,
+    /// This log has claimed it in this store, while it was part of the recording.
+    pub is_claimed: bool,
+    /// The wall time since which the log claims its segments in this store; `u64::MAX` if it has not begun.
+    pub claims_since_ms: u64,
+    /// Whether a server of release 0.3.0, which leaves no marker, may use the store unnoticed.
+    pub may_be_shared: bool,
+}
+
+/// What happens to a segment that is not played.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// An entry of this log has ended it.
+    Remove,
+    /// No entry can have meant it: [`Catalog::revive`] makes it part of the recording.
+    Adopt,
+    /// Neither is certain. The file stays, and is reported.
+    Leave,
+}
+
+/// The verdicts on the segments of a stream in one store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdicts {
+    /// The segments with [`Verdict::Remove`], in order.
+    pub removed: Vec<Piece>,
+    /// The segments with [`Verdict::Adopt`], in order.
+    pub strays: Vec<Piece>,
+    /// How many files are neither played nor removed.
+    pub left: usize,
+}
+
+impl Owner {
+    /// `sealed` is the log in the seal, `own` is this log, and `neighbours` are the other logs that use the store.
+    #[must_use]
+    pub fn of(sealed: Option<u64>, own: u64, neighbours: &[u64]) -> Self {
+        match sealed {
+            None | Some(0) => Self::Unknown,
+            Some(log) if log == own => Self::This,
+            Some(log) if neighbours.contains(&log) => Self::Neighbour,
+            Some(_) => Self::Other,
+        }
+    }
+}
+
+impl Catalog {
+    /// The segments that are part of the recording, in order. A store may claim them.
+    #[must_use]
+    pub fn kept(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
+        let runs = self.sort(pieces).0.into_iter();
+        let mut kept: Vec<Piece> = runs.flat_map(|run| run.pieces).collect();
+        kept.sort();
+        kept
+    }
+
+    /// Judges `all` segments of a store. Those without `evidence` stay. The evidence must be older than the row: otherwise a
+    /// segment that is adopted and claimed in between would seem to be claimed and deleted.
+    #[must_use]
+    pub fn verdicts(&self, all: &[Piece], evidence: &[(Piece, Evidence)]) -> Verdicts {
+        let mut garbage = self.garbage(all.iter().copied());
+        garbage.sort();
+        let with = |verdict: Verdict| {
+            let ended = evidence
+                .iter()
+                .filter(|it| garbage.binary_search(&it.0).is_ok());
+            let judged = ended.filter(|(piece, it)| self.verdict(piece, *it) == verdict);
+            let mut pieces: Vec<Piece> = judged.map(|it| it.0).collect();
+            pieces.sort();
+            pieces
+        };
+        let removed = with(Verdict::Remove);
+        Verdicts {
+            left: all.len() - self.kept(all.iter().copied()).len() - removed.len(),
+            strays: with(Verdict::Adopt),
+            removed,
+        }
+    }
+
+    /// Judges a segment of [`Self::garbage`].
+    #[must_use]
+    pub fn verdict(&self, piece: &Piece, evidence: Evidence) -> Verdict {
+        let floor = &self.recording.floor;
+        if evidence.owner == Owner::Neighbour {
+            return Verdict::Leave;
+        }
+        if evidence.owner == Owner::This || evidence.is_claimed {
+            return match self.is_misplaced(piece, evidence.owner) {
+                true => Verdict::Adopt,
+                false => Verdict::Remove,
+            };
+        }
+        // A session that has replaced the recording is meant to be all of it.
+        let is_deletion = floor.rank.wall_ms == 0 && (floor.keeps == Epoch(0) || floor.from > 0);
+        let is_from_backup = floor.raised < self.start.entry;
+        let may_be_meant = evidence.owner == Owner::Unknown
+            && piece.wall_ms <= floor.wall_ms
+            && (floor.wall_ms < evidence.claims_since_ms
+                || evidence.may_be_shared && piece.wall_ms >= self.start.wall_ms);
+        match is_deletion && !is_from_backup && !may_be_meant && self.rank(&[*piece]).is_none() {
+            true => Verdict::Adopt,
+            false => Verdict::Leave,
+        }
+    }
+
+    /// Whether the floor has not passed a segment, which is below it only for its date: the clock of its edge was wrong, or
+    /// the row has since listed another session with its epoch.
+    fn is_misplaced(&self, piece: &Piece, owner: Owner) -> bool {
+        Rank::of(piece.epoch) >= self.recording.floor.rank
+            && (self.since.0..self.bound.0).contains(&piece.epoch.0.saturating_sub(1))
+            && self.rank(&[*piece]).is_none()
+            && (owner == Owner::This || self.era(&[*piece]).is_none())
+    }
+
+    /// Puts the segments with [`Verdict::Adopt`] above the floor. The row can only name ranges of segments, so all stores must
+    /// have removed their segments with [`Verdict::Remove`] first.
+    pub fn revive(&mut self, strays: impl IntoIterator<Item = Piece>) {
+        let floor = self.recording.floor.rank;
+        let after = Epoch(floor.epoch.0 + u64::from(floor.wall_ms > 0));
+        for pieces in sessions(strays) {
+            if self.rank(&pieces).is_none() {
+                self.remember(&pieces, after, true);
+            }
+        }
+    }
+
+    /// The first segments of the sessions that would replace earlier ones, although no origin has noted that. Each needs
+    /// [`Self::settle`].
+    #[must_use]
+    pub fn replacing(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
+        let runs = self.sort(pieces).0;
+        let runs = runs.iter().filter(|run| self.raises(run));
+        runs.map(|run| run.pieces[0]).collect()
+    }
+
+    /// Lets a session of [`Self::replacing`] replace the earlier ones if it is of this log, and makes it foreign otherwise.
+    /// `pieces` are the segments in all stores.
+    pub fn settle(&mut self, first: &Piece, owner: Owner, pieces: impl IntoIterator<Item = Piece>) {
+        let runs = self.sort(pieces).0;
+        let Some(run) = runs.iter().find(|run| run.pieces.contains(first)) else {
+            return;
+        };
+        if !self.raises(run) {
+            return;
+        }
+        let namesakes = runs.iter().filter(|it| it.pieces[0].epoch == first.epoch);
+        let is_own = match owner {
+            Owner::This => true,
+            Owner::Unknown if first.epoch <= self.since => true,
+            Owner::Unknown => first.epoch == self.last && namesakes.count() == 1,
+            Owner::Neighbour | Owner::Other => false,
+        };
+        if is_own {
+            self.recording.has_garbage |= runs[0].rank < run.rank;
+            return self.replace_with(run);
+        }
+        // It stays where it was.
+        let after = run.rank.epoch;
+        let is_it = |it: &super::Session| it.rank == run.rank && it.began_ms == first.wall_ms;
+        self.recording.sessions.retain(|it| !is_it(it));
+        self.remember(&run.pieces, after, true);
+    }
+
+    /// Whether a session replaces the sessions before it. A foreign session never does: no entry of this log has ended them.
+    pub(super) fn replaces(&self, run: &Run) -> bool {
+        let first = run.pieces[0];
+        let is_foreign =
+            run.rank.wall_ms != 0 && (first.epoch > self.since || self.era(&run.pieces).is_some());
+        first.mode == model::RecordMode::Replace && !is_foreign
+    }
+
+    pub(super) fn raises(&self, run: &Run) -> bool {
+        self.replaces(run) && run.rank > self.recording.floor.rank
+    }
+}

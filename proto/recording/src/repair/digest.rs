@@ -1,0 +1,98 @@
+//! Origins compare digests of their folders first, and list the segments only of the recordings whose digests do not settle
+//! the matter.
+
+use model::StreamKey;
+
+use super::preference;
+use crate::catalog::Recording;
+use crate::manifest::{Condition, Held};
+use crate::retention::takes_space;
+
+/// The segments of one stream in one folder, in a few numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Digest {
+    /// Of the names of the [offered](Held::is_offered) segments; 0 if there is none.
+    pub hash: u64,
+    /// The number of those segments.
+    pub count: u64,
+    /// Bytes of the segments that [take space](takes_space).
+    pub bytes: u64,
+    /// The [date](Held::dated_ms) of the oldest of those.
+    pub oldest_ms: u64,
+    /// Segments that wait for their verification.
+    pub unverified: u64,
+    /// A segment is unclaimed, damaged or gone.
+    pub needs_care: bool,
+}
+
+/// What another origin says about a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Offer<'a> {
+    /// The name of the origin.
+    pub name: &'a str,
+    /// Its [`Digest::hash`]; `None` if it does not answer.
+    pub hash: Option<u64>,
+    /// See [`Store::evicted_before_ms`](super::Store::evicted_before_ms).
+    pub evicted_before_ms: u64,
+}
+
+impl Digest {
+    /// The digest of a [survey](crate::manifest::Manifest::survey).
+    #[must_use]
+    pub fn of(all: &[Held]) -> Self {
+        let mut digest = Self {
+            oldest_ms: u64::MAX,
+            ..Self::default()
+        };
+        for held in all {
+            let piece = &held.piece;
+            if held.is_offered() {
+                let numbers = [piece.wall_ms, piece.epoch.0, piece.first, piece.next];
+                let hash = numbers.into_iter().fold(digest.hash, Self::mix);
+                digest.hash = Self::mix(hash, piece.bytes).max(1);
+                digest.count += 1;
+            }
+            if takes_space(held) {
+                digest.bytes = digest.bytes.saturating_add(piece.bytes);
+                digest.oldest_ms = digest.oldest_ms.min(held.dated_ms());
+            }
+            digest.unverified += u64::from(held.condition == Condition::Unverified);
+            digest.needs_care |= !takes_space(held) || !held.is_offered();
+        }
+        digest
+    }
+
+    /// Adds a number to a hash. Origins of all releases must get the same result.
+    #[must_use]
+    pub const fn mix(hash: u64, number: u64) -> u64 {
+        let mixed = (hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        mixed ^ mixed >> 29
+    }
+
+    /// The copies that the origin `name` with this digest has to make, if every origin that answers has either all that the
+    /// row lists, or nothing. `None` if the segments must be listed.
+    #[must_use]
+    pub fn missing(
+        &self,
+        key: &StreamKey,
+        name: &str,
+        recording: &Recording,
+        others: &[Offer<'_>],
+        copies: usize,
+    ) -> Option<u64> {
+        let is_whole = |it: &Offer<'_>| it.hash.is_none_or(|it| it == 0 || it == self.hash);
+        let is_listed = recording.summary().is_some_and(|it| it.bytes == self.bytes);
+        if self.needs_care || !is_listed || !others.iter().all(is_whole) {
+            return None;
+        }
+        let mut holders = others.iter().filter(|it| it.hash == Some(self.hash));
+        let wanted = copies.min(1 + others.len());
+        let short = wanted.saturating_sub(1 + holders.clone().count()) as u64;
+        let rank = |name| (preference(key, name), name);
+        if short == 0 || holders.any(|it| rank(it.name) < rank(name)) {
+            return Some(0);
+        }
+        let has_room = |it: &Offer<'_>| it.evicted_before_ms <= self.oldest_ms;
+        others.iter().all(has_room).then_some(short * self.count)
+    }
+}

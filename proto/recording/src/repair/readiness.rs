@@ -1,0 +1,80 @@
+//! Decides whether the cluster can lose the disk of an origin.
+
+use std::fmt;
+
+/// What an origin says about its recordings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// It has compared all its recordings with the present members, as recently as was asked for.
+    pub is_current: bool,
+    /// Its folder takes no files, or a part of it cannot be read or changed.
+    pub is_failing: bool,
+    /// Copies that it has yet to make.
+    pub missing: u64,
+    /// Segments that it has yet to verify.
+    pub unverified: u64,
+    /// Damaged segments in its folder of which no origin has a good copy.
+    pub lost: u64,
+}
+
+/// Why no disk may be replaced now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsettled<'a> {
+    /// This origin does not answer.
+    Silent(&'a str),
+    /// See [`Report::is_failing`].
+    Failing(&'a str),
+    /// See [`Report::is_current`].
+    Behind(&'a str),
+    /// See [`Report::lost`].
+    Lost(u64),
+    /// See [`Report::missing`].
+    Missing(u64),
+    /// See [`Report::unverified`].
+    Unverified(u64),
+}
+
+/// `None` if every segment has all its copies, and each of them is verified. `all` has each member with its answer.
+#[must_use]
+pub fn unsettled<'a>(all: &[(&'a str, Option<Report>)]) -> Option<Unsettled<'a>> {
+    let origin = |is_it: fn(Option<Report>) -> bool| Some(all.iter().find(|it| is_it(it.1))?.0);
+    let sum = |of: fn(Report) -> u64| {
+        Some(all.iter().filter_map(|it| it.1).map(of).sum()).filter(|sum| *sum > 0)
+    };
+    let reasons = [
+        origin(|it| it.is_none()).map(Unsettled::Silent),
+        origin(|it| it.is_some_and(|it| it.is_failing)).map(Unsettled::Failing),
+        sum(|it| it.lost).map(Unsettled::Lost),
+        origin(|it| it.is_some_and(|it| !it.is_current)).map(Unsettled::Behind),
+        sum(|it| it.missing).map(Unsettled::Missing),
+        sum(|it| it.unverified).map(Unsettled::Unverified),
+    ];
+    reasons.into_iter().flatten().next()
+}
+
+impl fmt::Display for Unsettled<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent(name) => write!(f, "{name} does not answer"),
+            Self::Failing(name) => write!(
+                f,
+                "{name} cannot write to its folder for recordings, or cannot read all of it"
+            ),
+            Self::Behind(name) => write!(
+                f,
+                "{name} has not compared its recordings with the others yet"
+            ),
+            Self::Lost(count) => write!(
+                f,
+                "{count} recording segments are damaged and have no good copy: see selvage doctor"
+            ),
+            Self::Missing(count) => write!(f, "{count} copies of recording segments are missing"),
+            Self::Unverified(count) => {
+                write!(
+                    f,
+                    "{count} copies of recording segments are not verified yet"
+                )
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Decides which segments one origin removes for `record.max_age` and `record.max_size`.
+
+use crate::manifest::{Condition, Held};
+
+/// An origin takes old segments again when it uses less than so many tenths of `record.max_size`.
+const ROOMY_TENTHS: u64 = 9;
+
+/// The latest time that the clocks of a majority of the origins have reached; `None` if too few of them answer. `clocks` has
+/// one item for each member.
+///
+/// ```
+/// # use selvage_recording::retention::trusted_now;
+/// assert_eq!(trusted_now(&[Some(100), Some(9_000), Some(101)]), Some(101));
+/// assert_eq!(trusted_now(&[Some(100), Some(9_000), None]), Some(100));
+/// assert_eq!(trusted_now(&[Some(9_000), None, None]), None);
+/// ```
+#[must_use]
+pub fn trusted_now(clocks: &[Option<u64>]) -> Option<u64> {
+    let mut known: Vec<u64> = clocks.iter().flatten().copied().collect();
+    known.sort_unstable_by(|one, other| other.cmp(one));
+    known.get(clocks.len() / 2).copied()
+}
+
+/// Segments that are [dated](Held::dated_ms) before the result are too old. A `max_age_ms` of 0 keeps all.
+#[must_use]
+pub fn expired_before(trusted_now: Option<u64>, max_age_ms: u64) -> u64 {
+    let now_ms = trusted_now.filter(|_| max_age_ms > 0);
+    now_ms.map_or(0, |now_ms| now_ms.saturating_sub(max_age_ms))
+}
+
+/// Whether a segment is removed if those [dated](Held::dated_ms) before `before_ms` are due. Unclaimed files are not ours.
+#[must_use]
+pub fn is_due(held: &Held, before_ms: u64) -> bool {
+    takes_space(held) && held.dated_ms() < before_ms
+}
+
+/// Whether a segment counts for `record.max_size`.
+#[must_use]
+pub const fn takes_space(held: &Held) -> bool {
+    !matches!(held.condition, Condition::Unclaimed | Condition::Vanished)
+}
+
+/// The time before which an origin has no room for segments. `sizes` has the date and the bytes of each segment that
+/// [takes space](takes_space), and `before` is the last result.
+#[must_use]
+pub fn evicted_before(mut sizes: Vec<(u64, u64)>, max_size: u64, before: u64) -> u64 {
+    let mut bytes: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();
+    if is_roomy(bytes, max_size) {
+        return 0;
+    }
+    sizes.sort_unstable();
+    let mut horizon = before.min(sizes.first().map_or(0, |oldest| oldest.0));
+    for (dated_ms, size) in sizes {
+        if bytes <= max_size {
+            break;
+        }
+        (bytes, horizon) = (bytes - size, dated_ms.saturating_add(1));
+    }
+    horizon
+}
+
+/// Whether an origin with so many bytes of segments takes copies of any age. A `max_size` of 0 is no limit.
+#[must_use]
+pub const fn is_roomy(bytes: u64, max_size: u64) -> bool {
+    max_size == 0 || bytes < max_size / 10 * ROOMY_TENTHS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+    const NOW: u64 = 1_766_000_000_000;
+
+    fn held(named_ms: u64, stored_ms: u64, condition: Condition) -> Held {
+        let piece = format!("{named_ms}-7-0-1-0-1-0-100a.flv").parse().unwrap();
+        Held {
+            piece,
+            condition,
+            stored_ms,
+        }
+    }
+
+    #[test]
+    fn a_segment_expires_when_both_of_its_clocks_say_so() {
+        let (before, old) = (expired_before(Some(NOW), DAY_MS), NOW - 2 * DAY_MS);
+        assert!(is_due(&held(old, old, Condition::Verified), before));
+        assert!(!is_due(&held(old, NOW, Condition::Verified), before));
+        assert!(!is_due(&held(NOW, old, Condition::Verified), before));
+        assert!(!is_due(&held(old, old, Condition::Unclaimed), before));
+        assert_eq!(expired_before(None, DAY_MS), 0);
+        assert_eq!(expired_before(Some(NOW), 0), 0);
+    }
+
+    #[test]
+    fn the_oldest_segments_make_room_and_are_wanted_again_when_there_is_room() {
+        let sizes = || vec![(30, 100), (10, 100), (20, 100)];
+        assert_eq!(evicted_before(sizes(), 200, 0), 11);
+        assert_eq!(evicted_before(sizes(), 300, 5), 5);
+        // A copy that arrived late is not removed while the limit holds.
+        assert_eq!(evicted_before(sizes(), 300, 25), 10);
+        assert_eq!(evicted_before(sizes(), 1_000, 5), 0);
+        assert_eq!(evicted_before(sizes(), 0, 5), 0);
+    }
+}
