@@ -6,7 +6,9 @@
 //! * [`leases`]: at most one node may use a lease at any moment, and the ledger refuses the requests of earlier holders.
 //! * [`jobs`]: at most one worker works on a job at any moment, and exactly one once the faults are over.
 //! * [`recordings`]: every recorded frame is played once and in order, a deletion is final, and copies return to their number.
+//! * [`disks`]: no file is removed without proof, no damaged byte is served, and a ready cluster has verified copies.
 
+mod disks;
 mod jobs;
 mod leases;
 mod log;
@@ -31,6 +33,12 @@ pub struct Durable {
     pub deletions: u64,
     /// Copies that the repair made.
     pub repaired: u64,
+    /// Files that were damaged.
+    pub damaged: u64,
+    /// Segments that were adopted after a deletion.
+    pub adopted: u64,
+    /// Times that the cluster was ready for the loss of a disk.
+    pub ready: u64,
 }
 
 impl Durable {
@@ -41,6 +49,9 @@ impl Durable {
         self.recorded += other.recorded;
         self.deletions += other.deletions;
         self.repaired += other.repaired;
+        self.damaged += other.damaged;
+        self.adopted += other.adopted;
+        self.ready += other.ready;
     }
 }
 
@@ -52,5 +63,6 @@ pub(crate) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Durable, 
     leases::run(dice.split(), 5 * trouble, trace, &mut counts)?;
     recordings::run(dice.split(), 30 * trouble, trace, &mut counts)?;
     jobs::run(dice.split(), 5 * trouble, trace, &mut counts)?;
+    disks::run(dice.split(), trouble, trace, &mut counts)?;
     Ok(counts)
 }

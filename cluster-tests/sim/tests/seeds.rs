@@ -45,6 +45,9 @@ fn two_hundred_seeds_break_no_rule() {
         it.recorded,
         it.deletions,
         it.repaired,
+        it.damaged,
+        it.adopted,
+        it.ready,
     ];
     assert!(durable.iter().all(|count| *count > 0), "{total:?}");
     assert!(total.hls_files > 0, "{total:?}");
