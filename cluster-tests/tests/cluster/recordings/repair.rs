@@ -1,65 +1,19 @@
 //! The stores of the origins follow the catalog in the Raft log: missing copies are restored, and deleted or replaced
 //! sessions are removed.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::numbered::{
     Encoder, End, FrameId, RATE, SHORT, frames_below, frames_in, frames_of, has_frames,
     has_no_copy, has_two_copies, record, recorded, watched,
 };
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{
-    Cluster, Finished, Process, SOON, Viewer, http, origins, ports, until, until_costly, until_ok,
-};
+use selvage_cluster_tests::lab::{SOON, Viewer, http, origins, until, until_costly, until_ok};
+
+use super::operated::Operated;
 
 const MISSING: &str = "selvage_recording_copies_missing";
 
-/// Three origins, and an edge with an admin port.
-struct Operated {
-    cluster: Cluster,
-    edge: SocketAddr,
-    admin: String,
-    folders: Vec<PathBuf>,
-}
-
 impl Operated {
-    fn start() -> Self {
-        let mut cluster = Cluster::start_with(3, 1, &["--admin", &ports::any()]);
-        let admin = cluster.edges[0].process.listening("edge-0", "admin");
-        Self {
-            edge: cluster.edges[0].addr,
-            admin: admin.to_string(),
-            folders: cluster.origins.iter().map(Node::data).collect(),
-            cluster,
-        }
-    }
-
-    /// Runs `selvage record …`.
-    #[track_caller]
-    fn command(&self, words: &[&str]) -> Finished {
-        let args = [&["record"], words, &["--admin", &self.admin]].concat();
-        Process::selvage("record", args).wait(SOON)
-    }
-
-    /// Records a short session, and waits until it has two copies. Returns an origin that has one.
-    #[track_caller]
-    fn record(&self, name: &str, session: u32) -> usize {
-        record(self.edge, name, "record", session);
-        let frames = frames_of(session, SHORT);
-        until_ok(SOON, || has_two_copies(&self.folders, &frames));
-        let has_it = |folder: &PathBuf| frames_below(folder).contains(&frames[0]);
-        self.folders.iter().position(has_it).unwrap()
-    }
-
-    /// Runs `selvage cluster wait` at an origin.
-    #[track_caller]
-    fn wait(&self, origin: usize, timeout: &str) -> Finished {
-        let origin = self.cluster.origins[origin].addr;
-        origins::command(origin, &["wait", "--timeout", timeout])
-    }
-
     /// The number of missing copies in the status of an origin.
     #[track_caller]
     fn missing(&self, origin: usize) -> u64 {
