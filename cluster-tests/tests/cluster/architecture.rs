@@ -34,6 +34,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         "recording",
         &["amf", "flv", "ledger", "media", "model", "segment"],
     ),
+    ("archive", &["model", "recording"]),
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model"]),
@@ -120,6 +121,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         &[
             "amf",
             "api",
+            "archive",
             "client",
             "edge",
             "fabric",
