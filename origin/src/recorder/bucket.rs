@@ -139,6 +139,11 @@ impl Bucket {
         })
     }
 
+    /// The client of the store, for backups.
+    pub(crate) fn into_store(self) -> AmazonS3 {
+        self.store
+    }
+
     /// The folder of a stream, or of a path below all streams.
     fn folder(&self, path: &str) -> Path {
         let parts = self.prefix.split('/').chain(path.split('/'));
