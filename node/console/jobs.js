@@ -6,7 +6,7 @@ import { action, attempt, badge, card, h, link, row, scaled, show, table } from 
 /** @typedef {import("./api.js").Json} Json */
 
 /** @type {Record<string, "good" | "warn" | "bad" | "dim">} */
-const COLOURS = { running: "good", connecting: "warn", waiting: "bad", stalled: "bad", idle: "dim" };
+const COLOURS = { running: "good", connecting: "warn", waiting: "bad", stalled: "bad", idle: "dim", paused: "warn" };
 
 function form() {
   const kinds = [["push", "Push to"], ["pull", "Pull from"], ["renditions", "Transcode"]];
@@ -40,7 +40,7 @@ function error(job) {
 function rows(rule) {
   const target = `/jobs/${encodeURIComponent(rule.name)}`;
   /** @type {Json[]} */
-  const all = rule.jobs.length > 0 ? rule.jobs : [{ state: "idle", bytes: null }];
+  const all = rule.jobs.length > 0 ? rule.jobs : [{ state: rule.paused ? "paused" : "idle", bytes: null }];
   return all.map((job) => [
     rule.name,
     rule.kind,
@@ -51,7 +51,9 @@ function rows(rule) {
     scaled(job.bytes, "B"),
     error(job),
     row(
-      action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
+      rule.paused
+        ? action("Start", () => call("POST", `${target}/restart`), `Start ${rule.name}, which is paused since a restore?`)
+        : action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
       !rule.configured && action("Remove", () => call("DELETE", target), `Remove ${rule.name}, and end its jobs?`),
     ),
   ]);

@@ -183,11 +183,19 @@ impl Running {
         since_ms: u64,
     ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
         let query = RecordingQuery {
-            key: Some(key.into()),
             since_ms,
-            follows: false,
-            packed: true,
+            ..RecordingQuery::default()
         };
+        self.lists_for(key, query).await
+    }
+
+    /// Like [`Self::lists`], with other fields of the query.
+    pub(super) async fn lists_for(
+        &self,
+        key: &StreamKey,
+        mut query: RecordingQuery,
+    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
+        (query.key, query.packed) = (Some(key.into()), true);
         let others = self.others(LIST_TIMEOUT, |channel| {
             let query = query.clone();
             boxed(async move {

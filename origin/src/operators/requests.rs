@@ -103,6 +103,7 @@ impl Running {
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
+                Request::Backup(request) => return boxed(self.backup(request)).await,
                 Request::Objects(page) => {
                     self.objects(Box::new(move |it| Ok(api::state::objects(it, &page))))
                         .await

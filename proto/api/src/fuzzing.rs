@@ -25,6 +25,7 @@ pub fn request(input: &[u8]) {
                     | Request::AddRule(_)
                     | Request::RemoveRule(_)
                     | Request::RestartRule(_)
+                    | Request::Backup(crate::Backup::Begin)
             );
             assert_eq!(is_change, matches!(method, "POST" | "PUT" | "DELETE"));
         }

@@ -23,6 +23,7 @@ pub fn list(scheduler: &Scheduler, known: &Known) -> Value {
             "target": some(&it.target),
             "on_demand": it.on_demand,
             "configured": scheduler.is_configured(&it.name),
+            "paused": scheduler.is_paused(&it.name),
             "jobs": own.map(|listed| job(listed, it.kind, problems.get(listed.id.stream.as_str()))).collect::<Vec<_>>(),
         })
     });

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apps;
+pub mod backup;
 pub mod cluster;
 mod compat;
 pub mod events;
@@ -25,7 +26,7 @@ use tonic::{Code, Status};
 
 pub use self::keys::{KeyChange, NewKey, Prepared};
 pub use self::page::Page;
-pub use self::request::{ClientId, Request, Whom};
+pub use self::request::{Backup, ClientId, Request, Whom};
 
 /// Bytes of a request or a response on its way between an edge and an origin. The largest is a recording segment.
 #[allow(

@@ -1,5 +1,6 @@
 //! What a method, a path, a query and a body ask for.
 
+mod backup;
 mod fields;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use jobs::{Definition, Kind};
 use model::{StreamKey, VhostName, url};
 use recording::Piece;
 
+pub use self::backup::Backup;
 use self::fields::{Body, Query};
 use crate::recordings::ImportPosition;
 use crate::{Error, KeyChange, NewKey, Page};
@@ -99,6 +101,8 @@ pub enum Request {
     Objects(Page),
     /// The slots of a shared object.
     Object(String, Page),
+    /// What a backup reads.
+    Backup(Backup),
 }
 
 /// Who is disconnected.
@@ -251,6 +255,7 @@ impl Request {
             ("DELETE", "jobs", _) => Self::RemoveRule(name()?),
             ("GET", "objects", None) => Self::Objects(query.page()?),
             ("GET", "objects", Some(_)) => Self::Object(name()?, query.page()?),
+            (_, "backup", Some(rest)) => Self::Backup(Backup::parse(method, rest, &mut query)?),
             _ => return Err(no_route(path)),
         };
         query.finish()?;
@@ -262,6 +267,10 @@ impl Request {
     /// # Errors
     /// The request is part of an export, and the token does not allow that.
     pub fn check_export(&self, may_export: bool) -> Result<(), Error> {
+        if matches!(self, Self::Backup(_)) && !may_export {
+            let why = "a backup needs the admin token, at a node of release 0.4.0 or later";
+            return Err(Error::Forbidden(why.into()));
+        }
         match matches!(self, Self::Segments(_) | Self::Segment(..)) && !may_export {
             true => Err(Error::Forbidden(
                 "segments need the admin token, at a node of release 0.4.0 or later".into(),
@@ -278,6 +287,7 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         .map(|(_, action)| action);
     Some(match (kind, rest, action) {
         (_, Some(""), _) => return None,
+        ("backup", Some(rest), _) => return Backup::methods(rest),
         (
             "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings"
             | "segments" | "problems" | "event-log",

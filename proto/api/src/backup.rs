@@ -1,0 +1,65 @@
+//! The lists that `selvage backup` reads.
+
+use std::collections::BTreeSet;
+
+use fabric::v1::RecordingList;
+use model::StreamKey;
+use recording::{Piece, packed};
+use serde_json::{Value, json};
+
+use crate::{Page, recordings, some};
+
+/// A file that an application has written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct File {
+    /// When it was last changed: milliseconds since 1970.
+    pub changed_ms: u64,
+}
+
+/// A page of streams. `silent` has the origins that did not name theirs.
+#[must_use]
+pub fn streams(all: &BTreeSet<StreamKey>, silent: &[String], page: &Page) -> Value {
+    let named = all.iter().map(|key| (key.path(), ()));
+    let mut shown = page.of("streams", named, |name, ()| name.into());
+    shown["silent"] = silent.into();
+    shown
+}
+
+/// A page of the segments in the lists of the origins, except those that were deleted or replaced. Unlike an export, a backup
+/// also takes segments that are kept but not played.
+#[must_use]
+pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Value {
+    let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
+    let catalog = rows.max_by_key(|row| (row.version, row.bound));
+    let catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
+    let recorded = catalog.recording.summary().map(|it| it.epoch);
+    let mut pieces = BTreeSet::new();
+    for list in lists {
+        // A VOD file of the same name is listed like an import.
+        let is_vod = |it: &Piece| list.is_file && it.is_imported() && Some(it.epoch) != recorded;
+        let listed = packed::unpack(&list.packed).unwrap_or_default();
+        pieces.extend(listed.into_iter().filter(|it| !is_vod(it)));
+    }
+    for piece in catalog.garbage(pieces.clone()) {
+        pieces.remove(&piece);
+    }
+    let has_failed = |it: &RecordingList| it.store_is_slow || !it.store_error.is_empty();
+    let is_short = (!silent.is_empty() || lists.iter().any(has_failed))
+        && recorded.is_some()
+        && recordings::is_short(lists, &recordings::join(lists));
+    let named = pieces.iter().map(|piece| (piece.to_string(), ()));
+    let mut shown = page.of("segments", named, |name, ()| name.into());
+    shown["live"] = lists.iter().any(|it| it.published).into();
+    shown["recording"] = lists.iter().any(|it| it.recording).into();
+    shown["open"] = lists.iter().find_map(|it| some(&it.newest)).into();
+    shown["complete"] = (!is_short).into();
+    shown["silent"] = silent.into();
+    shown
+}
+
+/// A page of files, which are named by their paths.
+#[must_use]
+pub fn files(all: Vec<(String, File)>, page: &Page) -> Value {
+    let show = |path: &str, file: &File| json!({"path": path, "changed_ms": file.changed_ms});
+    page.of("files", all.into_iter(), show)
+}
