@@ -175,26 +175,27 @@ fn found(
     Ok(restored)
 }
 
-/// Continues with the data of the folder, in a cluster of its own if the file [`RESTORE`] exists.
-/// The file is then removed.
+/// Continues with the data of the folder, in a cluster of its own if the file [`RESTORE`] or
+/// [`COPIED`](log::COPIED) exists. The file is then removed.
 pub(super) fn resume(
-    restored: Restored,
+    mut restored: Restored,
     log: &mut Log,
     raft: &RaftHandle,
 ) -> Result<Restored, Error> {
-    if !log.is_marked(RESTORE).map_err(Error::Log)? {
+    let Some(mark) = super::restore::prepare(log, &mut restored).map_err(Error::Log)? else {
         return Ok(restored);
-    }
+    };
     let node = number(log.node()).ok_or(Error::Number)?;
     let about = about::write(log.instance(), raft.name(), raft.address());
     let restored = restored.found_again((node, about), crate::chance());
     log.append(&[record::founding(&restored)])
-        .and_then(|_| log.unmark(RESTORE))
+        .and_then(|_| log.unmark(log::COPIED))
+        .and_then(|()| log.unmark(RESTORE))
         .map_err(Error::Log)?;
     tracing::warn!(
         %node,
         entry = %restored.hard_state.commit,
-        "the file {RESTORE} exists: this origin founds a new cluster with its data, which others \
+        "the file {mark} exists: this origin founds a new cluster with its data, which others \
          can join with empty folders"
     );
     Ok(restored)
