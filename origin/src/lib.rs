@@ -37,6 +37,7 @@
 
 mod apps;
 mod assembly;
+pub mod backup;
 pub mod config;
 pub mod counters;
 pub mod directory;

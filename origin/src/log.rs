@@ -43,12 +43,14 @@ use bytes::Bytes;
 use node::metrics::Histogram;
 
 pub use content::{Contents, Entry, Found, Owner, Recovered, Snapshot, Write};
+pub(crate) use disk::LOCK;
 pub use disk::{Disk, DiskFile, Folder};
 pub use error::Error;
 #[cfg(feature = "ram-disk")]
 pub use ram::{Crash, Faults, Ram};
 pub use snapshot::Pieces;
 pub(crate) use snapshot::measure;
+pub(crate) use stamp::FILE as STAMP;
 
 use disk::write_all;
 use draft::Draft;
@@ -61,7 +63,19 @@ use terms::Terms;
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 
 /// A file with this name in the folder requests a new cluster with the data of the folder.
-pub(crate) const RESTORE: &str = "restore";
+pub const RESTORE: &str = "restore";
+
+/// Like [`RESTORE`], for a folder that may only have been moved: pushes are not paused.
+pub(crate) const COPIED: &str = "copied";
+
+/// `selvage restore` keeps a file with this name in the folder until it has finished.
+pub(crate) const RESTORING: &str = "restoring";
+
+/// Whether a file with this name is part of a log, or marks one.
+pub(crate) fn is_own(name: &str) -> bool {
+    [STAMP, RESTORE, COPIED, stamp::UNFINISHED, snapshot::ARRIVED].contains(&name)
+        || [".log", ".snapshot"].iter().any(|it| name.ends_with(it))
+}
 
 /// A log that is open. See the [module](self).
 pub struct Log {

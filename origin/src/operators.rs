@@ -2,6 +2,7 @@
 
 mod access;
 mod apps;
+mod backup;
 mod recordings;
 mod requests;
 mod running;
@@ -20,6 +21,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+pub(crate) use self::backup::Backups;
 pub(crate) use self::running::Running;
 
 /// All who follow the events of the API share an overview for this long, since each one asks all edges.

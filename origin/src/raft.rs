@@ -26,6 +26,7 @@ mod queue;
 mod record;
 mod removal;
 mod report;
+pub(crate) mod restore;
 mod tables;
 mod traces;
 

@@ -15,7 +15,7 @@ use super::{Origin, RunError};
 use crate::apps::Apps;
 use crate::fms::{self, Witnesses};
 use crate::hub::Hub;
-use crate::operators::Running;
+use crate::operators::{Backups, Running};
 use crate::raft::{Input, Leadership, MemberState, RaftHandle};
 use crate::recorder::Recorder;
 use crate::service::peers::SharedDirectory;
@@ -168,6 +168,7 @@ impl Origin {
             access: access.clone(),
             recordings: recordings.clone(),
             apps: scripts.clone(),
+            backups: Backups::new(config.folder().join("apps")),
         });
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));

@@ -75,6 +75,15 @@ pub struct Owner {
     pub cluster: u64,
 }
 
+impl Owner {
+    /// The owner of a log that `selvage restore` has written, until an origin opens it.
+    pub(crate) const NOBODY: Self = Self {
+        name: String::new(),
+        node: 0,
+        cluster: 0,
+    };
+}
+
 /// The content of a log when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {

@@ -97,7 +97,7 @@ struct LockedFolder {
 }
 
 /// The file whose lock protects the folder.
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 
 impl Folder {
     /// Locks the folder, and creates it if necessary.

@@ -95,6 +95,9 @@ pub enum Error {
          together with stamp, *.log and *.snapshot"
     )]
     NothingToRestore,
+    /// `selvage restore` was interrupted.
+    #[error("a restore to this folder has not finished: run selvage restore again")]
+    Restoring,
     /// An earlier write failed, so the content of the disk is unknown.
     #[error("the log failed before")]
     Failed,

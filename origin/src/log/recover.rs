@@ -19,7 +19,8 @@ use super::snapshot;
 use super::stamp::{self, Stamp};
 use super::terms::Terms;
 use super::{
-    Entry, Error, Found, Log, Owner, RESTORE, Recovered, Segment, create_segment, segment_name,
+    Entry, Error, Found, Log, Owner, RESTORE, RESTORING, Recovered, Segment, create_segment,
+    segment_name,
 };
 
 pub(super) fn open(
@@ -30,7 +31,10 @@ pub(super) fn open(
 ) -> Result<(Log, Recovered), Error> {
     aside::finish(disk.as_mut())?;
     let found = names(disk.as_ref())?;
-    let Stamp { owner, instance } = match stamp::read(disk.as_ref(), &found, &owner)? {
+    if owner != Owner::NOBODY && found.iter().any(|name| name == RESTORING) {
+        return Err(Error::Restoring);
+    }
+    let Stamp { owner, instance } = match stamp::read(disk.as_mut(), &found, &owner)? {
         Some(stamp) => stamp,
         None => begin(disk.as_mut(), &found, owner, fresh)?,
     };
@@ -149,7 +153,10 @@ fn begin(disk: &mut dyn Disk, names: &[String], owner: Owner, fresh: u64) -> Res
             && disk
                 .read(name)
                 .is_ok_and(|bytes| bytes.len() <= incomplete_bytes());
-        if !ours && name != stamp::UNFINISHED && !aside::is_aside(name) {
+        if !ours
+            && ![stamp::UNFINISHED, RESTORING].contains(&name.as_str())
+            && !aside::is_aside(name)
+        {
             return Err(Error::Broken {
                 file: stamp::FILE.into(),
                 offset: 0,

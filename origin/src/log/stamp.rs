@@ -1,12 +1,13 @@
 //! The owner of a folder.
 //!
 //! The stamp is written when a log is created, after its first segment, and never changes. It
-//! prevents an origin from starting with the log of another one.
+//! prevents an origin from starting with the log of another one. Only a restored log has no owner
+//! at first.
 
 use super::disk::{Disk, write_all};
-use super::{Error, Owner};
+use super::{Error, Owner, RESTORE};
 
-pub(super) const FILE: &str = "stamp";
+pub(crate) const FILE: &str = "stamp";
 pub(super) const UNFINISHED: &str = "stamp-part";
 const FIRST_LINE: &str = "selvage-origin-log 1";
 
@@ -18,9 +19,9 @@ pub(super) struct Stamp {
 }
 
 /// The folder's stamp, if it has one. It must have this name and this cluster; the node's number is
-/// taken from it.
+/// taken from it. A restored log without an owner gets this one.
 pub(super) fn read(
-    disk: &dyn Disk,
+    disk: &mut dyn Disk,
     names: &[String],
     owner: &Owner,
 ) -> Result<Option<Stamp>, Error> {
@@ -30,6 +31,13 @@ pub(super) fn read(
     let bytes = disk
         .read(FILE)
         .map_err(|source| Error::io("read", FILE, source))?;
+    if names.iter().any(|name| name == RESTORE)
+        && let Ok(Stamp { instance, .. }) = check(&bytes, &Owner::NOBODY)
+    {
+        write(disk, owner, instance)?;
+        let owner = owner.clone();
+        return Ok(Some(Stamp { owner, instance }));
+    }
     check(&bytes, owner).map(Some)
 }
 

@@ -34,6 +34,7 @@ pub(crate) struct Running {
     pub(crate) apps: service::apps::Service,
     pub(crate) jobs: service::jobs::Service,
     pub(crate) problems: Problems,
+    pub(crate) backups: super::Backups,
 }
 
 impl Running {

@@ -13,8 +13,8 @@ use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
 use jobs::limits::RULES_MAX;
 use jobs::wire::{Command, Plan, Report};
-use jobs::{Definition, Rule, Scheduler};
-use ledger::tables::Schema;
+use jobs::{Definition, Kind, Rule, Scheduler};
+use ledger::tables::{Schema, Tables, Write};
 use model::VhostName;
 use node::shutdown::Drain;
 use problems::Subject;
@@ -26,6 +26,7 @@ use tracing::info;
 
 use super::slots::Slots;
 use crate::limits::{HELLO_TIMEOUT, Limits};
+use crate::raft::restore::restored_at;
 use crate::raft::{Leadership, RaftHandle, Update};
 
 /// Serves edges and operators. Clones are the same.
@@ -206,6 +207,8 @@ impl Service {
         self.raft
             .update(&name, |_| Some(Row(rule.definition.clone())))
             .await?;
+        // An equal rule is not written again.
+        self.start(&name).await?;
         let (kind, about) = (rule.about.kind.name(), &rule.about);
         info!(
             name,
@@ -247,11 +250,30 @@ impl Service {
         }
     }
 
+    /// Starts a rule if it [is paused](is_paused), and returns whether it was.
+    async fn start(&self, name: &str) -> Result<bool, Status> {
+        loop {
+            let tables = self.raft.tables();
+            if !is_paused(&tables, name) {
+                return Ok(false);
+            }
+            let read = tables.get::<Row>(name);
+            let write = Write::new(name, read.version, read.row.as_ref());
+            if self.raft.write(write).await? {
+                info!(name, "a restored push is started");
+                return Ok(true);
+            }
+        }
+    }
+
     pub(crate) async fn restart(&self, name: &str) -> Result<(), Status> {
         self.raft.barrier().await?;
+        let is_configured = self.state().scheduler.is_configured(name);
+        if !is_configured && self.start(name).await? {
+            return Ok(());
+        }
         let state = self.state();
-        if !state.scheduler.is_configured(name) && self.raft.tables().get::<Row>(name).row.is_none()
-        {
+        if !is_configured && self.raft.tables().get::<Row>(name).row.is_none() {
             return Err(unknown(name));
         }
         let own = state
@@ -302,7 +324,12 @@ impl Service {
         let rules = tables
             .rows::<Row>()
             .filter_map(|(_, row)| Rule::new(row.0).ok());
-        self.state().scheduler.set_stored(rules);
+        let rules: Vec<_> = rules.collect();
+        let names = rules.iter().map(|it| &it.about.name);
+        let paused = names.filter(|name| is_paused(&tables, name));
+        let scheduler = &mut self.state().scheduler;
+        scheduler.set_paused(paused.cloned());
+        scheduler.set_stored(rules);
     }
 
     async fn schedule(&self) {
@@ -377,6 +404,12 @@ impl State {
             .get(name)
             .is_some_and(|it| it.commands.same_channel(link))
     }
+}
+
+/// A push is paused if its row was last written before a restore. The cluster of the backup may still send to its destination.
+fn is_paused(tables: &Tables, name: &str) -> bool {
+    let read = tables.get::<Row>(name);
+    read.row.is_some_and(|it| it.0.kind == Kind::Push) && read.version < restored_at(tables)
 }
 
 fn unknown(name: &str) -> Status {

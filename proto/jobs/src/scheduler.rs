@@ -19,6 +19,8 @@ use crate::{About, Catalog, Kind, Rule};
 pub struct Scheduler {
     edges: BTreeMap<String, Edge>,
     stored: BTreeMap<String, Rule>,
+    /// Stored rules that have no jobs until an operator starts them.
+    paused: BTreeSet<String>,
     catalog: Catalog,
     jobs: BTreeMap<JobId, Job>,
     /// Jobs that were ended, and that their workers still report.
@@ -119,6 +121,17 @@ impl Scheduler {
             .into_iter()
             .map(|it| (it.about.name.clone(), it))
             .collect();
+    }
+
+    /// Sets the rules from the API that are paused.
+    pub fn set_paused(&mut self, names: impl IntoIterator<Item = String>) {
+        self.paused = names.into_iter().collect();
+    }
+
+    /// Whether a rule is paused. A rule of a configuration never is.
+    #[must_use]
+    pub fn is_paused(&self, name: &str) -> bool {
+        self.paused.contains(name) && !self.is_configured(name)
     }
 
     /// Whether there is anything to schedule.
@@ -341,6 +354,9 @@ impl Scheduler {
             self.jobs.contains_key(id) || (reported.contains_key(id) && !self.ending.contains(id))
         };
         for about in &self.catalog.rules {
+            if self.is_paused(&about.name) {
+                continue;
+            }
             let id = |path: &str| JobId {
                 rule: about.name.clone(),
                 stream: path.to_owned(),

@@ -129,6 +129,39 @@ fn a_new_leader_adopts_a_job_and_a_silent_worker_that_returns_keeps_it() {
 }
 
 #[test]
+fn a_paused_push_is_offered_to_nobody_even_if_a_worker_still_runs_it() {
+    let push = Rule::new(Definition {
+        name: "r".to_owned(),
+        streams: "live/a".to_owned(),
+        urls: vec!["rtmp://a/b/c".to_owned()],
+        ..Definition::default()
+    });
+    let id = JobId {
+        rule: "r".to_owned(),
+        stream: "live/a".to_owned(),
+    };
+    let running = Report {
+        edge: "a".to_owned(),
+        is_worker: true,
+        hosts: vec!["*".to_owned()],
+        jobs: vec![Status {
+            id,
+            epoch: 5,
+            ..Status::default()
+        }],
+        ..Report::default()
+    };
+    let (mut scheduler, now) = (Scheduler::default(), Instant::now());
+    scheduler.set_stored([push.unwrap()]);
+    scheduler.handle_report(running, now);
+    for (paused, offers) in [(Some("r".to_owned()), 0), (None, 1)] {
+        scheduler.set_paused(paused);
+        scheduler.schedule(&["live/a".to_owned()].into(), now);
+        assert_eq!(offered(&scheduler, "a").len(), offers);
+    }
+}
+
+#[test]
 fn late_reports_do_not_make_a_push_to_one_url_alternate_between_streams() {
     let push = Definition {
         streams: "live".to_owned(),
