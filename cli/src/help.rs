@@ -9,7 +9,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Manage",
         &[
-            "doctor", "streams", "clients", "kick", "key", "record", "app",
+            "doctor", "streams", "clients", "kick", "key", "record", "app", "backup", "restore",
         ],
     ),
     (

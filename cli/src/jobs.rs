@@ -26,6 +26,27 @@ pub(crate) enum Command<A: clap::Args> {
     Remove(Named),
 }
 
+/// The commands of pushes.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub(crate) enum Pushes {
+    #[command(flatten)]
+    Rule(Command<Push>),
+    /// Start a push that is paused after a restore.
+    Start(Start),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Start {
+    /// Name of the rule.
+    #[arg(required_unless_present = "all")]
+    name: Option<String>,
+    /// Start all paused pushes.
+    #[arg(long, conflicts_with = "name")]
+    all: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Add<A: clap::Args> {
     /// A stream such as live/a, or a pattern such as 'live/*'.
@@ -142,6 +163,34 @@ pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
     }
 }
 
+/// Runs `selvage push`.
+pub(crate) fn pushes(command: &Pushes) -> ExitCode {
+    match command {
+        Pushes::Rule(command) => main(command),
+        Pushes::Start(flags) => exit::run(start(flags)),
+    }
+}
+
+/// A push that is not paused keeps its connections.
+async fn start(Start { name, admin, .. }: &Start) -> Result<(), Failure> {
+    let all = admin.api(Method::GET, "/jobs", None).await?;
+    let is_meant = |it: &&Value| name.as_ref().is_none_or(|name| it["name"] == **name);
+    let pushes = items(&all["rules"]).filter(|it| it["kind"] == Push::KIND);
+    let meant: Vec<_> = pushes.filter(is_meant).collect();
+    if let (Some(name), []) = (name, &meant[..]) {
+        return Err(Failure::Refused(format!("there is no push {name}")));
+    }
+    let (mut started, mut lines) = (Vec::new(), String::new());
+    for rule in meant.into_iter().filter(|it| it["paused"] == true) {
+        let name = rule["name"].as_str().unwrap_or_default();
+        let target = format!("/jobs/{}/restart", url::encode(name));
+        admin.api(Method::POST, &target, None).await?;
+        lines += &format!("started {}\n", text(&rule["name"]));
+        started.push(name);
+    }
+    admin.print(&json!({ "started": started }), &lines)
+}
+
 fn add(admin: &Admin, body: Result<Value, Failure>) -> ExitCode {
     exit::run(async {
         let mut body = body?;
@@ -181,7 +230,14 @@ pub(crate) fn list(flags: &Flags, kind: Option<&str>) -> ExitCode {
         ])];
         let mut errors = String::new();
         for rule in &rules {
-            let none = json!({"stream": rule["streams"], "state": "idle"});
+            let mut none = json!({"stream": rule["streams"], "state": "idle"});
+            if rule["paused"] == true {
+                let name = text(&rule["name"]);
+                none["state"] = "paused".into();
+                errors += &format!(
+                    "{name}: paused since a restore; `selvage push start {name}` starts it\n"
+                );
+            }
             let jobs: Vec<_> = items(&rule["jobs"]).collect();
             for job in if jobs.is_empty() { vec![&none] } else { jobs } {
                 let megabytes = json!(job["bytes"].as_u64().map(|bytes| bytes / 1_000_000));

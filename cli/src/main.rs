@@ -1,6 +1,7 @@
 //! The `selvage` command.
 
 mod app;
+mod backup;
 mod bench;
 mod call;
 mod cluster;
@@ -25,6 +26,7 @@ mod progress;
 mod publish;
 mod record;
 mod remote;
+mod restore;
 mod scale;
 mod serve;
 mod so;
@@ -79,12 +81,14 @@ enum Command {
     Key(key::Command),
     #[command(subcommand)]
     Record(record::Command),
+    Backup(backup::Flags),
+    Restore(restore::Flags),
     /// List and reload applications with scripts, and read what they say.
     #[command(subcommand)]
     App(app::Command),
     /// Send streams to other servers, such as YouTube and Twitch.
     #[command(subcommand)]
-    Push(jobs::Command<jobs::Push>),
+    Push(jobs::Pushes),
     /// Publish streams of other servers, cameras and SRT encoders.
     #[command(subcommand)]
     Pull(jobs::Command<jobs::Pull>),
@@ -141,8 +145,10 @@ fn main() -> ExitCode {
         Command::Kick(flags) => operate::kick(&flags),
         Command::Key(command) => key::main(&command),
         Command::Record(command) => record::main(&command),
+        Command::Backup(flags) => backup::main(&flags),
+        Command::Restore(flags) => restore::main(&flags),
         Command::App(command) => app::main(&command),
-        Command::Push(command) => jobs::main(&command),
+        Command::Push(command) => jobs::pushes(&command),
         Command::Pull(command) => jobs::main(&command),
         Command::Transcode(command) => jobs::main(&command),
         Command::Jobs(flags) => jobs::list(&flags, None),

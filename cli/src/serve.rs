@@ -1,5 +1,6 @@
 //! `selvage serve`: an edge and an origin in one process, linked by an in-process pipe.
 
+mod copies;
 mod settings;
 mod welcome;
 
@@ -19,6 +20,7 @@ use tracing::{info, warn};
 
 use self::settings::Settings;
 pub(crate) use self::settings::{DATA, FILE, TOKEN};
+pub(crate) use self::welcome::SHOWN;
 
 /// Flags override variables, which override the file.
 #[derive(Clone, Debug, clap::Args)]
@@ -58,7 +60,7 @@ The file has the keys of an edge, and data, record, vod, apps, events and fms_ad
 Exit code 64 is a refused configuration, 1 a failure.";
 
 /// The origin. It is named as the first one of a cluster, which it may become.
-const ORIGIN: &str = "origin-0";
+pub(crate) const ORIGIN: &str = "origin-0";
 
 /// Runs the server until it receives a signal.
 pub(crate) fn main(flags: &Flags) -> ExitCode {
@@ -95,6 +97,8 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let folder = data.join(ORIGIN);
     let disk = Folder::open(&folder)
         .map_err(|why| format!("{}: {}", folder.display(), node::process::chain(&why)))?;
+    copies::check(&data, &folder, settings.origin.value.record.store.is_some())
+        .map_err(|why| format!("{}: {why}", data.display()))?;
     if let Some(path) = settings.own_token() {
         welcome::make_token(&path)?;
     }

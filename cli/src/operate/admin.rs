@@ -151,6 +151,11 @@ impl Admin {
         exit::print_as(self.json, value, text)
     }
 
+    /// The token that the node has accepted, if one was sent.
+    pub(crate) fn accepted_token(&self) -> Option<&Secret> {
+        self.accepted.get()
+    }
+
     fn address(&self) -> Result<SocketAddr, Failure> {
         let default = || {
             ADMIN

@@ -19,7 +19,7 @@ const KEY: &str = "studio";
 const STREAM: &str = "live/main";
 
 /// A file in the data folder that says that the first key was shown.
-const SHOWN: &str = "first-key-shown";
+pub(crate) const SHOWN: &str = "first-key-shown";
 
 /// A new log needs a moment to elect its only member.
 const ATTEMPTS: usize = 100;

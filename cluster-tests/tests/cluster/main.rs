@@ -9,6 +9,7 @@
 mod access;
 mod apps;
 mod architecture;
+mod backups;
 mod commands;
 mod groups;
 mod guarantees;

@@ -1,0 +1,281 @@
+//! `selvage backup`: writes an archive of a running server or cluster, through the admin API.
+//!
+//! Copying media may take hours, and the state must fit the media. So a backup copies the stored segments first, then takes
+//! the state, and then lists the recordings again to add what is new. The index has only the segments of the second listing.
+
+mod files;
+pub(crate) mod location;
+mod media;
+mod output;
+mod source;
+pub(crate) mod stored;
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use api::Backup;
+use archive::{Base, Id, Manifest, Name, Omissions};
+use serde_json::{Value, json};
+
+use self::location::Location;
+use self::media::Media;
+use self::output::Output;
+use self::source::Source;
+use self::stored::{Bases, Stored};
+use crate::columns::text;
+use crate::exit::{self, Failure};
+use crate::json::items;
+use crate::operate::Admin;
+
+/// Write an archive of a running server or cluster: keys, objects, rules, applications and recordings.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Flags {
+    /// A new file, s3://BUCKET/KEY, or - for standard output. In a folder or s3://BUCKET/PREFIX/, the file is named by the
+    /// time, and the newest backup there is the base.
+    to: String,
+    /// Leave out the media of recordings.
+    #[arg(long, conflicts_with_all = ["base", "full"])]
+    no_media: bool,
+    /// An earlier backup. Its media is not copied again, so a restore needs it, too.
+    #[arg(long, value_name = "BACKUP")]
+    base: Option<String>,
+    /// Copy all media, even if the folder has an earlier backup.
+    #[arg(long, conflicts_with = "base")]
+    full: bool,
+    #[command(flatten)]
+    admin: Admin,
+}
+
+const HELP: &str = "\
+The archive contains secrets, among them the admin token. A bucket is reached with the AWS_ variables.
+If a segment or a file cannot be read, the archive has all the rest, and the exit code is 1.";
+
+/// What a backup has found so far.
+#[derive(Default)]
+struct Report {
+    recordings: u64,
+    segments: u64,
+    /// Segments that an earlier archive has.
+    reused: u64,
+    files: u64,
+    missing: Omissions,
+    warnings: BTreeSet<String>,
+}
+
+/// A backup that is being made.
+struct Run<'a> {
+    source: Source<'a>,
+    output: Output,
+    report: Report,
+}
+
+pub(crate) fn main(flags: &Flags) -> ExitCode {
+    exit::run(Box::pin(run(flags)))
+}
+
+async fn run(flags: &Flags) -> Result<(), Failure> {
+    let to = (flags.to != "-").then(|| Location::parse(&flags.to));
+    let (folder, to) = match to.transpose()? {
+        Some(folder) if folder.is_folder() => {
+            folder.create_folder()?;
+            let to = folder.new_backup();
+            (Some(folder), Some(to))
+        }
+        to => (None, to),
+    };
+    let source = Source::connect(&flags.admin).await?;
+    let id = Id(RandomState::new().hash_one(()));
+    let mut run = Run {
+        source,
+        output: Output::create(to.as_ref(), id).await?,
+        report: Report::default(),
+    };
+    let written = tokio::select! {
+        written = run.write(flags, folder.as_ref()) => written,
+        interrupted = exit::interrupted() => {
+            interrupted.and(Err(Failure::Ended("the backup is not written".to_owned())))
+        }
+    };
+    let (manifest, bytes) = match written {
+        Ok(manifest) => (manifest, run.output.commit().await?),
+        Err(failure) => {
+            run.output.abort().await;
+            return Err(failure);
+        }
+    };
+    let name = to.as_ref().map_or_else(|| "-".into(), Location::to_string);
+    let (answer, lines) = run.report.show(&name, &manifest, bytes);
+    let printed = match to {
+        Some(_) => flags.admin.print(&answer, &lines),
+        None if flags.admin.json => writeln!(io::stderr(), "{answer}").map_err(Failure::Output),
+        None => write!(io::stderr(), "{lines}").map_err(Failure::Output),
+    };
+    match manifest.missing.count {
+        0 => printed,
+        count => Err(Failure::Unhealthy(format!(
+            "the backup is incomplete: {count} of its recordings, segments or files cannot be read"
+        ))),
+    }
+}
+
+impl Run<'_> {
+    /// Writes the whole archive. `folder` is where to look for a base.
+    async fn write(
+        &mut self,
+        flags: &Flags,
+        folder: Option<&Location>,
+    ) -> Result<Manifest, Failure> {
+        let (mut media, mut bases) = (Media::new(), Vec::new());
+        if !flags.no_media {
+            let base = match (&flags.base, folder.filter(|_| !flags.full)) {
+                (Some(base), _) => Some(Stored::find(base).await?),
+                (None, Some(folder)) => self.newest_with_media(folder).await?,
+                (None, None) => None,
+            };
+            if let Some(base) = base {
+                bases = self.reuse(&base, &mut media).await?;
+            }
+            media.copy_stored(self).await?;
+        }
+        let snapshot = self.source.ask(&Backup::Begin).await?;
+        let time = node::clock::since_1970().as_secs();
+        self.copy_state(&snapshot).await?;
+        if !flags.no_media {
+            media.complete(self).await?;
+        }
+        files::copy(self, &texts(&snapshot["origins"])).await?;
+        if let Some(token) = flags.admin.accepted_token() {
+            self.output
+                .add(Name::Token, token.expose().as_bytes())
+                .await?;
+        }
+        let mut manifest = Manifest {
+            version: text(&snapshot["version"]),
+            time,
+            has_media: !flags.no_media,
+            bases,
+            missing: std::mem::take(&mut self.report.missing),
+            ..Manifest::default()
+        };
+        self.output.finish(&mut manifest).await?;
+        Ok(manifest)
+    }
+
+    async fn newest_with_media(&mut self, folder: &Location) -> Result<Option<Stored>, Failure> {
+        for location in folder.backups().await?.into_iter().rev() {
+            match Stored::open(location).await {
+                Ok(stored) if stored.manifest.has_media => return Ok(Some(stored)),
+                Ok(_) => {}
+                Err(why) => self
+                    .report
+                    .warn(format!("not used as the base: {}", exit::message(&why))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes the segments of a base, unless they are in an earlier archive that is gone. Returns the archives that have them.
+    async fn reuse(&mut self, base: &Stored, media: &mut Media) -> Result<Vec<Base>, Failure> {
+        let earlier = Bases::find(base, &[]).await?;
+        for why in &earlier.absent {
+            self.report
+                .warn(format!("{why}; its media is copied again"));
+        }
+        let all: Vec<_> = earlier
+            .found
+            .values()
+            .chain([base])
+            .map(Stored::as_base)
+            .collect();
+        let ids: BTreeSet<_> = all.iter().map(|it| it.id).collect();
+        for part in &base.manifest.index {
+            for item in base.items(part).await? {
+                if ids.contains(&item.extent.archive) {
+                    media.reuse(item);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    fn note_silent(&mut self, origins: &[String]) {
+        for origin in origins {
+            let lacking = "the newest segments and the files of applications that only it has are not backed up";
+            self.report
+                .warn(format!("{origin} does not answer: {lacking}"));
+        }
+    }
+
+    async fn copy_state(&mut self, snapshot: &Value) -> Result<(), Failure> {
+        let field = |name: &str| snapshot[name].as_str().unwrap_or_default().to_owned();
+        for part in 0.. {
+            let (origin, id) = (field("origin"), field("id"));
+            let read = self
+                .source
+                .part(&Backup::State { origin, id, part })
+                .await?;
+            self.output.add(Name::State(part), &read.data).await?;
+            if read.is_last {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Report {
+    fn warn(&mut self, warning: String) {
+        if self.warnings.len() < Omissions::LISTED_MAX {
+            self.warnings.insert(warning);
+        }
+    }
+
+    /// As JSON, and for people.
+    fn show(&self, name: &str, manifest: &Manifest, bytes: u64) -> (Value, String) {
+        let bases: Vec<_> = manifest.bases.iter().map(|it| &it.name).collect();
+        let answer = json!({
+            "backup": name,
+            "bytes": bytes,
+            "time": manifest.time,
+            "media": manifest.has_media,
+            "recordings": self.recordings,
+            "segments": self.segments,
+            "reused_segments": self.reused,
+            "files": self.files,
+            "bases": bases,
+            "complete": manifest.missing.count == 0,
+            "missing": manifest.missing.first,
+            "warnings": self.warnings,
+        });
+        let media = match manifest.has_media {
+            true => format!(
+                "{} recordings with {} segments, {} of them in earlier backups",
+                self.recordings, self.segments, self.reused
+            ),
+            false => "without media".to_owned(),
+        };
+        let mut lines = format!("wrote {name}: {:.1} MB, {media}\n", bytes as f64 / 1e6);
+        for (label, field) in [
+            ("needs", "bases"),
+            ("warning", "warnings"),
+            ("missing", "missing"),
+        ] {
+            lines += &labelled(label, &answer[field]);
+        }
+        (answer, lines)
+    }
+}
+
+/// A line for each text of a list.
+pub(crate) fn labelled(label: &str, list: &Value) -> String {
+    let lines = items(list).map(|it| format!("{label}: {}\n", text(it)));
+    lines.collect()
+}
+
+fn texts(list: &Value) -> Vec<String> {
+    let texts = items(list).filter_map(Value::as_str);
+    texts.map(str::to_owned).collect()
+}

@@ -1,0 +1,80 @@
+//! Copies the files that deployed applications have written.
+//!
+//! An instance writes at the origin that runs it, so several origins may have a file of one name. The newest counts.
+
+use std::collections::BTreeMap;
+
+use api::Backup;
+use archive::{Item, Name};
+
+use super::Run;
+use super::source::{Error, malformed};
+use crate::exit::Failure;
+use crate::json::items;
+
+pub(super) async fn copy(run: &mut Run<'_>, origins: &[String]) -> Result<(), Failure> {
+    let mut newest = BTreeMap::new();
+    for origin in origins {
+        let request = |page| Backup::Files {
+            origin: origin.clone(),
+            page,
+        };
+        match run.source.list("files", request).await {
+            Ok(all) => {
+                for file in items(&all["files"]) {
+                    let path = file["path"].as_str().ok_or_else(malformed)?;
+                    let found = (file["changed_ms"].as_u64(), origin);
+                    let known = newest.entry(path.to_owned()).or_insert(found);
+                    *known = found.max(*known);
+                }
+            }
+            Err(Error::Status(503, _)) => run.note_silent(std::slice::from_ref(origin)),
+            Err(Error::Status(409, why)) => run.report.missing.push(format!("{origin}: {why}")),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    for (path, (_, origin)) in &newest {
+        let mut folders = path.match_indices('/').map(|(at, _)| &path[..at]);
+        match folders.find(|it| newest.contains_key(*it)) {
+            Some(file) => run
+                .report
+                .missing
+                .push(format!("file {path}: {file} is a file at another origin")),
+            None => copy_one(run, origin, path).await?,
+        }
+    }
+    Ok(())
+}
+
+async fn copy_one(run: &mut Run<'_>, origin: &str, path: &str) -> Result<(), Failure> {
+    let mut parts = Vec::new();
+    for part in 0.. {
+        let (origin, path) = (origin.to_owned(), path.to_owned());
+        let request = Backup::File {
+            origin,
+            path: path.clone(),
+            part,
+        };
+        let read = match run.source.part(&request).await {
+            Ok(read) => read,
+            // Its script has removed it.
+            Err(Error::Status(404, _)) => return Ok(()),
+            Err(Error::Status(_, why)) => {
+                run.report.missing.push(format!("file {path}: {why}"));
+                return Ok(());
+            }
+            Err(Error::Fatal(failure)) => return Err(failure),
+        };
+        let name = Name::File { part, path };
+        let extent = run.output.append(&name, &read.data).await?;
+        parts.push(Item { name, extent });
+        if read.is_last {
+            break;
+        }
+    }
+    for item in &parts {
+        run.output.list(item).await?;
+    }
+    run.report.files += 1;
+    Ok(())
+}

@@ -1,0 +1,258 @@
+//! `selvage restore`: makes the data folder of a server, or of the first origin of a new cluster, from a backup.
+//!
+//! Files wait in hidden folders until the whole backup is verified. No origin starts with the folder before the last step.
+
+mod folders;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use archive::{Item, Name, Omissions};
+use bytes::Bytes;
+use indicatif::{HumanBytes, ProgressBar};
+use origin::backup::State;
+use serde_json::json;
+
+use self::folders::Folders;
+use crate::backup::labelled;
+use crate::backup::stored::{self, Bases, Stored};
+use crate::columns::text;
+use crate::exit::{self, Failure};
+
+/// Make the data folder of a server, or of the first origin of a new cluster, from a backup.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Flags {
+    /// A file or s3://BUCKET/KEY. A folder or s3://BUCKET/PREFIX/ stands for its newest backup.
+    from: String,
+    /// The data folder for selvage serve.
+    #[arg(long, value_name = "DIR", default_value = crate::serve::DATA)]
+    data: PathBuf,
+    /// Make the data folder of an origin instead. Other origins join it with empty folders.
+    #[arg(long, value_name = "DIR", conflicts_with = "data")]
+    origin_data: Option<PathBuf>,
+    /// The folder for recordings, if record.folder is set.
+    #[arg(long, value_name = "DIR", conflicts_with = "no_media")]
+    recordings: Option<PathBuf>,
+    /// An earlier backup that this one needs, if it has another name or folder; may be repeated.
+    #[arg(long, value_name = "BACKUP")]
+    base: Vec<String>,
+    /// Leave out the media of recordings.
+    #[arg(long)]
+    no_media: bool,
+    /// Restore the rest even if segments or files are missing or damaged.
+    #[arg(long)]
+    partial: bool,
+    /// Only verify the backup, with its media in earlier backups.
+    #[arg(long, conflicts_with_all = ["data", "origin_data", "recordings", "partial"])]
+    check: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+const HELP: &str = "\
+No data is replaced: the folder must be new or empty. A bucket is reached with the AWS_ variables.
+Restored pushes are paused until `selvage push start`.";
+
+const PARTIAL: &str = "--partial restores the rest";
+
+/// A backup that is being read.
+struct Run<'a> {
+    flags: &'a Flags,
+    backup: &'a Stored,
+    bases: Bases,
+    /// `None` if the backup is only verified.
+    folders: Option<Folders>,
+    state: Vec<Bytes>,
+    token: Option<Bytes>,
+    segments: u64,
+    files: u64,
+    /// The file of which a part is missing. Its other parts are left out.
+    broken_file: Option<String>,
+    missing: Omissions,
+}
+
+pub(crate) fn main(flags: &Flags) -> ExitCode {
+    exit::run(async {
+        tokio::select! {
+            done = Box::pin(run(flags)) => done,
+            interrupted = exit::interrupted() => {
+                interrupted.and(Err(Failure::Ended("nothing is restored".to_owned())))
+            }
+        }
+    })
+}
+
+async fn run(flags: &Flags) -> Result<(), Failure> {
+    let backup = Stored::find(&flags.from).await?;
+    let bases = match flags.no_media {
+        true => Bases::default(),
+        false => Bases::find(&backup, &flags.base).await?,
+    };
+    let missing = backup.manifest.missing.clone();
+    if !flags.partial {
+        if let Some(why) = bases.absent.first() {
+            let hint = format!("--base names its file, and {PARTIAL}");
+            return Err(backup.location.unusable(format!("{why}; {hint}")));
+        }
+        if missing.count > 0 {
+            let (count, first) = (missing.count, text(&json!(missing.first.first())));
+            return Err(backup.location.unusable(format!(
+                "the backup is incomplete: {count} of its recordings, segments or files could not be read, such as {first}; {PARTIAL}"
+            )));
+        }
+    }
+    let folders = match (flags.check, &flags.origin_data) {
+        (true, _) => None,
+        (false, Some(data)) => Some(Folders::of_origin(data, flags.recordings.as_deref())?),
+        (false, None) => Some(Folders::of_server(
+            &flags.data,
+            flags.recordings.as_deref(),
+        )?),
+    };
+    let mut run = Run {
+        flags,
+        backup: &backup,
+        bases,
+        folders,
+        state: Vec::new(),
+        token: None,
+        segments: 0,
+        files: 0,
+        broken_file: None,
+        missing,
+    };
+    let (progress, mut bytes) = (ProgressBar::new_spinner(), 0_u64);
+    for part in &backup.manifest.index {
+        for item in backup.items(part).await? {
+            bytes = bytes.saturating_add(item.extent.bytes);
+            run.take(item).await?;
+            progress.set_message(HumanBytes(bytes).to_string());
+            // Files are read without waiting, so this lets a signal through.
+            tokio::task::yield_now().await;
+        }
+    }
+    progress.finish_and_clear();
+    run.finish()
+}
+
+impl Run<'_> {
+    async fn take(&mut self, item: Item) -> Result<(), Failure> {
+        match &item.name {
+            Name::Token => self.token = Some(self.content(&item).await?),
+            Name::State(_) => {
+                let part = self.content(&item).await?;
+                self.state.push(part);
+            }
+            Name::Segment(..) if self.flags.no_media => {}
+            Name::Segment(key, piece) => {
+                let read = self.content(&item).await.and_then(|file| {
+                    let checked = api::recordings::check_segment(piece, &file);
+                    let invalid = |_| self.backup.location.unusable("its file is invalid");
+                    checked.map(|()| file).map_err(invalid)
+                });
+                if let Some(file) = self.tolerate(read, || stored::describe(key, piece))? {
+                    self.segments += 1;
+                    if let Some(folders) = &mut self.folders {
+                        let path = Path::new(&key.to_string()).join(piece.to_string());
+                        folders.recordings.write(&path, &file, true)?;
+                    }
+                }
+            }
+            Name::File { path, .. } if self.broken_file.as_ref() == Some(path) => {}
+            Name::File { part, path } => {
+                let read = self.content(&item).await;
+                let data = self.tolerate(read, || format!("file {path}"))?;
+                match (&data, part) {
+                    (Some(_), 0) => self.files += 1,
+                    (None, 1..) => self.files = self.files.saturating_sub(1),
+                    (Some(_), 1..) | (None, 0) => {}
+                }
+                self.broken_file = data.is_none().then(|| path.clone());
+                match (&mut self.folders, data) {
+                    (Some(folders), Some(data)) => {
+                        folders.apps.write(path.as_ref(), &data, *part == 0)?;
+                    }
+                    (Some(folders), None) => folders.apps.discard(path.as_ref())?,
+                    (None, _) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn content(&self, Item { extent, .. }: &Item) -> Result<Bytes, Failure> {
+        let own = Some(self.backup).filter(|it| it.manifest.id == extent.archive);
+        let archive = own.or_else(|| self.bases.found.get(&extent.archive));
+        let absent = || self.backup.location.unusable("it is in an earlier backup");
+        archive.ok_or_else(absent)?.content(extent).await
+    }
+
+    /// With `--partial`, notes what cannot be read instead of failing.
+    fn tolerate(
+        &mut self,
+        read: Result<Bytes, Failure>,
+        what: impl FnOnce() -> String,
+    ) -> Result<Option<Bytes>, Failure> {
+        match read {
+            Err(why) if stored::is_lasting(&why) => {
+                let why = format!("{}: {}", what(), exit::message(&why));
+                if !self.flags.partial {
+                    let why = text(&why.into());
+                    return Err(Failure::Unhealthy(format!("{why}; {PARTIAL}")));
+                }
+                self.missing.push(why);
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
+    }
+
+    fn finish(self) -> Result<(), Failure> {
+        let Stored {
+            location, manifest, ..
+        } = self.backup;
+        let state = State::read(self.state).ok_or_else(|| {
+            let version = text(&manifest.version.as_str().into());
+            location.unusable(format!(
+                "this release cannot read its state, which is from release {version}"
+            ))
+        })?;
+        let mut warnings = self.bases.absent;
+        let data = self
+            .folders
+            .as_ref()
+            .map(|it| it.data().display().to_string());
+        if let Some(folders) = self.folders {
+            warnings.extend(folders.commit(state, self.token.as_deref())?);
+        }
+        let has_media = manifest.has_media && !self.flags.no_media;
+        let answer = json!({
+            "backup": location.to_string(),
+            "time": manifest.time,
+            "version": manifest.version,
+            "data": data,
+            "media": has_media,
+            "segments": self.segments,
+            "files": self.files,
+            "complete": self.missing.count == 0,
+            "missing": self.missing.first,
+            "warnings": warnings,
+        });
+        let media = match has_media {
+            true => format!("with {} segments", self.segments),
+            false => "without media".to_owned(),
+        };
+        let what = format!("{location} of {}, {media}", stored::date(manifest.time));
+        let mut lines = match data {
+            Some(data) => format!(
+                "restored {what}, to {data}\nIts pushes are paused until `selvage push start`.\n"
+            ),
+            None => format!("verified {what}\n"),
+        };
+        lines += &labelled("warning", &answer["warnings"]);
+        lines += &labelled("missing", &answer["missing"]);
+        exit::print_as(self.flags.json, &answer, &lines)
+    }
+}

@@ -1,0 +1,5 @@
+//! `selvage backup` and `selvage restore`.
+
+mod cluster;
+mod faults;
+mod server;

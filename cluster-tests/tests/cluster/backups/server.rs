@@ -1,0 +1,182 @@
+//! Backups of `selvage serve`, with recordings and backups in MinIO.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use selvage_cluster_tests::lab::minio::{Fault, Minio};
+use selvage_cluster_tests::lab::numbered::{self, SHORT, frames_of};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::{
+    Finished, PLAYER, Process, SOON, ports, until, until_costly, until_ok,
+};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::product::site::{Api, len};
+
+/// The folder in which a server and its commands run.
+pub(super) struct Machine {
+    folder: TempDir,
+    variables: Vec<(&'static str, String)>,
+}
+
+pub(super) struct Server {
+    process: Process,
+    pub rtmp: SocketAddr,
+    pub api: Api,
+}
+
+impl Machine {
+    pub(super) fn new(store: Option<&Minio>) -> Self {
+        let this = Self {
+            folder: tempfile::tempdir().unwrap(),
+            variables: store.into_iter().flat_map(Minio::variables).collect(),
+        };
+        let bucket = store.map_or("", |_| "record.store = 's3://recordings/media'");
+        let config = format!("access.trust_loopback = true\njobs.hosts = ['*']\n{bucket}");
+        fs::write(this.path("selvage.toml"), config).unwrap();
+        this
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(super) fn command(&self, words: &str) -> Command {
+        let mut command = selvage();
+        command.args(words.split(' ')).envs(self.variables.clone());
+        command.current_dir(&self.folder);
+        command
+    }
+
+    pub(super) fn run(&self, words: &str) -> Finished {
+        Process::spawn(words, &self.command(words)).wait(PLAYER)
+    }
+
+    #[track_caller]
+    pub(super) fn json(&self, words: &str) -> Value {
+        let done = self.run(&format!("{words} --json")).well(words);
+        serde_json::from_str(&done.stdout).unwrap()
+    }
+
+    pub(super) fn serve(&self, data: &str) -> Server {
+        let any = ports::any();
+        let words = format!("serve --data {data} --rtmp {any} --http {any} --admin {any}");
+        let mut process = Process::spawn("serve", &self.command(&words));
+        let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
+        let token = fs::read_to_string(self.path(data).join("admin.token")).unwrap();
+        let token = token.trim().to_owned();
+        let api = Api { addr, token };
+        Server { process, rtmp, api }
+    }
+}
+
+impl Server {
+    pub(super) fn record(&self, name: &str, session: u32) {
+        numbered::record(self.rtmp, name, "append", session);
+        self.api.until(&format!("/recordings/live/{name}"), |it| {
+            it["recording"] == false
+        });
+    }
+
+    /// Waits until it lists and plays exactly these recordings, each with one session.
+    #[track_caller]
+    pub(super) fn until_has(&self, recordings: &[(&str, u32)]) {
+        self.api.until("/recordings", |it| {
+            len(&it["recordings"]) == recordings.len()
+        });
+        for (name, session) in recordings {
+            until_ok(SOON, || {
+                numbered::has_frames(self.rtmp, name, &frames_of(*session, SHORT))
+            });
+        }
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    let mut cp = Command::new("cp");
+    Process::spawn("cp", cp.arg("-a").args([from, to]))
+        .wait(SOON)
+        .well("cp");
+}
+
+#[test]
+fn a_server_is_restored_from_a_bucket_or_a_copy_and_lists_newer_recordings() {
+    let store = Minio::start();
+    let machine = Machine::new(Some(&store));
+    let until_uploaded = |name: &str| {
+        let prefix = format!("media/live/_definst_/{name}/");
+        until_costly("it is uploaded", PLAYER, || store.keys(&prefix).pop());
+    };
+    let mut server = machine.serve("selvage-data");
+    server.api.must(r#"POST /jobs {"kind":"push","name":"out","streams":"live/x","url":"rtmp://127.0.0.1:1/a/b"}"#);
+    server.record("a", 1);
+    until_uploaded("a");
+    server.until_has(&[("a", 1)]);
+    // A stopped process removes no file while `cp` runs.
+    server.process.freeze();
+    for name in ["copy", "marked"] {
+        copy(&machine.path("selvage-data"), &machine.path(name));
+    }
+    server.process.thaw();
+    fs::write(machine.path("marked/restore"), "").unwrap();
+    let backup = format!(
+        "backup s3://recordings/backups/ --admin {}",
+        server.api.addr
+    );
+    assert_eq!(machine.json(&backup)["segments"], 1);
+
+    store.set(Fault::HoldUploads);
+    drop(store.take_requests());
+    let mut killed = Process::spawn("backup", &machine.command(&backup));
+    until("the upload has begun", PLAYER, || {
+        store
+            .take_requests()
+            .iter()
+            .any(|it| it.starts_with("PUT /recordings/backups/"))
+    });
+    killed.kill();
+    store.set(Fault::None);
+    assert_eq!(store.keys("backups/").len(), 1);
+
+    // The archive needs two parts of an upload, and the file five of the API.
+    let large: Vec<u8> = (0..=250).collect::<Vec<u8>>().repeat(68_000);
+    fs::create_dir_all(machine.path("selvage-data/origin-0/apps/notes")).unwrap();
+    fs::write(
+        machine.path("selvage-data/origin-0/apps/notes/large"),
+        &large,
+    )
+    .unwrap();
+    assert_eq!(machine.json(&backup)["reused_segments"], 1);
+    server.record("b", 2);
+    until_uploaded("b");
+    let (token, keys) = (server.api.token.clone(), server.api.must("GET /keys"));
+    drop(server);
+
+    let restored = machine.json("restore s3://recordings/backups/ --data restored");
+    assert_eq!([&restored["segments"], &restored["files"]], [1, 1]);
+    assert!(fs::read(machine.path("restored/origin-0/apps/notes/large")).unwrap() == large);
+    for (data, is_paused) in [("restored", true), ("marked", true), ("copy", false)] {
+        let server = machine.serve(data);
+        server.until_has(&[("a", 1), ("b", 2)]);
+        assert_eq!(
+            (&server.api.token, &server.api.must("GET /keys")),
+            (&token, &keys)
+        );
+        assert!(
+            !server.process.stderr().contains("Stream key"),
+            "{data} has a new key"
+        );
+        assert_eq!(
+            server.api.must("GET /jobs")["rules"][0]["paused"],
+            is_paused,
+            "{data}"
+        );
+    }
+    // The pause outlasts a restart, which is no reason to search the bucket again.
+    let server = machine.serve("restored");
+    assert_eq!(server.api.must("GET /jobs")["rules"][0]["paused"], true);
+    assert!(!server.process.stderr().contains("founds a new cluster"));
+}
