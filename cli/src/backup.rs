@@ -88,16 +88,24 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     };
     let source = Source::connect(&flags.admin).await?;
     let id = Id(RandomState::new().hash_one(()));
+    let mut interrupted = std::pin::pin!(async {
+        let failed = exit::interrupted().await.err();
+        failed.unwrap_or_else(|| Failure::Ended("the backup is not written".to_owned()))
+    });
+    // Signals are caught from before the file exists, so that it is removed.
+    let output = tokio::select! {
+        biased;
+        failure = &mut interrupted => return Err(failure),
+        output = Output::create(to.as_ref(), id) => output?,
+    };
     let mut run = Run {
         source,
-        output: Output::create(to.as_ref(), id).await?,
+        output,
         report: Report::default(),
     };
     let written = tokio::select! {
         written = run.write(flags, folder.as_ref()) => written,
-        interrupted = exit::interrupted() => {
-            interrupted.and(Err(Failure::Ended("the backup is not written".to_owned())))
-        }
+        failure = interrupted => Err(failure),
     };
     let (manifest, bytes) = match written {
         Ok(manifest) => (manifest, run.output.commit().await?),

@@ -76,10 +76,12 @@ struct Run<'a> {
 pub(crate) fn main(flags: &Flags) -> ExitCode {
     exit::run(async {
         tokio::select! {
-            done = Box::pin(run(flags)) => done,
+            // Signals are caught from before the folders exist, so that they are removed.
+            biased;
             interrupted = exit::interrupted() => {
                 interrupted.and(Err(Failure::Ended("nothing is restored".to_owned())))
             }
+            done = Box::pin(run(flags)) => done,
         }
     })
 }

@@ -122,7 +122,8 @@ fn a_killed_backup_is_no_backup_and_the_next_one_removes_its_file() {
     std::thread::spawn(move || {
         let mut held = Vec::new();
         for mut client in node.incoming().flatten() {
-            if http::read_head(&mut client).unwrap().contains("/role") {
+            // A backup may be killed before it sends its request.
+            if http::read_head(&mut client).is_ok_and(|it| it.contains("/role")) {
                 let body = r#"{"role":"admin","version":"0.4.0"}"#;
                 write!(
                     client,
