@@ -99,9 +99,6 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         .map_err(|why| format!("{}: {}", folder.display(), node::process::chain(&why)))?;
     copies::check(&data, &folder, settings.origin.value.record.store.is_some())
         .map_err(|why| format!("{}: {why}", data.display()))?;
-    if let Some(path) = settings.own_token() {
-        welcome::make_token(&path)?;
-    }
     let (address, incoming) = node::link::duplex(ORIGIN);
     let config = origin::Config {
         id: ORIGIN.to_owned(),
@@ -116,6 +113,10 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         disk: Box::new(disk),
     };
     let origin = Origin::compose(config, parts)?.with_fms_admin().await?;
+    // Only once the log is open: an unfinished restore has yet to write its token.
+    if let Some(path) = settings.own_token() {
+        welcome::make_token(&path)?;
+    }
     origin.set_local_address(address.clone());
     let origins = edge::Origins::Given(vec![address.into()]);
     let edge = Edge::build(settings.edge.value.clone(), origins, &drain).await?;
