@@ -4,7 +4,7 @@ use std::ops::{Range, RangeInclusive};
 
 use model::{Epoch, MediaTime, RecordMode};
 
-use super::{Catalog, Era, Floor, Rank, Run, Session};
+use super::{Catalog, Era, Floor, Rank, Run, Session, sessions};
 use crate::limits::{ERAS_MAX, SESSIONS_MAX};
 use crate::piece::Piece;
 
@@ -70,8 +70,17 @@ impl Catalog {
     /// These segments were found in the stores. `is_all`: no store has others, so what is not among them is gone. None of
     /// them replaces others here: see [`Self::replacing`].
     pub fn adopt(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
-        let (runs, _) = self.sort(pieces);
+        let (runs, garbage) = self.sort(pieces);
         self.take_in(&runs, is_all);
+        let Some(below) = self.recording.floor.rank.epoch.0.checked_sub(1) else {
+            return;
+        };
+        // A session that is left alone must not appear when the log reaches its epoch.
+        for session in sessions(garbage) {
+            if self.is_ahead(&session) && self.rank(&session).is_none() {
+                self.remember(&session, Epoch(below), true);
+            }
+        }
     }
 
     /// Deletes the recording at `now_ms`. If the publish `live` is running, a new one begins with the segment that is being
@@ -111,10 +120,14 @@ impl Catalog {
         self.recording.sessions.splice(0..0, known);
     }
 
+    /// Whether this log has not granted the epoch of a session yet, and no era says that it is foreign.
+    fn is_ahead(&self, session: &[Piece]) -> bool {
+        session[0].epoch > self.bound && !session[0].is_imported() && self.era(session).is_none()
+    }
+
     fn take_in(&mut self, runs: &[Run], is_all: bool) {
         for run in runs {
-            let first = run.pieces[0];
-            if first.epoch > self.bound && !first.is_imported() && self.era(&run.pieces).is_none() {
+            if self.is_ahead(&run.pieces) {
                 self.remember(&run.pieces, run.rank.epoch, false);
             }
         }
