@@ -245,7 +245,9 @@ impl File {
 fn excerpt<'a>(entry: &Entry, content: &'a Content) -> Excerpt<'a> {
     let first = content.frames.partition_point(|it| it.at.seq < entry.from);
     let begin = signed(entry.position_ms);
-    let frames = content.frames[first..].iter().map(|item| {
+    let frames = content.frames[first..].iter();
+    let frames = frames.filter(|item| entry.until.is_none_or(|until| item.frame.time < until));
+    let frames = frames.map(|item| {
         let ms = begin + (signed(item.frame.time.0) - signed(entry.time.0));
         (
             &item.frame,
@@ -265,10 +267,12 @@ fn end_ms(
         piece,
         position_ms,
         time,
+        until,
         ..
     }: &Entry,
 ) -> i64 {
-    signed(*position_ms) + signed(piece.time.0) + signed(piece.duration_ms) - signed(time.0)
+    let whole = signed(piece.time.0) + signed(piece.duration_ms);
+    signed(*position_ms) + until.map_or(whole, |until| signed(until.0)) - signed(time.0)
 }
 
 /// Leaves room for sums, whatever the name of a stored segment claims.

@@ -26,6 +26,7 @@ pub fn run(input: &[u8], start: Instant) -> usize {
     read_as_piece(input);
     read_as_mp4_index(input);
     read_as_list_and_row(input);
+    read_as_marks_and_title(input);
     let published = publish(input);
     let mut writer = Writer::new(RecordMode::Append);
     let mut finished = Vec::new();
@@ -184,4 +185,30 @@ fn read_as_list_and_row(input: &[u8]) {
     if let Some(row) = crate::Recording::decode(input) {
         assert_eq!(crate::Recording::decode(&row.encode()), Some(row));
     }
+}
+
+/// The rows about sessions are written and read again unchanged, and any title gives a valid header.
+///
+/// # Panics
+/// That is not so.
+pub fn read_as_marks_and_title(input: &[u8]) {
+    use ledger::tables::Schema as _;
+
+    use crate::sessions::{Marks, Tickets, content_disposition, file_name, parse_time};
+    if let Some(marks) = Marks::decode(input) {
+        assert_eq!(Marks::decode(&marks.encode()), Some(marks));
+    }
+    if let Some(tickets) = Tickets::decode(input) {
+        assert_eq!(Tickets::decode(&tickets.encode()), Some(tickets));
+    }
+    let text = String::from_utf8_lossy(input);
+    if let Some(ms) = parse_time(&text) {
+        let written = format!("{}.{:03}", ms / 1_000, ms % 1_000);
+        assert_eq!(parse_time(&written), Some(ms));
+    }
+    let name = file_name(&text, START);
+    assert!(name.len() < 240 && !name.contains('/') && !name.starts_with('.'));
+    let header = content_disposition(&name, true);
+    assert!(header.bytes().all(|byte| (b' '..=b'~').contains(&byte)));
+    assert_eq!(header.matches(['"', ';']).count(), 4, "{header}");
 }

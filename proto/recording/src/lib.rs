@@ -45,6 +45,7 @@ mod playlist;
 pub mod repair;
 pub mod retention;
 pub mod seal;
+pub mod sessions;
 mod span;
 pub mod spelling;
 mod timeline;

@@ -1,6 +1,6 @@
 //! Where pieces are in a recording.
 
-use model::{Epoch, MediaTime, RecordMode};
+use model::{MediaTime, RecordMode};
 
 use crate::catalog::{Catalog, Head};
 use crate::piece::Piece;
@@ -29,9 +29,18 @@ pub struct Entry {
     pub from: u64,
     /// The publisher's time there.
     pub time: MediaTime,
+    /// At the end of a [clip](crate::sessions::Clip): frames with this publisher's time or a later one do not count.
+    pub until: Option<MediaTime>,
 }
 
 impl Entry {
+    /// Where it ends in the recording.
+    #[must_use]
+    pub fn end_ms(&self) -> u64 {
+        let whole = MediaTime(self.piece.time.0 + self.piece.duration_ms);
+        self.position_of(self.until.unwrap_or(whole))
+    }
+
     /// Where a frame with this time is in the recording. A track that lags has frames before the segment's position.
     #[must_use]
     pub const fn position_of(&self, time: MediaTime) -> u64 {
@@ -83,6 +92,7 @@ impl Timeline {
                 position_ms: self.duration_ms,
                 from: piece.first.max(next),
                 time,
+                until: None,
             });
             next = piece.next;
             ends = MediaTime(piece.time.0 + piece.duration_ms);
@@ -97,21 +107,33 @@ impl Timeline {
         &self.entries
     }
 
-    /// What each publish has recorded, as a recording of its own. The oldest is first.
-    pub fn sessions(&self) -> impl DoubleEndedIterator<Item = Self> {
-        let runs = self.entries.chunk_by(|a, b| a.piece.epoch == b.piece.epoch);
-        runs.map(|run| {
-            let mut session = Self::default();
-            session.append(&run.iter().map(|it| it.piece).collect::<Vec<_>>());
-            session
-        })
+    /// The segments of each publish, the oldest first. Frame numbers begin anew if two logs have granted the same epoch.
+    pub(crate) fn publishes(&self) -> impl Iterator<Item = &[Entry]> {
+        self.entries
+            .chunk_by(|a, b| a.piece.epoch == b.piece.epoch && a.piece.next <= b.from)
     }
 
-    /// The newest of [`Self::sessions`] with this epoch; an empty recording if there is none.
-    #[must_use]
-    pub fn session(&self, epoch: Epoch) -> Self {
-        let is_it = |it: &Self| it.entries.first().is_some_and(|it| it.piece.epoch == epoch);
-        self.sessions().rfind(is_it).unwrap_or_default()
+    /// Some of [`Self::publishes`] as a recording of their own.
+    pub(crate) fn of_publishes<'a>(publishes: impl IntoIterator<Item = &'a [Entry]>) -> Self {
+        let mut this = Self::default();
+        for entries in publishes {
+            this.append(&entries.iter().map(|it| it.piece).collect::<Vec<_>>());
+        }
+        this
+    }
+
+    /// Consecutive segments of a recording, moved so that they begin at 0.
+    pub(crate) fn of_entries(mut entries: Vec<Entry>) -> Self {
+        let begin_ms = entries.first().map_or(0, |first| first.position_ms);
+        for entry in &mut entries {
+            entry.position_ms = entry.position_ms.saturating_sub(begin_ms);
+        }
+        Self {
+            duration_ms: entries.last().map_or(0, Entry::end_ms),
+            bytes: entries.iter().map(|it| it.piece.bytes).sum(),
+            entries,
+            head: None,
+        }
     }
 
     /// Milliseconds of media.
@@ -143,6 +165,8 @@ impl Timeline {
 
 #[cfg(test)]
 mod tests {
+    use model::Epoch;
+
     use super::*;
 
     const NOW: u64 = 1_766_000_000_000;
@@ -212,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_begins_at_zero_and_has_only_its_segments() {
+    fn a_publish_alone_begins_at_zero_and_has_only_its_segments() {
         let mode = RecordMode::AppendWithGap;
         let pieces = [
             (9, 0, 0),
@@ -223,13 +247,11 @@ mod tests {
         let pieces =
             pieces.map(|(epoch, began, first)| piece(epoch, began, first, first + 600, mode));
         let timeline = Timeline::new(pieces);
-        let durations: Vec<_> = timeline.sessions().map(|it| it.duration_ms()).collect();
+        let alone = timeline.publishes().map(|it| Timeline::of_publishes([it]));
+        let alone: Vec<_> = alone.collect();
+        let durations: Vec<_> = alone.iter().map(Timeline::duration_ms).collect();
         assert_eq!(durations, [6_000, 12_000, 6_000]);
-        assert_eq!(
-            places(&timeline.session(Epoch(12))),
-            [(12, 0, 0), (12, 600, 6_000)]
-        );
-        assert_eq!(timeline.session(Epoch(10)), Timeline::default());
+        assert_eq!(places(&alone[1]), [(12, 0, 0), (12, 600, 6_000)]);
     }
 
     #[test]

@@ -47,7 +47,8 @@ impl Hash {
         let name = [piece.wall_ms, piece.epoch.0, piece.first, piece.next];
         let more = [piece.time.0, piece.duration_ms, piece.bytes];
         let place = [entry.position_ms, entry.from, entry.time.0];
-        for word in name.into_iter().chain(more).chain(place) {
+        let until = entry.until.map(|until| until.0);
+        for word in name.into_iter().chain(more).chain(place).chain(until) {
             self.add(word);
         }
     }

@@ -30,6 +30,7 @@ impl World {
                 bound: Epoch(2),
                 last: Epoch(2),
                 start: LogStart::default(),
+                ..Catalog::default()
             },
             stored: Vec::new(),
             open: "1766000000000-2-3-4-0-1-0-7a.flv".parse().unwrap(),

@@ -1,0 +1,44 @@
+//! What the row of a recording has to do with the [marks](crate::sessions::Marks) of its sessions.
+
+use super::{Catalog, Recording, Session};
+use crate::limits::SESSIONS_MAX;
+use crate::piece::Piece;
+use crate::sessions::{Publish, Span};
+
+impl Session {
+    const fn publish(&self) -> Publish {
+        Publish {
+            span: Span {
+                epoch: self.epoch,
+                from_ms: self.began_ms,
+                until_ms: self.ended_ms,
+            },
+            ended_ms: self.ended_ms,
+        }
+    }
+}
+
+impl Recording {
+    /// The newest publishes in order, without the entry that may stand for all earlier ones.
+    pub(crate) fn publishes(&self) -> impl Iterator<Item = Publish> {
+        let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
+        self.sessions.iter().skip(folded).map(Session::publish)
+    }
+}
+
+impl Catalog {
+    /// The marks have a further deleted session: takes it out of the summary. The arguments are as for [`Self::adopt`].
+    pub fn note_deleted(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
+        if is_all {
+            self.adopt(pieces, true);
+        }
+        let is_deleted = |it: &Session| {
+            let span = it.publish().span;
+            let until_ms = span.from_ms;
+            self.marks.has_deleted(&Span { until_ms, ..span })
+        };
+        self.recording.sessions.retain(|it| !is_deleted(it));
+        self.recording.has_garbage = true;
+        self.recording.revision += 1;
+    }
+}

@@ -1,0 +1,290 @@
+use ledger::tables::Schema as _;
+use model::{MediaTime, RecordMode};
+use proptest::prelude::*;
+
+use super::*;
+use crate::{Catalog, LogStart};
+
+const NOW: u64 = 1_798_350_920_000;
+const GAP_MS: u64 = 300_000;
+
+/// A publish of 12 s that began so many seconds after [`NOW`].
+fn publish(epoch: u64, began: u64) -> [Piece; 2] {
+    [0, 1].map(|number| Piece {
+        wall_ms: NOW + began * 1_000 + number * 6_000,
+        epoch: Epoch(epoch),
+        first: number * 100,
+        next: number * 100 + 100,
+        time: MediaTime(number * 6_000),
+        duration_ms: 6_000,
+        discontinuity: 0,
+        bytes: 1_000,
+        mode: RecordMode::Append,
+    })
+}
+
+/// The stores and the log of one stream.
+struct World {
+    catalog: Catalog,
+    pieces: Vec<Piece>,
+}
+
+impl World {
+    /// Each pair has the epoch and the beginning of a publish.
+    fn of(publishes: impl IntoIterator<Item = (u64, u64)>) -> Self {
+        let mut world = Self {
+            catalog: Catalog {
+                since: Epoch(1),
+                bound: Epoch(1),
+                start: LogStart::default(),
+                ..Catalog::default()
+            },
+            pieces: Vec::new(),
+        };
+        for (epoch, began) in publishes {
+            world.record(epoch, began);
+        }
+        world
+    }
+
+    fn record(&mut self, epoch: u64, began: u64) {
+        for piece in publish(epoch, began) {
+            self.catalog.note_stored(&piece);
+            self.pieces.push(piece);
+        }
+        Arc::make_mut(&mut self.catalog.marks).follow(&self.catalog.recording, GAP_MS);
+    }
+
+    fn view(&self) -> (Grouping, Arc<Timeline>) {
+        let grouping = Grouping {
+            marks: self.catalog.marks.clone(),
+            gap_ms: GAP_MS,
+        };
+        let timeline = Timeline::of(&self.catalog, self.pieces.clone());
+        (grouping, timeline.into())
+    }
+
+    /// The epochs of each session that viewers get.
+    fn shown(&self) -> Vec<Vec<u64>> {
+        let (grouping, timeline) = self.view();
+        let (timeline, _) = grouping.for_viewers(&timeline);
+        let sessions = grouping.sessions(&timeline);
+        let ids = |it: &Session<'_>| it.ids().map(|id| id.0).collect();
+        sessions.iter().map(ids).collect()
+    }
+
+    fn label(&mut self, id: u64, title: Option<&str>, is_hidden: Option<bool>) {
+        let (grouping, timeline) = self.view();
+        let session = grouping.newest(&timeline, Epoch(id)).unwrap();
+        let title = title.map(|it| it.parse().unwrap());
+        let change = session.relabel(&timeline, title.as_ref(), is_hidden, false);
+        let marks = Arc::make_mut(&mut self.catalog.marks);
+        marks.apply(&change, None).unwrap();
+    }
+
+    fn delete(&mut self, id: u64, began: Option<u64>) {
+        let ((grouping, timeline), id) = (self.view(), Epoch(id));
+        let session = grouping.select(&timeline, Selector { id, began }).unwrap();
+        let change = session.delete(&timeline, &self.catalog.recording, true);
+        let marks = Arc::make_mut(&mut self.catalog.marks);
+        marks.apply(&change, None).unwrap();
+        self.catalog.note_deleted(self.pieces.clone(), true);
+    }
+}
+
+#[test]
+fn a_short_pause_continues_a_session_unless_an_operator_has_ended_it() {
+    let mut world = World::of([(5, 0), (6, 312), (7, 625), (8, 640)]);
+    assert_eq!(world.shown(), [[5, 6], [7, 8]]);
+    let (grouping, timeline) = world.view();
+    let joined = grouping.newest(&timeline, Epoch(6)).unwrap();
+    assert_eq!(joined.id(), Epoch(5));
+    assert_eq!(joined.timeline().duration_ms(), 24_000);
+    assert_eq!(Grouping::default().sessions(&timeline).len(), 4);
+
+    let stop = Stop {
+        epoch: Epoch(7),
+        command_ms: 3,
+    };
+    Arc::make_mut(&mut world.catalog.marks).end(stop).unwrap();
+    assert_eq!(world.shown(), [&[5, 6][..], &[7], &[8]]);
+    assert_eq!(world.catalog.marks.stop(), Some(stop));
+}
+
+#[test]
+fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
+    let mut world = World::of([(4, 0), (5, 1_000)]);
+    world.label(5, Some("Easter"), None);
+    world.label(5, None, Some(true));
+    world.record(6, 1_020);
+    world.record(7, 1_040);
+    world.record(8, 2_000);
+    assert_eq!(world.shown(), [[4], [8]]);
+    for piece in &world.pieces {
+        let is_hidden = (5..=7).contains(&piece.epoch.0);
+        assert_eq!(world.catalog.marks.withholds(piece), is_hidden, "{piece}");
+    }
+
+    world.pieces.retain(|it| it.epoch >= Epoch(7));
+    assert_eq!(world.shown(), [[8]]);
+    world.label(7, None, Some(false));
+    assert_eq!(world.shown(), [[7], [8]]);
+    let (grouping, timeline) = world.view();
+    let titles = grouping.sessions(&timeline).into_iter().map(|it| it.title);
+    assert_eq!(titles.collect::<Vec<_>>(), [Some("Easter"), None]);
+}
+
+#[test]
+fn a_deletion_makes_garbage_of_one_session_and_the_summary_follows() {
+    // More than the row lists one by one.
+    let mut world = World::of((10..50).map(|epoch| (epoch, epoch * 1_000)));
+    let mut garbage = Vec::new();
+    for id in [10, 20, 40, 49] {
+        let revision = world.catalog.recording.revision();
+        world.delete(id, None);
+        garbage.extend(publish(id, id * 1_000));
+        assert_eq!(world.catalog.garbage(world.pieces.clone()), garbage);
+        let summary = world.catalog.recording.summary().unwrap();
+        let (_, timeline) = world.view();
+        assert_eq!(summary.duration_ms, timeline.duration_ms());
+        assert_eq!(summary.bytes, 80_000 - 1_000 * garbage.len() as u64);
+        assert!(world.catalog.recording.revision() > revision);
+    }
+}
+
+#[test]
+fn a_deletion_covers_the_end_that_only_a_silent_origin_has() {
+    let mut world = World::of([(5, 0)]);
+    let third = Piece {
+        wall_ms: NOW + 12_000,
+        first: 200,
+        next: 300,
+        ..world.pieces[1]
+    };
+    world.catalog.note_stored(&third);
+    world.pieces.truncate(1);
+    world.delete(5, None);
+    assert_eq!(world.catalog.garbage([third]), [third]);
+}
+
+#[test]
+fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
+    let mut world = World::of([]);
+    // The second begins before the first would have ended: it was published faster than it plays.
+    world.catalog = Catalog::default();
+    world.pieces = [publish(5, 0), publish(5, 8)].concat();
+    assert_eq!(world.shown(), [[5], [5]]);
+    let (grouping, timeline) = world.view();
+    let (id, began) = (Epoch(5), None);
+    assert_eq!(
+        grouping.select(&timeline, Selector { id, began }).err(),
+        Some(NoSession::Ambiguous(vec![NOW / 1_000, NOW / 1_000 + 8]))
+    );
+    world.label(5, None, Some(true));
+    assert_eq!(world.shown(), [[5]]);
+    world.delete(5, Some(NOW / 1_000));
+    assert_eq!(world.catalog.garbage(world.pieces.clone()), publish(5, 0));
+    assert!(world.shown().is_empty());
+}
+
+#[test]
+fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone() {
+    let pieces = (0..5_000).flat_map(|it| publish(100_000_000 + it, it * 1_000));
+    let pieces: Vec<Piece> = pieces.collect();
+    let grouping = Grouping::default();
+    let title: Title = "x".repeat(30).parse().unwrap();
+    let change = |index: usize, title, is_hidden| {
+        let timeline = Timeline::new(pieces[2 * index..][..2].iter().copied());
+        grouping.sessions(&timeline)[0].relabel(&timeline, title, is_hidden, false)
+    };
+    let mut marks = Marks::default();
+    let titled = (0..).find(|it| marks.apply(&change(*it, Some(&title), None), None).is_err());
+    let titled = titled.unwrap();
+    assert!(titled >= 900, "{titled}");
+    let hide = |index| change(index, None, Some(true));
+    let full = (titled..).find(|it| marks.apply(&hide(*it), None).is_err());
+    let full = full.unwrap();
+    assert!(full > titled + 600, "{full}");
+    assert!(!marks.withholds(&pieces[2 * full]));
+
+    let (epoch, command_ms) = (pieces[9_999].epoch, NOW);
+    marks.end(Stop { epoch, command_ms }).unwrap();
+    let stored = |from: usize| Inventory {
+        pieces: &pieces[2 * from..],
+        newest: epoch,
+    };
+    assert_eq!(marks.apply(&hide(full), Some(stored(0))), Err(Full));
+    marks.apply(&hide(full), Some(stored(10))).unwrap();
+    assert!((titled..=full).all(|it| marks.withholds(&pieces[2 * it])));
+    assert_eq!(Marks::decode(&marks.encode()), Some(marks));
+}
+
+#[test]
+fn a_ticket_ends_after_its_time_or_after_many_others() {
+    let mut tickets = Tickets::default();
+    tickets.add([0; 32], NOW);
+    let end = NOW + Tickets::VALID_MS;
+    assert!(tickets.allows(&[0; 32], end - 1));
+    assert!(!tickets.allows(&[0; 32], end) && !tickets.allows(&[1; 32], NOW));
+    (1..=64).for_each(|it| tickets.add([it; 32], NOW));
+    assert!(!tickets.allows(&[0; 32], NOW) && tickets.allows(&[1; 32], NOW));
+    assert_eq!(Tickets::decode(&tickets.encode()), Some(tickets));
+}
+
+#[test]
+fn times_are_seconds_or_clock_readings() {
+    for (text, ms) in [
+        ("90", 90_000),
+        ("1:30", 90_000),
+        ("90:00", 5_400_000),
+        ("1:01:30.5", 3_690_500),
+        ("0.0019", 1),
+    ] {
+        assert_eq!(parse_time(text), Some(ms), "{text}");
+    }
+    let huge = u64::MAX.to_string();
+    for other in ["", "-1", "+1", "1:60", "1:", "1.", "1:1:1:1", "1e3", &huge] {
+        assert_eq!(parse_time(other), None, "{other}");
+    }
+}
+
+#[test]
+fn a_clip_has_only_the_segments_of_its_range() {
+    let timeline = Timeline::new([publish(5, 0), publish(6, 20)].concat());
+    let clip = |from, to| Clip::new(from, to).unwrap();
+    let cut = clip(Some(7_000), Some(13_000)).cut(&timeline, None);
+    assert_eq!((cut.entries().len(), cut.duration_ms()), (2, 7_000));
+    assert_eq!(clip(None, Some(99_000)).cut(&timeline, None), timeline);
+    for empty in [clip(Some(24_000), None), clip(Some(5), Some(5))] {
+        assert!(empty.first(&timeline).is_err());
+    }
+}
+
+#[test]
+fn a_download_is_named_in_unicode_and_in_ascii() {
+    let name = file_name("../Füße: \"1\"\u{202e}", NOW);
+    assert_eq!(name, "Füße- -1- 2026-12-27 05-55-20");
+    assert_eq!(
+        content_disposition("Fü;1.mp4", true),
+        "attachment; filename=\"F__1.mp4\"; filename*=UTF-8''F%C3%BC%3B1.mp4"
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(50),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_row_title_or_time_is_safe(
+        row in proptest::collection::vec(0_u8..4, 0..40),
+        title in "(?s).{0,250}",
+        time in "[0-9:.]{0,24}",
+    ) {
+        for input in [&row, title.as_bytes(), time.as_bytes()] {
+            crate::fuzzing::read_as_marks_and_title(input);
+        }
+    }
+}
