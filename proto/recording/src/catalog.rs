@@ -29,12 +29,14 @@
 mod changes;
 mod codec;
 mod imports;
+mod marks;
 mod numbers;
 mod proof;
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use model::{Epoch, MediaTime};
 
@@ -44,6 +46,7 @@ pub(crate) use self::numbers::{Head, is_discontinuous};
 pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
 use crate::limits::SESSIONS_MAX;
 use crate::piece::Piece;
+use crate::sessions::Marks;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
 const IMPORTS: Epoch = Epoch(1_000_000_000_000);
@@ -64,6 +67,8 @@ pub struct Catalog {
     pub last: Epoch,
     /// When this log was founded or restored.
     pub start: LogStart,
+    /// Says which single sessions were deleted.
+    pub marks: Arc<Marks>,
 }
 
 /// The beginning of a log. Sessions that are older, and that the row does not list, were recorded under another log.
@@ -176,6 +181,7 @@ impl Default for Catalog {
             bound: Epoch(u64::MAX),
             last: Epoch(0),
             start: LogStart::UNKNOWN,
+            marks: Arc::default(),
         }
     }
 }
@@ -234,6 +240,10 @@ impl Catalog {
         let floor = &self.recording.floor;
         let (mut runs, mut garbage) = (Vec::new(), Vec::new());
         for mut pieces in sessions(pieces) {
+            garbage.extend(pieces.extract_if(.., |piece| self.marks.is_deleted(piece)));
+            if pieces.is_empty() {
+                continue;
+            }
             let Some(rank) = self.rank(&pieces) else {
                 // If wall times and epochs disagree about which session is older, it is not played, but stays.
                 let is_by_wall = (1..u64::MAX).contains(&floor.rank.wall_ms);

@@ -139,6 +139,7 @@ impl World<'_> {
             bound: ledger.epoch_bound(&self.key),
             last: Epoch(0),
             start: recording::LogStart::default(),
+            ..Catalog::default()
         };
         (catalog, found.version)
     }

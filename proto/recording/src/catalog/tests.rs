@@ -30,6 +30,7 @@ fn catalog(since: u64, bound: u64) -> Catalog {
         bound: Epoch(bound),
         last: Epoch(0),
         start: LogStart::default(),
+        ..Catalog::default()
     }
 }
 
