@@ -23,6 +23,7 @@ mod orders;
 mod progress;
 mod reading;
 mod repair;
+mod sessions;
 mod stores;
 mod storing;
 mod teller;
@@ -61,6 +62,7 @@ pub(crate) use self::orders::{Order, from_wire, to_wire};
 use self::progress::{Counts, Outcomes};
 use self::reading::Reader;
 pub(crate) use self::repair::Repair;
+pub(crate) use self::sessions::Sessions;
 use self::stores::Stores;
 use self::storing::Storing;
 use self::teller::Teller;
@@ -123,6 +125,7 @@ struct Shared {
     on_request: bool,
     rules: Arc<Rules>,
     orders: Orders,
+    sessions: Sessions,
     notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
@@ -221,6 +224,7 @@ impl Recorder {
             on_request: config.record.on_request,
             rules: rules.clone(),
             orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
+            sessions: Sessions::new(raft.clone(), config.record.session_gap),
             notes: notes.downgrade(),
             registry: Mutex::default(),
             unwritten: Mutex::default(),
@@ -325,6 +329,9 @@ impl Recorder {
         by: OnLink,
         wanted: Option<RecordMode>,
     ) {
+        if self.stays_stopped(hub, (key, epoch, began), by, wanted.is_some()) {
+            return;
+        }
         let session = wanted.map(|wanted| Session::of(wanted, epoch, began));
         self.begin(hub, key, epoch, by, session.map(|session| session.mode));
         if let Some(began) = session.and_then(|session| session.replaces)

@@ -38,6 +38,9 @@ pub struct Record {
     /// Bytes a second at which stored segments are read again and verified; 0 turns that off.
     #[serde(with = "node::config::bytes")]
     pub scrub_rate: u64,
+    /// The longest pause between two publishes that are one session; 0 makes each publish a session.
+    #[serde(with = "node::config::duration")]
+    pub session_gap: Duration,
     /// Space that is left on the disk. Below it nothing is recorded.
     #[serde(with = "node::config::bytes")]
     pub keep_free: u64,
@@ -64,6 +67,7 @@ impl Default for Record {
             repair_after: Duration::from_secs(120),
             keep_trash: Duration::from_secs(86_400),
             scrub_rate: 8 << 20,
+            session_gap: Duration::from_secs(300),
             keep_free: 1 << 30,
             max_age: Duration::ZERO,
             max_size: 0,

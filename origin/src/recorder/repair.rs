@@ -17,6 +17,7 @@ mod report;
 mod retention;
 mod scan;
 mod scrub;
+mod sessions;
 mod stream;
 mod sweep;
 
