@@ -7,6 +7,7 @@ mod recordings;
 mod requests;
 mod running;
 mod segments;
+mod sessions;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

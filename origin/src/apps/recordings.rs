@@ -12,6 +12,8 @@ use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, Recording
 use futures_util::future::join_all;
 use model::{AppInstance, StreamKey};
 use node::metrics::Timed;
+use recording::Timeline;
+use recording::sessions::{Grouping, Marks};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -144,10 +146,22 @@ impl Recordings {
         StreamKey::at_path(self.at.vhost.clone(), &path).ok()
     }
 
+    /// A recording without its hidden sessions. Scripts pass on to viewers what they learn.
+    fn for_viewers(&self, key: &StreamKey, timeline: Timeline) -> Arc<Timeline> {
+        let marks = self.raft.tables().get::<Marks>(&key.to_string()).row;
+        // Each publish of a hidden session has a mark, so sessions need not be joined.
+        let grouping = Grouping {
+            marks: marks.unwrap_or_default().into(),
+            gap_ms: 0,
+        };
+        grouping.for_viewers(&Arc::new(timeline)).0
+    }
+
     /// Seconds and bytes of a recording; `None` if there is none.
     pub(super) async fn measure(&self, name: &str) -> Option<(f64, f64)> {
         let key = self.key(name)?;
         let timeline = self.settled(&key).await.timeline_so_far(&key).await;
+        let timeline = self.for_viewers(&key, timeline);
         timeline.entries().first()?;
         #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
         let (seconds, bytes) = (

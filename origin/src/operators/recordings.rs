@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::{incomplete, nothing};
+use api::sessions::Reports;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
@@ -85,14 +86,13 @@ impl Running {
         let (lists, silent) = self.lists(key, 0).await?;
         let is_recorded = lists.iter().any(|list| list.recording);
         let timeline = api::recordings::join(&lists);
-        let mut shown =
-            api::recordings::sessions(key.path(), &timeline, is_recorded).ok_or_else(|| {
-                match silent.first() {
-                    Some(origin) => {
-                        Error::Unavailable(format!("{origin} does not answer, and may have it"))
-                    }
-                    None => nothing(),
+        let grouping = Reports::of(&lists).grouping;
+        let mut shown = api::recordings::sessions(key.path(), &timeline, &grouping, is_recorded)
+            .ok_or_else(|| match silent.first() {
+                Some(origin) => {
+                    Error::Unavailable(format!("{origin} does not answer, and may have it"))
                 }
+                None => nothing(),
             })?;
         shown["silent"] = silent.into();
         Ok(shown)

@@ -77,6 +77,7 @@ impl Running {
                 Request::DeleteRecording(key) => {
                     Ok(json!({"segments": self.delete_recording(&key).await?}))
                 }
+                Request::Session(key, request) => self.session(&key, request).await,
                 Request::Segments(key) => self.segments(&key).await,
                 Request::Segment(key, piece) => {
                     return self.read(&key, piece).await.map(ApiReply::segment);
@@ -128,7 +129,7 @@ impl Running {
         show(&Live::new(&published?, &edges, &self.known().await))
     }
 
-    async fn nodes(&self) -> Result<Value, Error> {
+    pub(super) async fn nodes(&self) -> Result<Value, Error> {
         let others = self.others(REPORT_TIMEOUT, |channel| {
             boxed(async move {
                 ClusterClient::new(channel)

@@ -1,9 +1,12 @@
-//! Starts and stops recordings as the [commands](super::orders) of operators and scripts say.
+//! Starts and stops recordings as the [commands](super::orders) of operators and scripts, and the stops of
+//! [sessions](super::sessions), say.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Epoch, StreamKey};
+use recording::Recording;
+use recording::sessions::Marks;
 use tonic::Status;
 use tracing::info;
 
@@ -29,7 +32,17 @@ impl Recorder {
     }
 
     fn follow_order(&self, hub: &Hub, key: &StreamKey) {
-        match (self.shared.orders.about(key), hub.publication(key)) {
+        let publication = hub.publication(key);
+        if let Some((_, epoch)) = publication
+            && self.sessions().is_stopped(key, epoch)
+        {
+            if self.records_publish(key, epoch) {
+                info!(stream = %key, session = epoch.0, "an operator ends the session");
+                self.shared.stop(hub, key);
+            }
+            return;
+        }
+        match (self.shared.orders.about(key), publication) {
             (Some(true), Some((by, epoch))) if !self.records_publish(key, epoch) => {
                 info!(stream = %key, "a command starts the recording");
                 self.begin(hub, key, epoch, by, None);
@@ -45,15 +58,24 @@ impl Recorder {
         }
     }
 
-    /// Follows the commands that other origins have stored.
+    /// Follows the commands and marks that any origin has stored.
     pub(super) async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
+        tokio::join!(self.sessions().catch_up(), self.follow_rows(&hub, &raft));
+    }
+
+    async fn follow_rows(&self, hub: &Hub, raft: &RaftHandle) {
         let mut updates = raft.updates();
         let mut update = Update::All;
         loop {
             match update {
                 Update::Row(path) => {
-                    if let Some(key) = path.key::<Order>().and_then(stream_named) {
-                        self.follow_order(&hub, &key);
+                    let ordered = path.key::<Order>().or(path.key::<Marks>());
+                    if let Some(key) = ordered.and_then(stream_named) {
+                        self.follow_order(hub, &key);
+                    }
+                    let recorded = path.key::<Recording>().or(path.key::<Marks>());
+                    if let Some(key) = recorded.and_then(stream_named) {
+                        self.sessions().follow(&key).await;
                     }
                 }
                 Update::All => {
@@ -62,7 +84,14 @@ impl Recorder {
                         tokio::time::sleep(MIGRATE_AGAIN).await;
                     }
                     for (key, _) in self.orders() {
-                        self.follow_order(&hub, &key);
+                        self.follow_order(hub, &key);
+                    }
+                    let tables = raft.tables();
+                    let marked = tables.rows::<Marks>().map(|(name, _)| stream_named(name));
+                    let marked: Vec<StreamKey> = marked.flatten().collect();
+                    for key in &marked {
+                        self.follow_order(hub, key);
+                        self.sessions().follow(key).await;
                     }
                 }
                 Update::Deployments => {}

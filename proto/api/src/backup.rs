@@ -31,7 +31,8 @@ pub fn streams(all: &BTreeSet<StreamKey>, silent: &[String], page: &Page) -> Val
 pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Value {
     let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
     let catalog = rows.max_by_key(|row| (row.version, row.bound));
-    let catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
+    let mut catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
+    catalog.marks = crate::sessions::Reports::of(lists).grouping.marks;
     let recorded = catalog.recording.summary().map(|it| it.epoch);
     let mut pieces = BTreeSet::new();
     for list in lists {

@@ -1,6 +1,7 @@
 //! The entry point of the fuzz target.
 
 use crate::Request;
+use crate::sessions::SessionRequest;
 
 /// The input is a target, a line feed, and a body.
 ///
@@ -26,7 +27,7 @@ pub fn request(input: &[u8]) {
                     | Request::RemoveRule(_)
                     | Request::RestartRule(_)
                     | Request::Backup(crate::Backup::Begin)
-            );
+            ) || matches!(&request, Request::Session(_, it) if !matches!(it, SessionRequest::Get(_)));
             assert_eq!(is_change, matches!(method, "POST" | "PUT" | "DELETE"));
         }
     }

@@ -20,6 +20,7 @@ mod page;
 pub mod problems;
 pub mod recordings;
 mod request;
+pub mod sessions;
 pub mod state;
 
 use tonic::{Code, Status};

@@ -5,9 +5,11 @@ use fabric::v1::{CatalogRow, PieceQuery, RecordingList, RecordingSummary};
 use ledger::tables::Schema as _;
 use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
+use recording::sessions::Grouping;
 use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed, seal};
 use serde_json::{Value, json};
 
+use crate::sessions::{self, Reports};
 use crate::{Error, Page};
 
 /// The position of a segment in its import.
@@ -88,18 +90,15 @@ pub fn summarize(
 
 /// A recording with its sessions, the oldest first. `None` if nothing is recorded.
 #[must_use]
-pub fn sessions(stream: String, timeline: &Timeline, is_recorded: bool) -> Option<Value> {
+pub fn sessions(
+    stream: String,
+    timeline: &Timeline,
+    grouping: &Grouping,
+    is_recorded: bool,
+) -> Option<Value> {
     let mut shown = summary(&summarize(stream, timeline, is_recorded)?);
-    let sessions = timeline.sessions().map(|session| {
-        let first = session.entries().first().map(|it| it.piece);
-        json!({
-            "id": first.map(|it| it.epoch.0),
-            "began": first.map(|it| it.wall_ms / 1_000),
-            "seconds": session.duration_ms() / 1_000,
-            "bytes": session.bytes(),
-        })
-    });
-    shown["sessions"] = sessions.collect();
+    let all = grouping.sessions(timeline);
+    shown["sessions"] = all.iter().map(sessions::show).collect();
     Some(shown)
 }
 
@@ -149,7 +148,7 @@ pub fn incomplete() -> Error {
     )
 }
 
-/// The catalog that an origin has reported.
+/// The catalog that an origin has reported, without the marks of sessions.
 #[must_use]
 pub fn catalog(row: &CatalogRow) -> Option<Catalog> {
     Some(Catalog {
@@ -161,6 +160,7 @@ pub fn catalog(row: &CatalogRow) -> Option<Catalog> {
             entry: row.start_entry,
             wall_ms: row.start_ms,
         },
+        ..Catalog::default()
     })
 }
 
@@ -170,7 +170,9 @@ pub fn join(lists: &[RecordingList]) -> Timeline {
     let pieces = lists
         .iter()
         .flat_map(|list| packed::unpack(&list.packed).unwrap_or_default());
-    Timeline::of(&newest(lists).unwrap_or_default(), pieces)
+    let marks = Reports::of(lists).grouping.marks;
+    let catalog = newest(lists).map(|catalog| Catalog { marks, ..catalog });
+    Timeline::of(&catalog.unwrap_or_default(), pieces)
 }
 
 /// Whether the catalog in these lists has more than their timeline, or there is none to tell.

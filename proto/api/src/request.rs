@@ -2,6 +2,7 @@
 
 mod backup;
 mod fields;
+mod sessions;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use recording::Piece;
 pub use self::backup::Backup;
 use self::fields::{Body, Query};
 use crate::recordings::ImportPosition;
+use crate::sessions::SessionRequest;
 use crate::{Error, KeyChange, NewKey, Page};
 
 /// A valid request.
@@ -69,6 +71,8 @@ pub enum Request {
     Record(StreamKey, bool),
     /// Deletes a recording.
     DeleteRecording(StreamKey),
+    /// Something about single sessions of a recording.
+    Session(StreamKey, SessionRequest),
     /// The names of a recording's segments.
     Segments(StreamKey),
     /// The file of a segment.
@@ -230,6 +234,14 @@ impl Request {
                 Self::Record(named_stream()?, Body::read(body, |it| it.flag("record"))?)
             }
             ("DELETE", "recordings", _) => Self::DeleteRecording(named_stream()?),
+            (_, "sessions", _) => Self::Session(
+                required_stream(&mut query)?,
+                sessions::parse(method, &name()?, &mut query, body)?,
+            ),
+            ("POST", "tickets", _) => Self::Session(
+                required_stream(&mut query)?,
+                Body::read(body, |_| Ok(SessionRequest::Ticket))?,
+            ),
             ("GET", "segments", None) => Self::Segments(required_stream(&mut query)?),
             ("GET", "segments", Some(_)) => {
                 Self::Segment(required_stream(&mut query)?, named_segment()?)
@@ -271,7 +283,11 @@ impl Request {
             let why = "a backup needs the admin token, at a node of release 0.4.0 or later";
             return Err(Error::Forbidden(why.into()));
         }
-        match matches!(self, Self::Segments(_) | Self::Segment(..)) && !may_export {
+        let is_export = matches!(
+            self,
+            Self::Segments(_) | Self::Segment(..) | Self::Session(_, SessionRequest::Get(_))
+        );
+        match is_export && !may_export {
             true => Err(Error::Forbidden(
                 "segments need the admin token, at a node of release 0.4.0 or later".into(),
             )),
@@ -296,14 +312,15 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         )
         | ("streams" | "objects", _, _)
         | ("apps", Some("log"), _) => "GET",
-        ("kicks", None, _)
+        ("kicks" | "tickets", None, _)
+        | ("sessions", Some("stop"), _)
         | ("keys", _, Some("rotate"))
         | ("apps", _, Some("reload" | "deploy" | "rollback"))
         | ("jobs", _, Some("restart")) => "POST",
         ("keys" | "jobs", None, _) => "GET, POST",
         ("bans", Some(_), _) | ("keys" | "jobs", Some(_), None) => "DELETE",
         ("segments", Some(_), None) => "GET, PUT",
-        ("recordings", Some(_), _) => "GET, POST, DELETE",
+        ("recordings", Some(_), _) | ("sessions", Some(_), None) => "GET, POST, DELETE",
         _ => return None,
     })
 }

@@ -23,6 +23,7 @@ impl Recordings {
     pub(in crate::apps) async fn file(&self, path: &str) -> Option<RecordingFile> {
         let key = self.file_key(path)?;
         let timeline = self.settled(&key).await.timeline_so_far(&key).await;
+        let timeline = self.for_viewers(&key, timeline);
         let (first, last) = (timeline.entries().first()?, timeline.entries().last()?);
         Some(RecordingFile {
             bytes: timeline.bytes() as f64,
@@ -59,6 +60,12 @@ impl Recordings {
         let timeline = self.settled(&from).await.timeline(&from).await;
         if timeline.entries().is_empty() {
             return Err(Status::not_found("there is no such recording"));
+        }
+        // A copy would show hidden sessions, and a rename without them would lose them.
+        if self.for_viewers(&from, timeline.clone()).entries().len() < timeline.entries().len() {
+            return Err(Status::failed_precondition(
+                "the recording has hidden sessions",
+            ));
         }
         let mut importer =
             Importer::new(node::clock::now_ms().saturating_sub(timeline.duration_ms()));

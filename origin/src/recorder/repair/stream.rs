@@ -146,7 +146,8 @@ impl Repair {
         claimed
     }
 
-    async fn update_row(
+    /// Lists in the row what was gathered after `before` was read.
+    pub(super) async fn update_row(
         &self,
         key: &StreamKey,
         before: &Row,

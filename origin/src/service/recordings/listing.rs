@@ -15,7 +15,7 @@ use super::{Service, refusal};
 use crate::films::Found;
 use crate::raft::not_enabled;
 use crate::recorder::catalog::{self, Row};
-use crate::recorder::{Age, Order, Problem, stream_named};
+use crate::recorder::{Age, Order, Problem, Recorder, stream_named};
 
 /// How long an answer waits for the object store. Edges wait for 2 s, and ask again.
 const STORE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -38,12 +38,23 @@ const FINISH_TIMEOUT: Duration = Duration::from_millis(400);
 pub(super) const PACKED_MAX: usize = 16_384;
 
 impl Service {
+    pub(crate) const fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
     /// The answer to `List`.
     pub(crate) async fn lists(
         &self,
         key: &StreamKey,
         query: &RecordingQuery,
     ) -> Result<Vec<RecordingList>, Status> {
+        let sessions = || Some(self.recorder.sessions().report(key, query.marks_only));
+        if query.marks_only {
+            return Ok(vec![RecordingList {
+                sessions: sessions(),
+                ..RecordingList::default()
+            }]);
+        }
         let row = catalog::read(&self.raft, key).await.ok().flatten();
         let mut head = RecordingList {
             published: self.hub.is_claimed(key),
@@ -111,6 +122,7 @@ impl Service {
         head.oldest_ms = oldest.map_or(0, |piece| piece.wall_ms);
         let carried = self.hub.publication(key).map(|(_, epoch)| epoch);
         let mut lists = in_messages(&head, &pieces, query.packed);
+        lists[0].sessions = sessions();
         lists[0].catalog = row.map(
             |Row {
                  catalog, version, ..
@@ -188,10 +200,14 @@ impl Service {
         let live = self.raft.streams(usize::MAX).await?.into_iter();
         let live: HashMap<_, _> = live.map(|(key, it)| (key.canonical(), it.epoch)).collect();
         let tables = self.raft.tables();
+        let recorder = self.recorder.clone();
         let all = node::task::spawn_blocking(move || {
             let rows = tables.rows::<Recording>().filter_map(|(name, row)| {
                 let (summary, key) = (row.summary()?, stream_named(name)?);
-                let is_stopped = || tables.get::<Order>(name).row.is_some_and(|it| !it.is_on);
+                let is_stopped = || {
+                    tables.get::<Order>(name).row.is_some_and(|it| !it.is_on)
+                        || recorder.sessions().is_stopped(&key, summary.epoch)
+                };
                 Some(RecordingSummary {
                     stream: key.path(),
                     began_ms: summary.began_ms,

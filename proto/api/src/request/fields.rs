@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use model::url;
+use recording::sessions::Title;
 use serde_json::{Map, Value};
 
 use crate::{Error, Page};
@@ -125,7 +126,21 @@ impl Body {
 
     /// A flag that is false if it is absent.
     pub(super) fn option(&mut self, name: &str) -> Result<bool, Error> {
-        Ok(self.take(name, "true or false", Value::as_bool)? == Some(true))
+        Ok(self.given_flag(name)? == Some(true))
+    }
+
+    pub(super) fn given_flag(&mut self, name: &str) -> Result<Option<bool>, Error> {
+        self.take(name, "true or false", Value::as_bool)
+    }
+
+    /// `null` is the empty title.
+    pub(super) fn title(&mut self, name: &str) -> Result<Option<Title>, Error> {
+        let text = |value: &Value| {
+            let text = value.as_str().or(value.is_null().then_some(""));
+            text.map(str::parse::<Title>)
+        };
+        let title = self.take(name, "a text, or null", text)?.transpose();
+        title.map_err(|why| Error::Invalid(format!("{name}: {why}")))
     }
 
     pub(super) fn number(

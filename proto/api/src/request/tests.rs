@@ -53,6 +53,15 @@ fn a_refusal_names_its_cause() {
         ),
         ("GET /recordings?limit=100001", 400, "from 1 to 100000"),
         ("GET /segments", 400, "stream is missing"),
+        ("DELETE /sessions/9", 400, "stream is missing"),
+        ("DELETE /sessions/all?stream=live/a", 400, "ID of a session"),
+        ("DELETE /sessions/?stream=live/a", 404, "no route"),
+        ("POST /sessions/9?stream=live/a {}", 400, "title, hidden"),
+        (
+            r#"POST /sessions/9?stream=live/a {"title":"a\nb"}"#,
+            400,
+            "one line",
+        ),
         (
             "PUT /segments/a.flv?stream=live/a",
             400,
@@ -121,8 +130,8 @@ proptest! {
 
     #[test]
     fn get_and_head_change_nothing(
-        path in "/(keys|kicks|bans|apps|recordings|segments|streams|clients)(/(log|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?\\PC{0,12})?",
-        body in r#"\PC{0,8}|\{"(name|key|record|grace)":(true|1|"a")\}"#,
+        path in "/(keys|kicks|bans|apps|recordings|segments|sessions|tickets|streams|clients)(/(log|stop|9|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?(stream=live/a|\\PC{0,12}))?",
+        body in r#"\PC{0,8}|\{"(name|key|record|grace|title|hidden)":(true|1|"a")\}"#,
     ) {
         crate::fuzzing::request(format!("{path}\n{body}").as_bytes());
     }

@@ -1,0 +1,142 @@
+//! The sessions of recordings.
+
+use std::sync::Arc;
+
+use fabric::v1::{RecordingList, SessionMarks};
+use ledger::tables::Schema as _;
+use model::StreamKey;
+use recording::sessions::{Grouping, Marks, NoSession, Selector, Session, Tickets, Title};
+use serde_json::{Value, json};
+
+use crate::Error;
+
+/// A request about the sessions of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SessionRequest {
+    /// One session with the names of its segments.
+    Get(Selector),
+    /// Changes a session.
+    Change {
+        /// Which one.
+        selector: Selector,
+        /// Its new title.
+        title: Option<Title>,
+        /// Whether it is hidden from now on.
+        is_hidden: Option<bool>,
+    },
+    /// Deletes a session.
+    Delete(Selector),
+    /// Ends the session that is being recorded.
+    Stop,
+    /// Issues a [ticket](Tickets).
+    Ticket,
+}
+
+/// What some origins together know about the sessions of a stream.
+#[derive(Clone, Debug, Default)]
+pub struct Reports {
+    /// With the newest marks.
+    pub grouping: Grouping,
+    /// The entry of the log that wrote those marks.
+    pub version: u64,
+    /// How many origins have read their log, and so can tell what is hidden.
+    pub certain: usize,
+    tickets: Vec<Tickets>,
+}
+
+impl Reports {
+    /// Reads the lists of several origins.
+    #[must_use]
+    pub fn of(lists: &[RecordingList]) -> Self {
+        let mut reports = Self::default();
+        for report in lists.iter().filter_map(|it| it.sessions.as_ref()) {
+            reports.add(Some(report));
+        }
+        reports
+    }
+
+    /// Adds the answer of one origin. An origin of 0.3.0 sends `None`; no session is hidden while such an origin runs.
+    pub fn add(&mut self, report: Option<&SessionMarks>) {
+        let Some(report) = report else {
+            self.certain += 1;
+            return;
+        };
+        self.grouping.gap_ms = self.grouping.gap_ms.max(report.gap_ms);
+        self.tickets.extend(Tickets::decode(&report.tickets));
+        if report.version > self.version {
+            let Some(marks) = Marks::decode(&report.marks) else {
+                return;
+            };
+            (self.version, self.grouping.marks) = (report.version, Arc::new(marks));
+        }
+        self.certain += usize::from(!report.is_uncertain);
+    }
+
+    /// Takes over the marks of earlier answers if they are newer. The origin that knew them may be silent now.
+    pub fn remember(&mut self, earlier: &Self) {
+        if earlier.version > self.version {
+            (self.version, self.grouping.marks) = (earlier.version, earlier.grouping.marks.clone());
+        }
+    }
+
+    /// Whether a ticket is valid for the stream.
+    #[must_use]
+    pub fn allows(&self, ticket: &str, now_ms: u64) -> bool {
+        let hash = access::issued::hash(ticket);
+        self.tickets.iter().any(|it| it.allows(&hash, now_ms))
+    }
+}
+
+impl From<NoSession> for Error {
+    fn from(why: NoSession) -> Self {
+        match why {
+            NoSession::Unknown => Self::NotFound(why.to_string()),
+            NoSession::Ambiguous(_) => Self::Refused(why.to_string()),
+        }
+    }
+}
+
+/// A session in a list.
+#[must_use]
+pub fn show(session: &Session<'_>) -> Value {
+    let timeline = session.timeline();
+    json!({
+        "id": session.id().0,
+        "publishes": session.ids().map(|it| it.0).collect::<Vec<_>>(),
+        "title": session.title,
+        "hidden": session.is_hidden,
+        "began": session.began_ms() / 1_000,
+        "seconds": timeline.duration_ms() / 1_000,
+        "bytes": timeline.bytes(),
+    })
+}
+
+/// A ticket that was issued at `now_ms`.
+#[must_use]
+pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Value {
+    let path = key.path();
+    let path = model::url::encode_path(&path);
+    json!({
+        "ticket": ticket,
+        "until": now_ms.saturating_add(Tickets::VALID_MS) / 1_000,
+        "page": format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
+    })
+}
+
+/// Checks that no node in the response to `GET /nodes` would ignore a hidden, deleted or stopped session.
+///
+/// Last needed for release 0.3.0.
+///
+/// # Errors
+/// One would.
+pub fn check_releases(nodes: &Value) -> Result<(), Error> {
+    let lists = ["origins", "edges"].map(|kind| nodes[kind].as_array());
+    let mut all = lists.into_iter().flatten().flatten();
+    match all.find(|it| it["version"] == "0.3.0") {
+        Some(node) => Err(Error::Refused(format!(
+            "{} runs release 0.3.0, which would ignore this change: update all nodes first",
+            node["name"].as_str().unwrap_or_default()
+        ))),
+        None => Ok(()),
+    }
+}
