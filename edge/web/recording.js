@@ -1,8 +1,8 @@
-// Plays the recording that the page's address names: the publish in its query, or else the newest one.
+// Plays the recording that the page's address names: the session in its query, or else the newest one.
 
 import { root } from "./root.js";
 
-/** @typedef {{id: number, began: number, seconds: number}} Session */
+/** @typedef {{id: number, publishes?: number[], title?: string | null, hidden?: boolean, began: number, seconds: number}} Session */
 
 const video = /** @type {HTMLVideoElement} */ (document.querySelector("video"));
 const choice = /** @type {HTMLSelectElement} */ (document.querySelector("select"));
@@ -68,9 +68,11 @@ async function playHls() {
 }
 
 /** @param {Session} session */
-function option({ id, began, seconds }) {
+function option({ id, title: name, hidden, began, seconds }) {
   const day = new Date(began * 1000).toLocaleString(undefined, { dateStyle: "full", timeStyle: "short" });
-  return new Option(`${day} (${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`})`, String(id));
+  const length = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+  // The isolates keep a title in another writing direction from reordering the date.
+  return new Option(`${name ? `\u2068${name}\u2069, ` : ""}${day} (${length}${hidden ? ", hidden" : ""})`, String(id));
 }
 
 async function load() {
@@ -87,7 +89,11 @@ async function load() {
   document.title = title.textContent = stream;
   header.hidden = parent !== window;
   choice.append(...sessions.reverse().map(option));
-  choice.value = new URLSearchParams(location.search).get("publish") ?? choice.value;
+  const wanted = new URLSearchParams(location.search).get("publish");
+  if (wanted !== null) {
+    // Each publish of a session names it.
+    choice.value = String(sessions.find((it) => (it.publishes ?? [it.id]).map(String).includes(wanted))?.id ?? "");
+  }
   choice.onchange = play;
   video.onloadedmetadata = () => say("");
   if (choice.value === "") {

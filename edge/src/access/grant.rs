@@ -44,6 +44,7 @@ pub(super) struct Held {
     /// Watches the conditions.
     task: Option<AbortOnDrop>,
     http_client: Option<HttpClient>,
+    is_operator: bool,
 }
 
 /// A slot of a quota. A stream that replaces another one shares its slot.
@@ -271,6 +272,21 @@ impl Grant<Play> {
         Self::plain(gate::Grant::play_as_server(stream))
     }
 
+    /// The grant of an operator whose ticket for the stream's recording is valid.
+    pub(crate) fn play_as_operator(stream: StreamKey) -> Self {
+        let held = Held {
+            is_operator: true,
+            ..Held::default()
+        };
+        let granted = gate::Grant::play_as_server(stream);
+        Self::with(granted, held, RequestTrace::default())
+    }
+
+    /// Whether it opens hidden sessions, too.
+    pub(crate) fn is_operator(&self) -> bool {
+        lock(&self.0.held).is_operator
+    }
+
     /// The stream, which the webhook may have named, or its rendition.
     pub(crate) fn stream(&self) -> &StreamKey {
         self.1.as_deref().unwrap_or_else(|| self.named())
@@ -284,7 +300,10 @@ impl Grant<Play> {
 
     /// Who else may have a response.
     pub(crate) fn sharing(&self) -> Sharing {
-        lock(&self.0.granted).sharing()
+        match self.is_operator() {
+            true => Sharing::Private,
+            false => lock(&self.0.granted).sharing(),
+        }
     }
 }
 

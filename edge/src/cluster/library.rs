@@ -7,6 +7,7 @@ mod compat;
 mod files;
 mod kept;
 mod listing;
+mod marks;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,6 +23,7 @@ use node::link::Address;
 use node::metrics::Timed;
 use node::resolve::Addresses;
 use recording::limits::FILE_BYTES_MAX;
+use recording::sessions::{CACHED_FOR, Grouping, Session};
 use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
 use tokio::runtime::Runtime;
@@ -35,6 +37,7 @@ pub(crate) use self::files::Exported;
 use self::files::Files;
 use self::kept::Pieces;
 use self::listing::Listing;
+use self::marks::KnownMarks;
 use super::channels::{Channels, Dialling};
 use super::operate::{self, CALL_TIMEOUT, Origin};
 use crate::limits::RECORDINGS_KNOWN;
@@ -53,7 +56,7 @@ const PREPARING_AGAIN: Duration = Duration::from_millis(200);
 const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how long an answer counts for others who ask.
-const FRESH: Duration = Duration::from_secs(1);
+const FRESH: Duration = CACHED_FOR;
 
 /// How often origins are asked for all pieces. Files may have been removed or added.
 const WHOLE_EVERY: Duration = Duration::from_secs(60);
@@ -65,6 +68,8 @@ pub(crate) struct Found {
     pub(crate) timeline: Arc<Timeline>,
     /// The same with what there is of the piece that is being made, for players that follow the recording.
     pub(crate) newest: Arc<Timeline>,
+    /// Divides both into sessions.
+    pub(crate) grouping: Grouping,
     /// The stream is published.
     pub(crate) is_live: bool,
     /// An origin records it.
@@ -75,6 +80,14 @@ pub(crate) struct Found {
     pub(crate) unplayable: Option<Arc<str>>,
     /// The reason is a failure, and a later request may succeed.
     pub(crate) is_unavailable: bool,
+}
+
+/// For whom a recording is looked up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Hidden sessions are left out.
+    Viewer,
+    Operator,
 }
 
 /// Why a piece cannot be loaded.
@@ -89,18 +102,34 @@ pub(crate) enum Missing {
 }
 
 impl Found {
-    /// Only what one publish has recorded.
+    /// Only the session that has the publish with this epoch.
     pub(crate) fn of_session(self, epoch: Epoch) -> Self {
-        let is_last = self
-            .newest
-            .entries()
-            .last()
-            .is_some_and(|it| it.piece.epoch == epoch);
+        let of = |timeline| {
+            let session = self.grouping.newest(timeline, epoch);
+            let alone = session.as_ref().map(Session::timeline).unwrap_or_default();
+            (Arc::new(alone), session.is_some_and(|it| it.is_last))
+        };
+        let ((timeline, _), (newest, is_last)) = (of(&self.timeline), of(&self.newest));
+        self.narrowed(timeline, newest, is_last)
+    }
+
+    /// Without the hidden sessions.
+    fn for_viewers(&self) -> Self {
+        let (newest, has_last) = self.grouping.for_viewers(&self.newest);
+        let timeline = match Arc::ptr_eq(&self.timeline, &self.newest) {
+            true => newest.clone(),
+            false => self.grouping.for_viewers(&self.timeline).0,
+        };
+        self.clone().narrowed(timeline, newest, has_last)
+    }
+
+    /// Some sessions of the recording. Only the last session can grow.
+    fn narrowed(self, timeline: Arc<Timeline>, newest: Arc<Timeline>, has_last: bool) -> Self {
         Self {
-            timeline: Arc::new(self.timeline.session(epoch)),
-            newest: Arc::new(self.newest.session(epoch)),
-            is_recorded: self.is_recorded && is_last,
-            is_growing: self.is_growing && is_last,
+            timeline,
+            newest,
+            is_recorded: self.is_recorded && has_last,
+            is_growing: self.is_growing && has_last,
             ..self
         }
     }
@@ -150,6 +179,7 @@ struct Shelves {
     known: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Option<Known>>>>>,
     pieces: Arc<Pieces>,
     files: Files,
+    marks: KnownMarks,
 }
 
 impl fmt::Debug for Library {
@@ -184,6 +214,7 @@ impl Library {
             known: Mutex::default(),
             pieces: Arc::new(Pieces::new()),
             files: Files::new(),
+            marks: KnownMarks::new(),
         }))
     }
 
@@ -199,16 +230,16 @@ impl Library {
     }
 
     /// The recording of a stream; an empty one if there is none.
-    pub(crate) async fn find(&self, key: &StreamKey) -> Found {
-        self.look_up(key, false).await
+    pub(crate) async fn find(&self, key: &StreamKey, audience: Audience) -> Found {
+        self.look_up(key, audience, false).await
     }
 
     /// The same, with what there is of the piece that is being made.
-    pub(crate) async fn find_newest(&self, key: &StreamKey) -> Found {
-        self.look_up(key, true).await
+    pub(crate) async fn find_newest(&self, key: &StreamKey, audience: Audience) -> Found {
+        self.look_up(key, audience, true).await
     }
 
-    async fn look_up(&self, key: &StreamKey, follows: bool) -> Found {
+    async fn look_up(&self, key: &StreamKey, audience: Audience, follows: bool) -> Found {
         let known = {
             let mut known = lock(&self.0.known);
             if known.len() >= RECORDINGS_KNOWN {
@@ -223,7 +254,7 @@ impl Library {
             && known.at.elapsed() < FRESH
             && (known.follows || !follows)
         {
-            return known.listing.found.clone();
+            return known.listing.found_by(audience);
         }
         let whole_at = known.as_ref().and_then(|known| known.whole_at);
         let whole_at = whole_at.filter(|at| at.elapsed() < WHOLE_EVERY);
@@ -241,7 +272,7 @@ impl Library {
             }
             tokio::time::sleep(PREPARING_AGAIN).await;
         };
-        let (now, found) = (Instant::now(), listing.found.clone());
+        let (now, found) = (Instant::now(), listing.found_by(audience));
         *known = Some(Known {
             follows,
             at: now,
@@ -278,7 +309,7 @@ impl Library {
             Ok(content) => return Ok(content),
             Err(missing) => missing,
         };
-        let found = self.find_newest(key).await;
+        let found = self.find_newest(key, Audience::Operator).await;
         let has_all = |longer: &Piece| {
             let frames = longer.first..=longer.next;
             longer.epoch == piece.epoch

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use model::StreamKey;
 use node::admin::ApiReply;
 use recording::{Content, Format, Piece, Version};
 
 use crate::access::{Delete, Grant, Play};
-use crate::cluster::library::{Exported, Found, Library, Missing};
+use crate::cluster::library::{Audience, Exported, Found, Library, Missing};
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
 #[derive(Clone, Debug)]
@@ -17,14 +18,32 @@ impl Recordings {
         Self(library)
     }
 
+    /// The grant of an operator with this ticket; `None` if the ticket is not valid for the stream.
+    pub(crate) async fn admit_operator(
+        &self,
+        stream: StreamKey,
+        ticket: &str,
+    ) -> Result<Option<Grant<Play>>, Missing> {
+        let is_valid = self.0.has_ticket(&stream, ticket).await?;
+        Ok(is_valid.then(|| Grant::play_as_operator(stream)))
+    }
+
+    /// A viewer may know the name of a segment from before its session was hidden or deleted.
+    async fn check(&self, grant: &Grant<Play>, piece: &Piece) -> Result<(), Missing> {
+        match audience(grant) {
+            Audience::Viewer => self.0.check_shown(grant.stream(), piece).await,
+            Audience::Operator => Ok(()),
+        }
+    }
+
     /// See [`Library::find`].
     pub(crate) async fn find(&self, grant: &Grant<Play>) -> Found {
-        self.0.find(grant.stream()).await
+        self.0.find(grant.stream(), audience(grant)).await
     }
 
     /// See [`Library::find_newest`].
     pub(crate) async fn find_newest(&self, grant: &Grant<Play>) -> Found {
-        self.0.find_newest(grant.stream()).await
+        self.0.find_newest(grant.stream(), audience(grant)).await
     }
 
     /// See [`Library::load`].
@@ -33,6 +52,7 @@ impl Recordings {
         grant: &Grant<Play>,
         piece: &Piece,
     ) -> Result<Arc<Content>, Missing> {
+        self.check(grant, piece).await?;
         self.0.load(grant.stream(), piece).await
     }
 
@@ -42,6 +62,7 @@ impl Recordings {
         grant: &Grant<Play>,
         piece: &Piece,
     ) -> Result<Arc<Content>, Missing> {
+        self.check(grant, piece).await?;
         self.0.load_part(grant.stream(), piece).await
     }
 
@@ -69,5 +90,12 @@ impl Recordings {
     /// See [`Library::delete`].
     pub(crate) async fn delete(&self, grant: &Grant<Delete>) -> Option<ApiReply> {
         self.0.delete(grant.stream()).await
+    }
+}
+
+fn audience(grant: &Grant<Play>) -> Audience {
+    match grant.is_operator() {
+        true => Audience::Operator,
+        false => Audience::Viewer,
     }
 }

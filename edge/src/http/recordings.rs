@@ -1,7 +1,8 @@
 //! Recordings over HTTP: `GET /recordings/live/a/index.m3u8` for HLS players, and `/recordings/live/a.mp4` and `.flv` as
 //! files, of which players and downloads may take any part. `DELETE /recordings/live/a` deletes one.
 //!
-//! `sessions.json` lists the publishes in a recording, and `?publish=ID` selects one. `/recordings/live/a` is a page.
+//! `sessions.json` lists the sessions of a recording, and `?publish=ID` selects one. `/recordings/live/a` is a page.
+//! With `?admin_ticket=`, an operator gets all of that without the gate, including hidden sessions.
 
 mod conditions;
 mod download;
@@ -21,6 +22,7 @@ use model::{StreamKey, VhostName};
 use node::admin::plain_status;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use recording::sessions::Tickets;
 use recording::{Format, Timeline};
 use tracing::info;
 
@@ -30,7 +32,7 @@ use super::playlist;
 use super::refusal::refuse;
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
-use super::visits::{self, Visits};
+use super::visits::{self, Guest, Visits};
 use super::{Web, page};
 use crate::access::{Gate, Grant, Play, Progress, Request};
 use crate::cluster::library::{Found, Missing};
@@ -156,7 +158,7 @@ impl Recordings {
             What::Segment(_) | What::Init(_) => visits::Wanted::Segment(file),
             What::File(_) => visits::Wanted::File,
         };
-        let guest = match self.visits.admit(sender, key, wanted).await {
+        let guest = match self.admit(sender, key, wanted).await {
             Ok(guest) => Arc::new(guest),
             Err(refusal) => return *refusal,
         };
@@ -176,9 +178,28 @@ impl Recordings {
         share(response, grant, sender)
     }
 
+    async fn admit(
+        &self,
+        sender: &Sender,
+        key: StreamKey,
+        wanted: visits::Wanted<'_>,
+    ) -> Result<Guest, Box<Response>> {
+        let Some(ticket) = model::url::values(sender.query(), Tickets::PARAMETER).next() else {
+            return self.visits.admit(sender, key, wanted).await;
+        };
+        let why = "the ticket has expired, or is not for this recording";
+        match self.store.admit_operator(key, ticket).await {
+            Ok(Some(grant)) => Ok(Guest::of_operator(grant)),
+            Ok(None) => Err(refuse(StatusCode::FORBIDDEN, why).into()),
+            Err(unknown) => Err(missing(unknown, why).into()),
+        }
+    }
+
     async fn sessions(&self, grant: &Grant<Play>) -> Response {
         let found = self.store.find(grant).await;
-        match api::recordings::sessions(grant.stream().path(), &found.timeline, found.is_recorded) {
+        let stream = grant.stream().path();
+        match api::recordings::sessions(stream, &found.timeline, &found.grouping, found.is_recorded)
+        {
             Some(shown) => respond(
                 ("application/json", "no-cache"),
                 Body::from(format!("{shown}\n")),
@@ -205,7 +226,7 @@ impl Recordings {
             let text = recording::playlist(&found.timeline, found.is_growing, QUERY);
             let template = (timeline, Bytes::from(text));
             // The timeline of a session is made for each request.
-            if sender.session().is_none() {
+            if sender.session().is_none() && !grant.is_operator() {
                 self.playlists.insert(key, template.clone());
             }
             template

@@ -452,6 +452,15 @@ impl Drop for Stay {
 }
 
 impl Guest {
+    /// A request of an operator. It belongs to no listed visit, so it does not count as a viewer.
+    pub(super) fn of_operator(grant: Grant<Play>) -> Self {
+        let stay = Stay {
+            visit: Arc::new(Visit::new("", false, State::Granted(grant.clone()))),
+            is_listed: false,
+        };
+        Self { grant, stay }
+    }
+
     /// The player has got a part of a recording, so its visit waits for the next request. Requests for streams that do
     /// not exist leave nothing behind. Such players fetch ahead and then pause, so they keep their slot to the end.
     pub(super) fn keep(&self) {

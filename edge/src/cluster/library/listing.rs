@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::sessions::Reports;
 use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -13,10 +14,10 @@ use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
-use super::{Client, Found, Library, PATIENCE};
+use super::{Audience, Client, Found, Library, PATIENCE};
 
 /// How long other origins may take once the answers have what the catalog lists.
-const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
+pub(super) const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
 const LATE_MS: u64 = 60_000;
@@ -31,7 +32,11 @@ const TAKEOVER_MS: u64 = 60_000;
 /// What the origins have said about a recording.
 #[derive(Clone, Default)]
 pub(super) struct Listing {
+    /// With the hidden sessions.
     pub(super) found: Found,
+    /// Without them.
+    shown: Found,
+    reports: Reports,
     /// All origins and the object store have answered.
     pub(super) is_complete: bool,
     /// The timeline lacks something that the catalog lists. Without a catalog, it may.
@@ -39,6 +44,15 @@ pub(super) struct Listing {
     /// An origin is still reading what is needed: ask again.
     pub(super) is_preparing: bool,
     revision: Option<u64>,
+}
+
+impl Listing {
+    pub(super) fn found_by(&self, audience: Audience) -> Found {
+        match audience {
+            Audience::Viewer => self.shown.clone(),
+            Audience::Operator => self.found.clone(),
+        }
+    }
 }
 
 /// The answers of some origins together.
@@ -49,6 +63,7 @@ struct Answers {
     bytes: u64,
     newest: Option<Piece>,
     catalog: Option<(u64, Catalog)>,
+    reports: Reports,
     unanswered: usize,
     has_answer: bool,
     /// An origin may remove old segments.
@@ -96,6 +111,10 @@ impl Library {
                 ..before
             };
         }
+        // A majority has the newest marks.
+        if answers.unanswered >= answers.reports.certain {
+            answers.reports.remember(&before.reports);
+        }
         answers.join()
     }
 
@@ -106,6 +125,7 @@ impl Library {
             since_ms: known.0,
             follows,
             packed: true,
+            ..RecordingQuery::default()
         };
         let asked = self
             .origins(key)
@@ -142,6 +162,8 @@ impl Answers {
     fn add(&mut self, lists: Vec<RecordingList>) {
         self.unanswered -= 1;
         self.has_answer = true;
+        self.reports
+            .add(lists.first().and_then(|it| it.sessions.as_ref()));
         for list in lists {
             let named = list
                 .pieces
@@ -210,7 +232,9 @@ impl Answers {
         let head = self.head;
         let has_catalog = self.catalog.is_some();
         let catalog = self.catalog.filter(|_| !head.is_file);
-        let catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
+        let mut catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
+        let grouping = self.reports.grouping.clone();
+        catalog.marks = grouping.marks.clone();
         let timeline = Timeline::of(&catalog, self.pieces);
         let timeline = Arc::new(match head.is_file {
             true => timeline,
@@ -225,7 +249,10 @@ impl Answers {
         };
         let lacks = listed.is_some_and(|it| it.duration_ms > timeline.duration_ms() + slack_ms);
         let lacks = lacks && !head.is_file;
-        let why = if store_fails && (lacks || is_empty) {
+        let is_uncertain = self.reports.certain == 0 && !is_empty && !head.is_file;
+        let why = if is_uncertain {
+            Some("the origins with this recording are starting: try again")
+        } else if store_fails && (lacks || is_empty) {
             Some("the object store with this recording is unavailable: try again")
         } else if self.unanswered > 0 && lacks && is_empty {
             Some("the origins with this recording do not answer: try again")
@@ -233,6 +260,7 @@ impl Answers {
             None
         };
         let mut found = Found {
+            grouping,
             is_live: head.published,
             is_recorded: head.recording,
             is_unavailable: why.is_some(),
@@ -259,16 +287,21 @@ impl Answers {
         }
         let is_slow = why.is_some() && head.store_is_slow && head.store_error.is_empty();
         Listing {
+            shown: found.for_viewers(),
             found,
+            reports: self.reports,
             is_complete,
             is_short: lacks || !has_catalog,
-            is_preparing: is_slow || is_empty && head.preparing,
+            is_preparing: is_slow || is_uncertain || is_empty && head.preparing,
             revision,
         }
     }
 }
 
-async fn list(mut origin: Client, query: RecordingQuery) -> Result<Vec<RecordingList>, Status> {
+pub(super) async fn list(
+    mut origin: Client,
+    query: RecordingQuery,
+) -> Result<Vec<RecordingList>, Status> {
     let mut messages = origin.list(query).await?.into_inner();
     let mut lists = Vec::new();
     while let Some(list) = messages.message().await? {

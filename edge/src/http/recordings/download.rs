@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use model::{Epoch, StreamKey, url};
 use quick_cache::sync::Cache;
+use recording::sessions::{Clip, content_disposition, file_name, parse_time};
 use recording::{EntityTag, File, Format, Reel};
 use tracing::warn;
 
@@ -34,7 +35,8 @@ use crate::limits::FILES_BEGUN;
 const OMITTED: HeaderName = HeaderName::from_static("selvage-omitted");
 
 /// The headers that scripts of other web origins may read.
-const EXPOSED: &str = "Accept-Ranges, Content-Range, ETag, Link, Selvage-Omitted";
+const EXPOSED: &str =
+    "Accept-Ranges, Content-Disposition, Content-Range, ETag, Link, Selvage-Omitted";
 
 /// Bytes of all `Link` headers. Proxies refuse long headers, and the body lists all.
 const LINKS_BYTES: usize = 2_048;
@@ -57,6 +59,7 @@ struct Client {
     format: Format,
     number: usize,
     session: Option<Epoch>,
+    clip: Option<Clip>,
 }
 
 /// A request for a file.
@@ -66,6 +69,8 @@ struct Download<'a> {
     format: Format,
     /// The value of `file` in the query: which of several files, from 1 on.
     number: Option<usize>,
+    /// The values of `from` and `to`.
+    clip: Option<Clip>,
     range: Option<&'a HeaderValue>,
 }
 
@@ -101,11 +106,14 @@ impl Downloads {
     ) -> Result<Box<Response>, Box<Response>> {
         // Anything but a number may be meant for an authorization webhook.
         let number = url::values(sender.query(), "file").find_map(|it| it.parse().ok());
+        let time =
+            |name| url::values(sender.query(), name).find_map(|it| parse_time(&url::decode(it)));
         let download = Download {
             sender,
             grant: &guest.grant,
             format,
             number,
+            clip: Clip::new(time("from"), time("to")),
             // Only `GET` has ranges (RFC 9110, 14.2).
             range: sender
                 .headers
@@ -117,6 +125,8 @@ impl Downloads {
         if found.timeline.entries().is_empty() {
             return Err(nothing(&found).into());
         }
+        let name = download.file_name(&found);
+        let found = self.clipped(&download, found).await?;
         let exported = match self.continued(&download, &found).await? {
             Some(earlier) => earlier,
             None => {
@@ -126,9 +136,11 @@ impl Downloads {
         };
         let index = download.choose(&exported)?;
         let mut response = self.send(&download, guest, &exported, index);
-        if url::pairs(sender.query()).any(|(name, _)| name == "download") {
+        if response.status().is_success() {
             // Browsers ignore the attribute `download` of a link to another web origin.
-            set(&mut response, header::CONTENT_DISPOSITION, "attachment");
+            let is_saved = url::pairs(sender.query()).any(|(name, _)| name == "download");
+            let disposition = content_disposition(&name, is_saved);
+            set(&mut response, header::CONTENT_DISPOSITION, &disposition);
         }
         let lost = exported
             .lost
@@ -138,6 +150,27 @@ impl Downloads {
             set(&mut response, OMITTED, &omitted);
         }
         Ok(response.into())
+    }
+
+    /// The part of a recording between the times that a request names.
+    async fn clipped(&self, download: &Download<'_>, found: Found) -> Result<Found, Box<Response>> {
+        let Some(clip) = download.clip else {
+            return Ok(found);
+        };
+        let first = clip.first(&found.newest);
+        let first = first.map_err(|why| refuse(StatusCode::BAD_REQUEST, &why))?;
+        let content = match self.store.load_part(download.grant, &first.piece).await {
+            Ok(content) => Some(content),
+            Err(Missing::Gone) => None,
+            Err(why) => return Err(missing(why, UNREADABLE).into()),
+        };
+        Ok(Found {
+            // Without finished segments, the clip's index does not replace the one that is kept for the growing recording.
+            timeline: Arc::default(),
+            newest: Arc::new(clip.cut(&found.newest, content.as_deref())),
+            is_growing: found.is_growing && !clip.is_within(&found.timeline),
+            ..found
+        })
     }
 
     /// The version of which a request continues a file. `None` stands for the newest.
@@ -201,6 +234,12 @@ impl Downloads {
             all.any(|it| (it.piece.epoch, it.piece.first) == (piece.epoch, piece.first))
         };
         let is_there = first.into_iter().chain(file.reels.last()).all(exists);
+        let marks = &found.grouping.marks;
+        let is_withheld = |reel: &Reel| match download.grant.is_operator() {
+            true => marks.is_deleted(&reel.entry.piece),
+            false => marks.withholds(&reel.entry.piece),
+        };
+        let is_there = is_there && !file.reels.iter().any(is_withheld);
         Ok((exported.tags[index] == tag && is_there).then_some(exported))
     }
 
@@ -321,6 +360,24 @@ fn reels<'a>(file: &'a File, range: &Range<u64>) -> &'a [Reel] {
 }
 
 impl Download<'_> {
+    /// The title and the date of the session. A file of several sessions, or of one without a title, is named after the stream.
+    fn file_name(&self, found: &Found) -> String {
+        let (sessions, path) = (
+            found.grouping.sessions(&found.newest),
+            self.grant.stream().path(),
+        );
+        let first = sessions.first();
+        let title = first
+            .and_then(|it| it.title)
+            .filter(|_| sessions.len() == 1);
+        let stem = file_name(title.unwrap_or(&path), first.map_or(0, |it| it.began_ms()));
+        let number = self.number.map(|it| format!(" ({it})")).unwrap_or_default();
+        match self.format {
+            Format::Flv => format!("{stem}{number}.flv"),
+            Format::Mp4 => format!("{stem}{number}.mp4"),
+        }
+    }
+
     fn is_from_start(&self) -> bool {
         self.range
             .is_none_or(|range| match wanted(range, u64::MAX) {
@@ -339,6 +396,7 @@ impl Download<'_> {
             .hash(&mut program);
         [Some(program.finish()), None].map(|program| Client {
             session: self.sender.session(),
+            clip: self.clip,
             address: self.sender.peer.ip(),
             program,
             stream: self.grant.stream().clone(),
