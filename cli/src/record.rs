@@ -2,19 +2,22 @@
 
 mod export;
 mod import;
+mod sessions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use http::Method;
 use model::url::encode;
+use recording::sessions::{Clip, Title};
 use serde_json::{Value, json};
 
+use self::sessions::{Named, Only};
 use crate::exit::{self, Failure};
 use crate::operate::Admin;
 use crate::progress::clock;
 
-/// Record streams; list, import, export and delete recordings.
+/// Record streams; list, import, export and delete recordings; name and hide their sessions.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the recordings of all origins.
@@ -36,6 +39,50 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
+    /// End the session that is being recorded. The stream stays live, and later publishes are recorded as before.
+    End {
+        /// Stream, such as live/a.
+        stream: String,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// List the sessions of a recording.
+    Sessions {
+        /// Stream, such as live/a.
+        stream: String,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Give a session a title.
+    Name {
+        #[command(flatten)]
+        session: Named,
+        /// One line of at most 200 characters. An empty text removes the title.
+        title: Title,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Hide a session from viewers.
+    Hide {
+        #[command(flatten)]
+        session: Named,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Let viewers play a hidden session again.
+    Unhide {
+        #[command(flatten)]
+        session: Named,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Print a path at which every edge plays a recording for 6 hours, even if it is protected or hidden.
+    Ticket {
+        /// Stream, such as live/a.
+        stream: String,
+        #[command(flatten)]
+        admin: Admin,
+    },
     /// Make a recording of an FLV file.
     #[command(after_help = IMPORT_HELP)]
     Import {
@@ -46,19 +93,29 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Make an MP4 or FLV file of a recording.
+    /// Make an MP4 or FLV file of a recording, of one session, or of a part of either.
     Export {
         /// Stream, such as live/a.
         stream: String,
         /// The file, whose name ends with .mp4 or .flv.
         file: PathBuf,
         #[command(flatten)]
+        only: Only,
+        /// Begin with the last key frame up to this time of the recording or session, such as 90 or 1:30.
+        #[arg(long, value_name = "TIME", value_parser = sessions::time)]
+        from: Option<u64>,
+        /// End at this time.
+        #[arg(long, value_name = "TIME", value_parser = sessions::time)]
+        to: Option<u64>,
+        #[command(flatten)]
         admin: Admin,
     },
-    /// Delete a recording. What is being recorded goes on, and is a new recording.
+    /// Delete a recording, or one session. If the whole recording is deleted, what is being recorded goes on as a new one.
     Delete {
         /// Stream, such as live/a.
         stream: String,
+        #[command(flatten)]
+        only: Only,
         #[command(flatten)]
         admin: Admin,
     },
@@ -98,6 +155,16 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let answer = order(stream, false, admin).await?;
             admin.print(&answer, &format!("{stream} is recorded no longer\n"))
         }
+        Command::End { stream, admin } => sessions::end(stream, admin).await,
+        Command::Sessions { stream, admin } => sessions::list(stream, admin).await,
+        Command::Name {
+            session,
+            title,
+            admin,
+        } => session.set_title(title, admin).await,
+        Command::Hide { session, admin } => session.set_hidden(true, admin).await,
+        Command::Unhide { session, admin } => session.set_hidden(false, admin).await,
+        Command::Ticket { stream, admin } => sessions::ticket(stream, admin).await,
         Command::Import {
             file,
             stream,
@@ -106,9 +173,25 @@ async fn run(command: &Command) -> Result<(), Failure> {
         Command::Export {
             stream,
             file,
+            only,
+            from,
+            to,
             admin,
-        } => export::export(stream, file, admin).await,
-        Command::Delete { stream, admin } => {
+        } => {
+            let part = export::Part {
+                session: only.of(stream),
+                clip: Clip::new(*from, *to),
+            };
+            export::export(stream, &part, file, admin).await
+        }
+        Command::Delete {
+            stream,
+            only,
+            admin,
+        } => {
+            if let Some(session) = only.of(stream) {
+                return session.delete(admin).await;
+            }
             let target = format!("/recordings/{}", encode(stream));
             let answer = admin.api(Method::DELETE, &target, None).await?;
             admin.print(&answer, &format!("deleted {stream}\n"))

@@ -1,14 +1,86 @@
 // The pages of recordings.
 
-import { call, find, pathOf, site } from "./api.js";
+import { call, find, login, pathOf, site } from "./api.js";
 import { action, badge, button, card, date, duration, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {import("./view.js").Page} Page */
 
+/** Sessions that are shown at first, and added by each press of "Show older". */
+const SESSIONS_SHOWN = 100;
+
+/** A ticket lasts six hours. It is replaced early, so that a player that starts has time to finish. */
+const TICKET_USED_MS = 3600_000;
+
+/** @type {Map<string, {ticket: string, at: number}>} By stream. */
+const tickets = new Map();
+
+/**
+ * The query parameter with which an edge plays a stream's protected and hidden sessions. Readers get none.
+ * @param {string} name
+ */
+async function ticketFor(name) {
+  if (login.role !== "admin") {
+    return "";
+  }
+  if (Date.now() - (tickets.get(name)?.at ?? 0) > TICKET_USED_MS) {
+    // Without a majority there is no new ticket, but public recordings still play.
+    const answer = await call("POST", `/tickets?stream=${encodeURIComponent(name)}`).catch(() => null);
+    if (answer) {
+      tickets.set(name, { ticket: answer.ticket, at: Date.now() });
+    }
+  }
+  const known = tickets.get(name);
+  return known ? `&admin_ticket=${known.ticket}` : "";
+}
+
+/**
+ * A button that ends the session which is being recorded.
+ * @param {string} name
+ */
+export function stopping(name) {
+  return action("Stop recording", () => call("POST", `/sessions/stop?stream=${encodeURIComponent(name)}`));
+}
+
+/**
+ * The buttons that change a session.
+ * @param {string} name
+ * @param {Json} session
+ */
+function changing(name, session) {
+  const target = `/sessions/${session.id}?stream=${encodeURIComponent(name)}&began=${session.began}`;
+  const rename = () => {
+    const title = prompt("Title of the session", session.title ?? "");
+    return title !== null && call("POST", target, { title });
+  };
+  return [
+    action("Name", rename),
+    action(session.hidden ? "Unhide" : "Hide", () => call("POST", target, { hidden: !session.hidden })),
+    action("Delete", () => call("DELETE", target), `Delete the session ${session.title ?? session.id} of ${date(session.began)}? This cannot be undone.`),
+  ];
+}
+
+/**
+ * A form that downloads a session from one time to another.
+ * @param {Json} session
+ * @param {(format: string) => string} url The URL of the whole session's file.
+ */
+function partForm(session, url) {
+  const time = (/** @type {string} */ value) =>
+    h("input", { value, required: "", pattern: "\\d+(:[0-5]?\\d){0,2}(\\.\\d+)?", title: "A time such as 90, 1:30 or 1:01:30.5" });
+  const [from, to] = [time("0:00:00"), time(duration(session.seconds + 1) ?? "")];
+  const format = h("select", {}, h("option", {}, "MP4"), h("option", {}, "FLV"));
+  const form = h("form", { class: "row" }, h("label", {}, "From", from), h("label", {}, "To", to), h("label", {}, "Format", format), h("button", {}, "Download part"));
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    h("a", { href: `${url(format.value)}&from=${from.value}&to=${to.value}`, target: "_blank" }).click();
+  };
+  return form;
+}
+
 /** @param {string} name */
 function deleting(name) {
-  return action("Delete", () => call("DELETE", `/recordings/${encodeURIComponent(name)}`), `Delete all that is recorded of ${name}? This cannot be undone.`);
+  return action("Delete all", () => call("DELETE", `/recordings/${encodeURIComponent(name)}`), `Delete all that is recorded of ${name}? This cannot be undone.`);
 }
 
 /** @returns {Page} */
@@ -33,21 +105,37 @@ export function recordings() {
 export async function recording(name) {
   const address = `${(await site()).web}/recordings/${pathOf(name)}`;
   const [head, player, list] = [row(), h("div"), h("div")];
-  const play = (/** @type {string} */ query) =>
-    player.replaceChildren(h("iframe", { src: address + query, title: "Player", allow: "autoplay; fullscreen" }));
+  let [ticket, most] = ["", SESSIONS_SHOWN];
+  /** @type {number | null} */
+  let playing = null;
+  const file = (/** @type {Json} */ it, /** @type {string} */ format) => `${address}.${format.toLowerCase()}?publish=${it.id}${ticket}&download`;
+  const play = (/** @type {Json} */ it) => {
+    const frame = h("iframe", { src: `${address}?publish=${it.id}${ticket}`, title: "Player", allow: "autoplay; fullscreen" });
+    player.replaceChildren(frame, card("", partForm(it, (format) => file(it, format))));
+    playing = it.id;
+  };
   const cells = (/** @type {Json} */ it) => {
-    const query = `?publish=${it.id}`;
-    const download = (/** @type {string} */ format) =>
-      h("a", { href: `${address}.${format.toLowerCase()}${query}&download`, target: "_blank" }, format);
-    const page = h("a", { href: address + query, target: "_blank" }, "Page");
-    return [date(it.began), duration(it.seconds), scaled(it.bytes, "B"), row(button("Play", () => play(query)), page, download("MP4"), download("FLV"))];
+    const download = (/** @type {string} */ format) => h("a", { href: file(it, format), target: "_blank" }, format);
+    // This link is meant to be passed on, so it has no ticket.
+    const page = !it.hidden && h("a", { href: `${address}?publish=${it.id}`, target: "_blank" }, "Page");
+    return [
+      h("span", {}, date(it.began), it.hidden && " ", it.hidden && badge("warn", "Hidden"), it.title && h("bdi", { class: "wrapped" }, it.title)),
+      duration(it.seconds),
+      scaled(it.bytes, "B"),
+      row(button("Play", () => play(it)), page, download("MP4"), download("FLV")),
+      row(...changing(name, it)),
+    ];
   };
   const refresh = async () => {
     const found = await find(`/recordings/${encodeURIComponent(name)}`);
-    show(head, h("h1", {}, h("bdi", {}, name)), found?.recording && badge("bad", "Recording"), found && deleting(name));
-    const rows = (found?.sessions ?? []).map(cells).reverse();
-    show(list, table(["Began", "Length", "Size", ""], rows, "Nothing is recorded of this stream. Open ", link("streams", name), ", and press Record."));
-    if (!found) {
+    ticket = found ? await ticketFor(name) : "";
+    show(head, h("h1", {}, h("bdi", {}, name)), found?.recording && badge("bad", "Recording"), found?.recording && stopping(name), found && deleting(name));
+    /** @type {Json[]} */
+    const sessions = found?.sessions ?? [];
+    const rows = sessions.slice(-most).map(cells).reverse();
+    const older = sessions.length > most && row(button("Show older", () => (most += SESSIONS_SHOWN)));
+    show(list, table(["Session", "Length", "Size", "", ""], rows, "Nothing is recorded of this stream. Open ", link("streams", name), ", and press Record."), older);
+    if (!sessions.some((it) => (it.publishes ?? [it.id]).includes(playing))) {
       player.replaceChildren();
     }
   };

@@ -4,6 +4,7 @@ import { call, find, get, pathOf, site } from "./api.js";
 import { jobTable } from "./jobs.js";
 import { map } from "./map.js";
 import { health, problemList } from "./problems.js";
+import { stopping } from "./recordings.js";
 import { action, badge, card, copyable, date, duration, facts, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -127,13 +128,14 @@ export async function stream(name) {
     const [live, nodes, problems, jobs] = await Promise.all([...asked, list.refresh().then(() => null)]);
     show(wrong, problems && problems.total > 0 && card("Problems", problemList(problems)));
     show(work, jobTable(jobs?.rules ?? [], name));
-    const record = () => call("POST", `/recordings/${target}`, { record: !live?.recording });
+    const record = (/** @type {boolean} */ isOn) => () => call("POST", `/recordings/${target}`, { record: isOn });
     show(
       head,
       h("h1", {}, h("bdi", {}, name)),
       live ? health(live) : badge("dim", "Off air"),
       live?.recording && badge("bad", "Recording"),
-      live && action(live.recording ? "Stop recording" : "Record", record),
+      live && (live.recording ? stopping(name) : action("Record", record(true))),
+      live && action("Never record", record(false), `Record neither this nor any later publish of ${name}, until you press Record?`),
       live && action("Disconnect publisher", () => call("POST", "/kicks", { stream: name }), `Disconnect the publisher of ${name}?`),
     );
     show(figures, ...encoder(name, live));

@@ -10,10 +10,12 @@ use bytes::{Bytes, BytesMut};
 use http::Method;
 use indicatif::ProgressBar;
 use node::admin::bodies;
+use recording::sessions::Clip;
 use recording::{Content, Entry, Exporter, File, Format, Piece, Timeline};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
+use super::sessions::Named;
 use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
@@ -22,8 +24,20 @@ use crate::progress::clock;
 /// How long a part may take to arrive.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The part of a recording that is exported.
+pub(super) struct Part {
+    pub(super) session: Option<Named>,
+    /// Its times count from the beginning of the session, if there is one.
+    pub(super) clip: Option<Clip>,
+}
+
 /// Exports a recording. The files have their names only when all are whole.
-pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(), Failure> {
+pub(super) async fn export(
+    stream: &str,
+    part: &Part,
+    path: &Path,
+    admin: &Admin,
+) -> Result<(), Failure> {
     let format = match path.extension().and_then(|it| it.to_str()) {
         Some("mp4") => Format::Mp4,
         Some("flv") => Format::Flv,
@@ -36,6 +50,7 @@ pub(super) async fn export(stream: &str, path: &Path, admin: &Admin) -> Result<(
     drop(create(path)?);
     let source = Source {
         stream,
+        part,
         admin,
         format,
     };
@@ -147,6 +162,7 @@ fn warn(line: &str) {
 /// Where the parts of a recording come from.
 struct Source<'a> {
     stream: &'a str,
+    part: &'a Part,
     admin: &'a Admin,
     format: Format,
 }
@@ -225,7 +241,10 @@ impl Source<'_> {
     }
 
     async fn timeline(&self) -> Result<(Timeline, bool), Failure> {
-        let target = bodies::segments(self.stream, None);
+        let target = match &self.part.session {
+            Some(session) => session.target(),
+            None => bodies::segments(self.stream, None),
+        };
         let answer = self.admin.api(Method::GET, &target, None).await;
         let answer = answer.map_err(|failure| {
             if let Failure::Unhealthy(why) = failure {
@@ -237,7 +256,15 @@ impl Source<'_> {
         let names = items(&answer["segments"]);
         let pieces = names.filter_map(|name| name.as_str()?.parse::<Piece>().ok());
         let is_growing = answer["recording"].as_bool().unwrap_or_default();
-        Ok((Timeline::new(pieces), is_growing))
+        let timeline = Timeline::new(pieces);
+        let Some(clip) = self.part.clip else {
+            return Ok((timeline, is_growing));
+        };
+        let first = clip.first(&timeline);
+        let first = first.map_err(|why| Failure::Usage(format!("{}: --{why}", self.stream)))?;
+        let content = self.content(first).await?;
+        let is_growing = is_growing && !clip.is_within(&timeline);
+        Ok((clip.cut(&timeline, content.as_ref()), is_growing))
     }
 
     /// The content of a part; `None` if no origin has it.
