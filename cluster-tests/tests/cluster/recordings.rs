@@ -21,6 +21,7 @@ mod rules;
 mod seeks;
 mod sequence;
 mod shared_bucket;
+mod sessions;
 mod transitions;
 mod vod;
 mod vod_files;

@@ -13,12 +13,12 @@ use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, Viewer, http
 use selvage_cluster_tests::target::target_dir;
 use serde_json::{Value, json};
 
-use super::site::{Api, READ_TOKEN, Site, TOKEN, len};
+use super::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
 
 impl Site {
     /// Runs a command at this admin port, and returns what it prints.
     #[track_caller]
-    fn command(&self, at: &Api, words: &str) -> String {
+    pub(crate) fn command(&self, at: &Api, words: &str) -> String {
         let mut command = selvage();
         command
             .args(words.split(' '))
@@ -151,7 +151,11 @@ fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
 
 #[test]
 fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
-    let site = Site::start(3, 1);
+    let plan = Plan {
+        origin_keys: "record.session_gap = '0s'\n".to_owned(),
+        ..Plan::of(3, 1)
+    };
+    let site = plan.start();
     let (api, url) = (&site.origins[2], site.cluster.url(0, "live", "rec"));
     for (fixture, count) in [(Fixture::H264, 1), (Fixture::VideoOnly, 2)] {
         publish_once_fast(fixture, &url).wait(PLAYER).well("ffmpeg");
@@ -307,7 +311,7 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
     python.args(options.split_whitespace());
     let done = Process::spawn("schemathesis", &python).wait(PLAYER * 4);
     assert!(
-        done.status.success() && done.stdout.contains("Tested: 42"),
+        done.status.success() && done.stdout.contains("Tested: 47"),
         "{}{}",
         done.stdout,
         done.stderr

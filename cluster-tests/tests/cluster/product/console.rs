@@ -107,7 +107,7 @@ mod needs_system {
             await foreign.close();
 
             await open("Recordings");
-            await sees(page, "Delete");
+            await sees(page, "Delete all");
             await shoot("recordings");
             await page.getByRole("link", {{ name: "live/rec" }}).click();
             await press("Play");
@@ -115,7 +115,7 @@ mod needs_system {
             await shoot("recording");
             const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", {{ name: "MP4" }}).click()]);
             check(require("fs").statSync(await download.path()).size > 10000, "the download is empty");
-            await press("Delete");
+            await press("Delete all");
             await sees(page, "Nothing is recorded");
 
             await press("Log out");
@@ -143,6 +143,72 @@ mod needs_system {
         assert_eq!(len(&api.must("GET /recordings")["recordings"]), 0);
         let keys = &api.must("GET /keys")["keys"];
         assert!(len(keys) == 1 && keys[0]["name"] == "amy", "{keys}");
+    }
+
+    #[test]
+    fn an_operator_stops_names_hides_plays_and_deletes_a_protected_session() {
+        let rule = "[[access.allow]]\nmay = ['play']\nkey = 'k-watch'\n";
+        let site = Site::start_with(1, 1, rule);
+        let (api, edge) = (&site.origins[0], site.public(0));
+        let admin = api.addr;
+        let first = Live::publish(edge, "live", "rec", Pace::real());
+        let title = format!("Пасха {HOSTILE}");
+        let mut operator = browse(&format!(
+            r##"{SHARED}
+            const press = (name, within = page) => within.getByRole("button", {{ name, exact: true }}).first().click();
+            context.on("request", (it) => it.url().includes("{TOKEN}") && faults.push(it.url()));
+            await page.goto("http://{admin}/#/streams/live%2Frec");
+            await page.getByLabel("Admin token").fill("{TOKEN}");
+            await page.keyboard.press("Enter");
+            await told();
+            await press("Stop recording");
+            await page.getByRole("button", {{ name: "Record", exact: true }}).waitFor();
+            console.log("stopped");
+            await told();
+
+            await page.goto("http://{admin}/#/recordings/live%2Frec");
+            const [newer, older] = [0, 1].map((index) => page.locator("tbody tr").nth(index));
+            page.removeAllListeners("dialog");
+            page.on("dialog", (it) => (it.type() === "alert" ? faults.push(it.message()) : it.accept({title:?})));
+            await press("Name", older);
+            await sees(older, {title:?});
+            await press("Hide", older);
+            await sees(older, "Hidden");
+            await press("Play", older);
+            await plays(page.frameLocator("iframe").locator("video"));
+            await shoot("sessions");
+            const save = async (click) => {{
+                const [download] = await Promise.all([page.waitForEvent("download"), click()]);
+                return [download.suggestedFilename(), require("fs").statSync(await download.path()).size];
+            }};
+            const [name, whole] = await save(() => older.getByRole("link", {{ name: "MP4" }}).click());
+            check(/^Пасха .* \d{{4}}-\d\d-\d\d [-\d]+\.mp4$/.test(name), name);
+            await page.getByLabel("To", {{ exact: true }}).fill("0:01");
+            const [, part] = await save(() => press("Download part"));
+            check(1000 < part && part < whole, `${{part}} of ${{whole}} bytes`);
+
+            const viewer = await context.newPage();
+            await viewer.goto("http://{edge}/recordings/live/rec?key=k-watch");
+            await viewer.locator("option").first().waitFor({{ state: "attached" }});
+            check((await viewer.locator("option").count()) === 1, "a viewer is offered the hidden session");
+            await viewer.close();
+
+            await press("Delete", newer);
+            await older.waitFor({{ state: "detached" }});
+            await sees(newer, {title:?});
+            check(faults.length === 0, `${{faults}}`);"##
+        ));
+        first.go_on(200);
+        operator.say("");
+        until_said(&mut operator, "stopped");
+        first.leave();
+        api.until("/streams", |it| len(&it["streams"]) == 0);
+        let second = Live::publish(edge, "live", "rec", Pace::default());
+        api.until("/recordings/live/rec", |it| len(&it["sessions"]) == 2);
+        second.leave();
+        api.until("/recordings/live/rec", |it| it["recording"] == false);
+        operator.say("");
+        operator.wait(PLAYER * 2).well("the operator");
     }
 
     #[test]

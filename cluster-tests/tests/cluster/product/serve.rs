@@ -171,7 +171,9 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
         edge.links() == 3
     });
     origins[0].kill();
-    api.until("/recordings/live/main", |it| len(&it["sessions"]) == 2);
+    api.until("/recordings/live/main", |it| {
+        len(&it["sessions"][0]["publishes"]) == 2
+    });
     until("the edge is ready", SOON, || edge.is_ready());
     let file = http::get_bytes(edge.addr, "/recordings/live/main.flv").unwrap();
     assert!(file.len() as u64 > Fixture::H264.path().metadata().unwrap().len());

@@ -1,0 +1,287 @@
+//! Operators name, hide, end, delete and export single sessions.
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::http::{Request, Response};
+use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_once_fast};
+use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::raw::amf::Amf;
+use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, until};
+use serde_json::{Value, json};
+
+use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
+
+const RECORDING: &str = "/recordings/live/rec";
+
+fn get(edge: SocketAddr, rest: &str) -> Response {
+    let request = Request::new("GET", &format!("{RECORDING}{rest}"));
+    request.send(edge).unwrap()
+}
+
+/// Whether a segment with this name belongs to the publish.
+fn is_of(name: &str, id: u64) -> bool {
+    name.split('-').nth(1) == Some(&id.to_string())
+}
+
+/// The IDs of the publishes of each session.
+fn ids(recording: &Value) -> Value {
+    let sessions = recording["sessions"].as_array().into_iter().flatten();
+    sessions.map(|it| it["publishes"].clone()).collect()
+}
+
+fn shown(edge: SocketAddr, query: &str) -> Value {
+    let listed = get(edge, &format!("/sessions.json{query}")).text();
+    ids(&serde_json::from_str(&listed).unwrap_or_default())
+}
+
+/// Publishes two seconds of media, and returns the publisher with its ID.
+fn begin(site: &Site) -> (Live, u64) {
+    let pace = Pace {
+        on_request: true,
+        ..Pace::default()
+    };
+    let live = Live::publish(site.public(0), "live", "rec", pace);
+    live.go_on(100);
+    let stream = site.origins[0].until("/streams/live/rec", |it| it["recording"] == true);
+    (live, stream["epoch"].as_u64().unwrap())
+}
+
+/// Ends a publish, and waits until it is listed.
+fn leave(site: &Site, (live, id): (Live, u64)) -> u64 {
+    live.leave();
+    let api = &site.origins[0];
+    api.until("/streams", |it| len(&it["streams"]) == 0);
+    api.until(RECORDING, |it| {
+        let ids = ids(it);
+        let last = ids.as_array().unwrap().last().unwrap().as_array().unwrap();
+        it["recording"] == false && last.contains(&json!(id))
+    });
+    id
+}
+
+/// Records a publish that no later one joins.
+fn ended_session(site: &Site) -> u64 {
+    let publish = begin(site);
+    site.command(&site.edges[0], "record end live/rec");
+    leave(site, publish)
+}
+
+#[test]
+fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
+    let mut site = Site::start(1, 1);
+    let (api, edge) = (site.edges[0].clone(), site.public(0));
+    let public = ended_session(&site);
+    let public_file = get(edge, ".flv").into_success().unwrap();
+    let secret = leave(&site, begin(&site));
+    until("the edge lists both", SOON, || {
+        shown(edge, "") == json!([[public], [secret]])
+    });
+    let playlist = get(edge, &format!("/index.m3u8?publish={secret}")).text();
+    let segment = playlist.lines().find(|it| !it.starts_with('#')).unwrap();
+    let segment = format!("/{}", segment.split_once('?').unwrap().0);
+    let init = segment.replace(".m4s", ".mp4");
+    assert_eq!(get(edge, &segment).status, 200);
+
+    site.command(&api, &format!("record hide live/rec {secret}"));
+    let check_absent = |edge, hidden: &[u64]| {
+        assert_eq!(get(edge, &segment).status, 404);
+        assert_eq!(get(edge, &init).status, 404);
+        assert_eq!(shown(edge, ""), json!([[public]]));
+        assert!(get(edge, ".flv").into_success().unwrap() == public_file);
+        for id in hidden {
+            let playlist = get(edge, "/index.m3u8").text();
+            assert!(!playlist.lines().any(|it| is_of(it, *id)), "{playlist}");
+            for file in [".mp4", ".flv", "/index.m3u8"] {
+                assert_eq!(get(edge, &format!("{file}?publish={id}")).status, 404);
+            }
+        }
+    };
+    check_absent(edge, &[secret]);
+    let again = leave(&site, begin(&site));
+    check_absent(edge, &[secret, again]);
+    let mut player = NetStream::connect(edge);
+    player.say("play", &[Amf::text("rec"), Amf::Number(0.0)]);
+    let (_, media) = player.until("Play.Stop");
+    let last = media.iter().rfind(|it| is_picture(it)).unwrap().time;
+    let seconds = api.must(&format!("GET {RECORDING}"))["sessions"][0]["seconds"].clone();
+    assert!(
+        u64::from(last) / 1_000 <= seconds.as_u64().unwrap(),
+        "{last}"
+    );
+
+    let ticket = api.must("POST /tickets?stream=live/rec")["ticket"].clone();
+    let ticket = ticket.as_str().unwrap();
+    let query = format!("?admin_ticket={ticket}");
+    assert_eq!(shown(edge, &query), json!([[public], [secret, again]]));
+    let opened = get(edge, &format!("{segment}{query}"));
+    assert_eq!(opened.status, 200);
+    assert!(opened.header("cache-control").unwrap().contains("private"));
+    assert_eq!(get(edge, &format!("2.mp4{query}")).status, 403);
+    assert_eq!(get(edge, &format!(".mp4{query}x")).status, 403);
+    // The index of the operator's file is in the edge's memory now.
+    let whole = get(edge, &format!(".flv{query}"));
+    let resumed = [
+        "Range: bytes=0-".to_owned(),
+        format!("If-Range: {}", whole.header("etag").unwrap()),
+    ];
+    let resumed = Request::new("GET", &format!("{RECORDING}.flv")).headers(&resumed);
+    assert!(resumed.send(edge).unwrap().into_success().unwrap() == public_file);
+    let segments = api.must("GET /segments?stream=live/rec").to_string();
+    assert!(segments.contains(&format!("-{secret}-")), "{segments}");
+    let reader = Api {
+        token: READ_TOKEN.to_owned(),
+        ..api.clone()
+    };
+    assert_eq!(reader.ask("POST /tickets?stream=live/rec").0, 403);
+    let export = format!("GET /sessions/{secret}?stream=live/rec");
+    assert_eq!(reader.ask(&export).0, 403);
+    for node in [&site.cluster.origins[0], &site.cluster.edges[0]] {
+        let log = node.process.stderr();
+        assert!(!log.contains(TOKEN) && !log.contains(ticket));
+    }
+
+    site.cluster.origins[0].restart();
+    let late = Node::edge(1, &[site.cluster.origins[0].addr], &[]);
+    until("a new edge has the recording", SOON, || {
+        get(late.addr, ".flv").status == 200
+    });
+    check_absent(late.addr, &[secret, again]);
+    api.until("/overview", |it| it["edges"] == 2);
+    site.command(&api, &format!("record unhide live/rec {again}"));
+    assert_eq!(shown(late.addr, ""), json!([[public], [secret, again]]));
+}
+
+#[test]
+fn one_session_is_deleted_for_good_while_an_origin_is_down() {
+    let mut site = Site::start(3, 1);
+    let (api, edge) = (site.edges[0].clone(), site.public(0));
+    let kept = ended_session(&site);
+    let first = leave(&site, begin(&site));
+    let publish = begin(&site);
+    let delete = format!("DELETE /sessions/{first}?stream=live/rec");
+    assert_eq!(api.ask(&delete).0, 409, "it is being recorded");
+    let second = leave(&site, publish);
+    let has = |node: &Node, id: u64| node.recorded().iter().any(|it| is_of(it, id));
+    let origins = &mut site.cluster.origins;
+    until("each publish has two copies", SOON, || {
+        let copies = |id| origins.iter().filter(|it| has(it, id)).count();
+        [kept, first, second].map(copies) == [2; 3]
+    });
+    let down = origins.iter().position(|it| has(it, second)).unwrap();
+    origins[down].process.kill();
+    let name = origins[down].id.clone();
+    api.until("/overview", |it| {
+        it["leader"].is_string() && it["leader"] != *name
+    });
+
+    site.command(&api, &format!("record delete live/rec --session {second}"));
+    assert_eq!(shown(edge, ""), json!([[kept]]));
+    assert_eq!(api.ask(&delete).0, 404);
+    let bytes = api.must(&format!("GET {RECORDING}"))["bytes"].clone();
+    assert_eq!(api.must("GET /recordings")["recordings"][0]["bytes"], bytes);
+    site.cluster.origins[down].start_again();
+    until("no origin has the session", PLAYER, || {
+        let mut origins = site.cluster.origins.iter();
+        origins.all(|it| !has(it, first) && !has(it, second))
+    });
+    assert_eq!(shown(edge, ""), json!([[kept]]));
+    assert_eq!(get(edge, ".mp4").status, 200);
+}
+
+#[test]
+fn an_ended_session_resumes_only_on_a_command() {
+    let site = Site::start(1, 1);
+    let (api, stop) = (&site.origins[0], "POST /sessions/stop?stream=live/rec");
+    assert_eq!(api.ask(stop).0, 409);
+    // A command from before the stop does not overrule it.
+    site.command(api, "record start live/rec");
+    let publish = begin(&site);
+    assert_eq!(api.must(stop)["id"], publish.1);
+    let stopped = api.must(&format!("GET {RECORDING}"));
+    assert_eq!(stopped["recording"], false);
+    publish.0.go_on(100);
+    assert_eq!(api.must(&format!("GET {RECORDING}")), stopped);
+    let listed = api.must("GET /recordings");
+    assert_eq!(listed["recordings"][0]["recording"], false);
+    assert_eq!(
+        site.command(api, "record start live/rec"),
+        "recording live/rec\n"
+    );
+}
+
+#[test]
+fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.origins[0], site.public(0));
+    ended_session(&site);
+    for count in 1..=2 {
+        let encoder = publish_once_fast(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        encoder.wait(PLAYER).well("ffmpeg");
+        api.until(RECORDING, |it| {
+            len(&it["sessions"][1]["publishes"]) == count && it["recording"] == false
+        });
+    }
+    let id = ids(&api.must(&format!("GET {RECORDING}")))[1][1].clone();
+    site.command(api, &format!("record name live/rec {id} Пасха/1"));
+    let listed = site.command(api, "record sessions live/rec");
+    assert!(listed.ends_with("visible  Пасха/1\n"), "{listed}");
+
+    let export = |name: &str, flags: &str| {
+        let path = site.folder.path().join(name);
+        let words = format!("record export live/rec {} --session {id}", path.display());
+        site.command(api, &(words + flags));
+        path
+    };
+    let source = decode_file(Ffmpeg::Modern, &Fixture::H264.path()).video;
+    let both = [source.clone(), source.clone()].concat();
+    assert_eq!(
+        decode_file(Ffmpeg::Modern, &export("all.flv", "")).video,
+        both
+    );
+    // The fixture has 10 s, and a key frame each second. The part crosses the reconnect.
+    let per_second = source.len() / 10;
+    for ending in ["mp4", "flv"] {
+        let path = export(&format!("part.{ending}"), " --from 0:08.5 --to 13");
+        let part = decode_file(Ffmpeg::Modern, &path).video;
+        assert!(part.len().abs_diff(5 * per_second) <= 4, "{}", part.len());
+        // B-frames that are decoded after the end are missing between the last frames.
+        let whole = part.len() - 3;
+        assert_eq!(part[..whole], both[8 * per_second..][..whole], "{ending}");
+
+        let query = format!("publish={id}&from=8.5&to=0%3A13&download");
+        let download = get(edge, &format!(".{ending}?{query}"));
+        let name = download.header("content-disposition").unwrap();
+        let title = "filename*=UTF-8''%D0%9F%D0%B0%D1%81%D1%85%D0%B0-1%2020";
+        assert!(
+            name.starts_with("attachment; ") && name.contains(title),
+            "{name}"
+        );
+        assert!(download.into_success().unwrap() == std::fs::read(path).unwrap());
+    }
+    assert_eq!(get(edge, &format!(".mp4?publish={id}&from=60")).status, 400);
+}
+
+#[test]
+fn nothing_is_hidden_or_deleted_while_an_edge_of_the_previous_release_would_show_it() {
+    let site = Plan::of(1, 1).start();
+    let (api, id) = (&site.origins[0], ended_session(&site));
+    let _earlier =
+        Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
+    api.until("/nodes", |it| it["edges"][1]["version"] == "0.3.0");
+    let target = format!("/sessions/{id}?stream=live/rec");
+    for request in [
+        format!(r#"POST {target} {{"hidden":true}}"#),
+        format!("DELETE {target}"),
+    ] {
+        let (status, answer) = api.ask(&request);
+        assert!(
+            status == 409 && answer.to_string().contains("edge-1"),
+            "{answer}"
+        );
+    }
+    let named = api.must(&format!(r#"POST {target} {{"title":"a"}}"#));
+    assert_eq!(named["title"], "a");
+}
