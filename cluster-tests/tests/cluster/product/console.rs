@@ -151,7 +151,7 @@ mod needs_system {
         let site = Site::start_with(1, 1, rule);
         let (api, edge) = (&site.origins[0], site.public(0));
         let admin = api.addr;
-        let first = Live::publish(edge, "live", "rec", Pace::real());
+        let first = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
         let title = format!("Пасха {HOSTILE}");
         let mut operator = browse(&format!(
             r##"{SHARED}
@@ -198,10 +198,12 @@ mod needs_system {
             await sees(newer, {title:?});
             check(faults.length === 0, `${{faults}}`);"##
         ));
-        first.go_on(200);
+        api.until("/recordings/live/rec", |it| {
+            it["seconds"].as_u64() > Some(2)
+        });
         operator.say("");
         until_said(&mut operator, "stopped");
-        first.leave();
+        drop(first);
         api.until("/streams", |it| len(&it["streams"]) == 0);
         let second = Live::publish(edge, "live", "rec", Pace::default());
         api.until("/recordings/live/rec", |it| len(&it["sessions"]) == 2);

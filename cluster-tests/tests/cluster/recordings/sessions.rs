@@ -8,8 +8,9 @@ use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_once_fast};
 use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, until};
+use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, until};
 use serde_json::{Value, json};
 
 use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
@@ -155,6 +156,31 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
 }
 
 #[test]
+fn a_script_neither_measures_nor_copies_a_hidden_session() {
+    let site = Site::start(1, 1);
+    let api = &site.origins[0];
+    let (_, secret) = (ended_session(&site), ended_session(&site));
+    site.command(api, &format!("record hide live/rec {secret}"));
+    let script = "application.onConnect = function () {
+        var file = new File('/streams/_definst_/rec.flv'), is_copied = false;
+        try { is_copied = file.copyTo('/streams/_definst_/copy.flv'); } catch (error) {}
+        trace('found ' + file.length + ' ' + Math.floor(Stream.length('rec')) + ' ' + is_copied);
+        return true;
+    };";
+    let files = json!({"files": {"main.asc": script}});
+    api.must(&format!("POST /apps/live/deploy {files}"));
+    let mut log = String::new();
+    until("the script has run", SOON, || {
+        let _client = Raw::connect(site.public(0), "live");
+        log = api.must("GET /apps/log").to_string();
+        log.contains("found ")
+    });
+    let public = &api.must(&format!("GET {RECORDING}"))["sessions"][0];
+    let expected = format!("found {} {} false", public["bytes"], public["seconds"]);
+    assert!(log.contains(&expected), "{expected}: {log}");
+}
+
+#[test]
 fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     let mut site = Site::start(3, 1);
     let (api, edge) = (site.edges[0].clone(), site.public(0));
@@ -193,8 +219,11 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
 
 #[test]
 fn an_ended_session_resumes_only_on_a_command() {
-    let site = Site::start(1, 1);
-    let (api, stop) = (&site.origins[0], "POST /sessions/stop?stream=live/rec");
+    let mut site = Site::start(1, 1);
+    let (api, stop) = (
+        &site.edges[0].clone(),
+        "POST /sessions/stop?stream=live/rec",
+    );
     assert_eq!(api.ask(stop).0, 409);
     // A command from before the stop does not overrule it.
     site.command(api, "record start live/rec");
@@ -202,7 +231,14 @@ fn an_ended_session_resumes_only_on_a_command() {
     assert_eq!(api.must(stop)["id"], publish.1);
     let stopped = api.must(&format!("GET {RECORDING}"));
     assert_eq!(stopped["recording"], false);
-    publish.0.go_on(100);
+    // The publish outlives its origin.
+    site.cluster.origins[0].restart();
+    api.until("/streams/live/rec", |it| it["origin"].is_string());
+    let viewer = Viewer::play(site.public(0), "live", "rec");
+    until("the origin has the publish again", SOON, || {
+        publish.0.go_on(50);
+        viewer.count() > 0
+    });
     assert_eq!(api.must(&format!("GET {RECORDING}")), stopped);
     let listed = api.must("GET /recordings");
     assert_eq!(listed["recordings"][0]["recording"], false);
