@@ -278,13 +278,18 @@ impl Session<'_> {
             .publishes()
             .map(|it| Publish::of(it).span)
             .collect();
+        // The last wall time that belongs to the earlier publish. Both use it, so that their marks never overlap.
+        let border = |earlier: &Span, later: &Span| {
+            let before_later = later.from_ms.saturating_sub(DATING_MS + 1);
+            before_later.max(earlier.until_ms)
+        };
         let limited = |own: Publish| {
             let mut span = extent(&own);
             for other in all.iter().filter(|it| it.epoch == own.span.epoch) {
                 if other.from_ms > own.span.until_ms {
-                    span.until_ms = span.until_ms.min(other.from_ms - 1);
+                    span.until_ms = span.until_ms.min(border(&own.span, other));
                 } else if other.until_ms < own.span.from_ms {
-                    span.from_ms = span.from_ms.max(other.until_ms + 1);
+                    span.from_ms = span.from_ms.max(border(other, &own.span) + 1);
                 }
             }
             span

@@ -203,8 +203,14 @@ impl Marks {
             let Some(label) = self.labels_of(&earlier.span).next().cloned() else {
                 continue;
             };
-            let is_labelled = self.labels_of(&later.span).next().is_some();
-            if is_labelled || !self.joins(earlier, later, gap_ms) {
+            if !self.joins(earlier, later, gap_ms) {
+                continue;
+            }
+            if self.labels_of(&later.span).next().is_some() {
+                // The operator who hid the session may not have known this publish.
+                let own = self.labels.iter_mut();
+                own.filter(|it| it.span.overlaps(&later.span))
+                    .for_each(|it| it.is_hidden |= label.is_hidden);
                 continue;
             }
             let mut after = self.clone();

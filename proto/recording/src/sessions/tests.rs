@@ -135,6 +135,16 @@ fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
 }
 
 #[test]
+fn hiding_reaches_a_publish_that_only_a_silent_origin_has() {
+    let mut world = World::of([(5, 0), (6, 20)]);
+    world.label(5, Some("Easter"), None);
+    let unseen = world.pieces.split_off(2);
+    world.label(5, None, Some(true));
+    Arc::make_mut(&mut world.catalog.marks).follow(&world.catalog.recording, GAP_MS);
+    assert!(unseen.iter().all(|it| world.catalog.marks.withholds(it)));
+}
+
+#[test]
 fn a_deletion_makes_garbage_of_one_session_and_the_summary_follows() {
     // More than the row lists one by one.
     let mut world = World::of((10..50).map(|epoch| (epoch, epoch * 1_000)));
