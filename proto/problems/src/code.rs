@@ -96,6 +96,7 @@ codes! {
     DiskStalled "disk_stalled" Critical "Check the disk or the network file system.",
     NodeSilent "node_silent" Critical "Start the node, or check its network. If it is an origin that is lost for good, run selvage cluster remove.",
     NoMajority "no_majority" Critical "Start the missing origins, or check the network between the origins.",
+    SecondCluster "second_cluster" Critical "Start the missing origins. Give an origin with a wrong Raft log an empty folder, and start it with --join.",
     OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
     NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, and the network between them.",
     ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
