@@ -191,7 +191,7 @@ impl Edge {
             let link = (config.link.clone(), tls);
             Console::new(&config.id, addresses.clone(), link, &gate, &readers)
         });
-        let calls = Calls::made(&metrics);
+        let calls = Calls::made(&metrics).naming(Some(origins.following().header()));
         let dialling = Dialling {
             settings: config.link.clone(),
             tls: link_tls.as_ref().map(|tls| tls.client.clone()),
@@ -357,7 +357,9 @@ impl Edge {
         let (running, failures) = (Running::default(), Context::failures(&self.metrics));
         running.watch(&self.metrics);
         let problems = self.problems;
+        let following = self.origins.following().clone();
         let watched = Watched {
+            following: following.clone(),
             gate: gate.clone(),
             streams: streams.clone(),
             jobs: running.clone(),
@@ -442,7 +444,7 @@ impl Edge {
                 () = stopped.draining() => {}
             }
         }));
-        let working = worker.run(dialling, addresses, rules, drain.clone());
+        let working = worker.run(dialling, following, addresses, rules, drain.clone());
         servers.spawn(node::task::boxed(async move {
             // Only then is its name its own.
             health.until_ready().await;

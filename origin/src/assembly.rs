@@ -250,7 +250,11 @@ impl Origin {
             Problems::of_origin(&config.id, webhook.is_some(), config.problems, &metrics);
         metrics::of_hub(&metrics, &hub);
         metrics::of_streams(&metrics, config.metrics, &hub);
-        let discovery = Discovery { founders, join };
+        let discovery = Discovery {
+            founders,
+            join,
+            is_advertised: config.cluster.advertise.is_some(),
+        };
         let connector = Connector {
             settings: config.link.clone(),
             tls: tls.as_ref().map(|tls| tls.client.clone()),

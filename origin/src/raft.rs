@@ -27,6 +27,7 @@ mod record;
 mod removal;
 mod report;
 pub(crate) mod restore;
+mod rivals;
 mod tables;
 mod traces;
 
@@ -145,6 +146,17 @@ impl RaftTask {
             } = left.await?;
             let (is_outdated, why) = match ended {
                 driver::Ended::Stopped => return Ok(()),
+                driver::Ended::Outvoted => {
+                    let Some(old) = old else {
+                        return Ok(());
+                    };
+                    self.discovery = Discovery::through(self.raft.rivals().suspects().await);
+                    self.raft.enter(Stage::Starting);
+                    log = self.set_aside(old, configured)?;
+                    // Their publishes belong to the log that was given up.
+                    self.hub.links().close();
+                    continue;
+                }
                 driver::Ended::Removed => (false, expulsion::REMOVED.to_owned()),
                 driver::Ended::Outdated(lost) => (true, lost.to_string()),
             };
@@ -175,15 +187,23 @@ impl RaftTask {
             }
             // It must not found a cluster under a founder's number.
             self.discovery = self.discovery.joining();
-            log = old
-                .set_aside(configured, crate::chance())
-                .map_err(Error::Log)?;
-            self.lead.send_replace(Leadership::default());
-            tracing::warn!(
-                was = %node,
-                "the files of the earlier member are set aside, with the ending .removed-{node}-{stamp:016x}"
-            );
+            log = self.set_aside(old, configured)?;
         }
+    }
+
+    /// Renames the files of a member that has ended, and begins an empty log with the configured number.
+    fn set_aside(&self, old: Log, configured: u64) -> Result<Log, Error> {
+        let (node, stamp) = (old.node(), old.instance());
+        let log = old.set_aside(configured, crate::chance());
+        let log = log.map_err(Error::Log)?;
+        self.raft.rivals().forget_log();
+        self.hub.links().forget_members();
+        self.lead.send_replace(Leadership::default());
+        tracing::warn!(
+            was = %node,
+            "the files of the earlier member are set aside, with the ending .removed-{node}-{stamp:016x}"
+        );
+        Ok(log)
     }
 
     /// Continues with what the log holds; with an empty log, finds or founds the cluster.
@@ -223,6 +243,7 @@ impl RaftTask {
                     (node, stamp),
                     self.lead.subscribe(),
                 ) => driver::Ended::Removed,
+                () = rivals::until_outvoted(&self.raft) => driver::Ended::Outvoted,
             }
         };
         let mut was_up_to_date = was_blank;
@@ -292,6 +313,7 @@ impl RaftTask {
         let (sent, sent_in) = mpsc::unbounded_channel();
         let worker = Worker::start(log, done, self.timing.clone()).map_err(Error::Log)?;
         let raft = &self.raft;
+        raft.rivals().set_log(member.ledger().name());
         let local = peers::LocalOrigin {
             node,
             cluster: raft.cluster(),

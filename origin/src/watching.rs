@@ -63,6 +63,7 @@ impl Watched {
         problems.watch(move |inspection| {
             let leadership = *lead.borrow();
             inspect_membership(leadership, &raft, inspection);
+            raft.rivals().inspect(inspection);
             recorder.inspect(&hub, inspection);
             if let Some(certificate) = &certificate {
                 certificate.inspect(inspection);

@@ -212,6 +212,15 @@ impl Node {
         )
     }
 
+    /// Starts a single origin at this address, with additional arguments.
+    ///
+    /// # Panics
+    /// It does not start.
+    #[track_caller]
+    pub fn listening(number: usize, addr: SocketAddr, args: &[String]) -> Self {
+        Self::origin_at(&Launch::default(), number, &addr.to_string(), args)
+    }
+
     #[track_caller]
     fn origin_at(launch: &Launch, number: usize, listen: &str, more: &[String]) -> Self {
         let id = format!("origin-{number}");

@@ -6,5 +6,6 @@ mod pause;
 mod retire;
 mod rolling;
 mod scale;
+mod second_cluster;
 mod secret;
 mod upgrade;

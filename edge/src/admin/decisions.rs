@@ -98,8 +98,16 @@ impl Decisions {
             RECONNECT
                 .run(
                     candidates,
-                    |address| self.connect(address),
-                    |(client, states)| self.follow(client, states),
+                    |address| async {
+                        let foreign = self.setup.origins.following().until_foreign(&address);
+                        Ok((self.connect(address).await?, foreign))
+                    },
+                    |((client, states), foreign)| async {
+                        tokio::select! {
+                            ended = self.follow(client, states) => ended,
+                            why = foreign => Err(why),
+                        }
+                    },
                 )
                 .await;
             // No address is known.

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::access::Gate;
 use crate::cluster::channels::Channels;
+use crate::cluster::origins::Following;
 use crate::cluster::streams;
 use crate::config::Config;
 use crate::jobs::worker::Running;
@@ -24,6 +25,7 @@ const RELOADED: &[&str] = &["access", "push", "pull", "renditions", "jobs.hosts"
 
 /// The parts that are inspected.
 pub(super) struct Watched {
+    pub(super) following: Following,
     pub(super) gate: Gate,
     pub(super) streams: streams::Handle,
     pub(super) jobs: Running,
@@ -38,6 +40,7 @@ impl Watched {
             publishes.inspect(self.gate.sessions(), self.streams.is_cut_off(), inspection);
             self.jobs.inspect(inspection);
             self.gate.inspect(inspection);
+            self.following.inspect(inspection);
             for certificate in &self.certificates {
                 certificate.inspect(inspection);
             }

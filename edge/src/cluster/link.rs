@@ -294,7 +294,7 @@ pub(crate) async fn keep(
         .run(
             candidates,
             |_| async {
-                let connected = connect(&setup, address.clone()).await;
+                let connected = connect_to_member(&setup, &address).await;
                 connected
                     .inspect_err(|error| setup.origins.set_problem(&address, Some(chain(&**error))))
             },
@@ -306,6 +306,7 @@ pub(crate) async fn keep(
 /// A connection to an origin that has greeted.
 struct Connection {
     origin: OriginId,
+    members: Option<v1::Members>,
     out: mpsc::Sender<v1::ToOrigin>,
     incoming: Incoming,
     /// The origin is in this process.
@@ -313,6 +314,20 @@ struct Connection {
 }
 
 type Incoming = BoxStream<'static, Result<v1::ToEdge, tonic::Status>>;
+
+/// Connects, unless the origin has another Raft log than this edge follows.
+async fn connect_to_member(setup: &LinkSetup, address: &Address) -> Result<Connection, Failure> {
+    let (connected, origins) = (connect(setup, address.clone()).await, &setup.origins);
+    match &connected {
+        Ok(Connection {
+            origin,
+            members: Some(members),
+            ..
+        }) => origins.handle_members(address, origin, members)?,
+        Ok(_) | Err(_) => origins.handle_silence(address),
+    }
+    connected.inspect(|it| info!(origin = %it.origin, %address, "link to origin is up"))
+}
 
 async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Failure> {
     let (out, outgoing) = mpsc::channel(OUT_QUEUE);
@@ -342,7 +357,9 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         let mut incoming: Incoming = match channel {
             Ok(incoming) => Box::pin(ReceiverStream::new(incoming)),
             Err((channel, outgoing)) => {
-                let mut client = MediaClient::new(setup.calls.timed(channel))
+                // On this link the edge learns of other logs, so it names none.
+                let calls = setup.calls.clone().naming(None);
+                let mut client = MediaClient::new(calls.timed(channel))
                     .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
                     .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
                 let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
@@ -354,12 +371,12 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         let Some(to_edge::Body::Welcome(welcome)) = first else {
             return Err(Failure::from("the origin did not greet"));
         };
-        Ok((OriginId::new(&welcome.origin)?, incoming))
+        Ok((OriginId::new(&welcome.origin)?, welcome.members, incoming))
     };
-    let (origin, incoming) = greet.instrument(span).await?;
-    info!(%origin, %address, "link to origin is up");
+    let (origin, members, incoming) = greet.instrument(span).await?;
     Ok(Connection {
         origin,
+        members,
         out,
         incoming,
         is_direct,
@@ -379,6 +396,7 @@ async fn serve(
         out,
         mut incoming,
         is_direct,
+        ..
     } = connection;
     let (commands, mut inbox) = mpsc::unbounded_channel();
     let id = LinkId(ids.fetch_add(1, Ordering::Relaxed));
@@ -392,6 +410,7 @@ async fn serve(
     let ends = traffic::Ends {
         edge: setup.edge.clone(),
         origin,
+        address: address.clone(),
         is_direct,
     };
     let result = tokio::select! {
@@ -399,6 +418,7 @@ async fn serve(
         () = report_load(setup.load.clone(), &link) => Ok(()),
         result = traffic::read(&mut incoming, &routes, &link, &ends, receivers, &setup.origins) => result,
         () = linked.forgotten() => Ok(()),
+        why = setup.origins.following().until_foreign(address) => Err(why),
     };
     if let Err(error) = &result {
         setup.origins.set_problem(address, Some(chain(&**error)));

@@ -3,6 +3,7 @@
 //! One task drives [`relay::members::Members`], and publishes the addresses that all kinds of links use.
 
 mod detours;
+mod logs;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,11 +15,13 @@ use model::OriginId;
 use node::failure::{Failure, chain};
 use node::link::{Address, ClientTls, Settings};
 use node::resolve::{Addresses, Entry};
+use relay::logs::Logs;
 use relay::members::{Members, Probe, Report};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, info};
 
+pub(crate) use self::logs::Following;
 use crate::runtime::timer::sleep_until;
 
 /// How long a probe may take.
@@ -38,6 +41,7 @@ struct Shared {
     changed: Notify,
     addresses: watch::Sender<Addresses>,
     problems: watch::Sender<Problems>,
+    following: Following,
 }
 
 /// How origins are dialled.
@@ -93,21 +97,46 @@ impl Origins {
         }
     }
 
-    /// An origin reports the members.
-    pub(crate) fn handle_members(&self, report: v1::Members) {
-        let members = report.members.into_iter().filter_map(|member| {
-            // The path of a Unix socket means nothing on another machine.
-            let address @ Address::Tcp(_) = member.address.parse().ok()? else {
-                return None;
-            };
-            Some((OriginId::new(&member.name).ok()?, address))
-        });
+    /// The origin at an address reports the members.
+    ///
+    /// # Errors
+    /// The origin has another Raft log than this edge follows.
+    pub(crate) fn handle_members(
+        &self,
+        address: &Address,
+        origin: &OriginId,
+        report: &v1::Members,
+    ) -> Result<(), Failure> {
+        let log = logs::read(report);
+        let members = log.members.iter();
+        let members = members.filter_map(|(name, at)| Some((name.clone(), at.clone()?)));
         let report = Report {
             cluster: report.cluster,
             index: report.index,
-            members: members.take(node::limits::ADDRESSES_PER_NAME).collect(),
+            members: members.collect(),
         };
+        self.change_logs(|logs| logs.handle_report(address.clone(), origin.clone(), log));
+        if self.0.following.is_foreign(address) {
+            return Err(logs::FOREIGN.into());
+        }
         self.change(|members, now| members.handle_report(report, now));
+        Ok(())
+    }
+
+    /// No origin with a Raft log answers at this address.
+    pub(crate) fn handle_silence(&self, address: &Address) {
+        self.change_logs(|logs| logs.handle_silence(address));
+    }
+
+    /// The Raft log that this edge follows.
+    pub(crate) fn following(&self) -> &Following {
+        &self.0.following
+    }
+
+    fn change_logs(&self, change: impl FnOnce(&mut Logs<Address>)) {
+        if self.0.following.change(change) {
+            self.members().handle_other_log();
+        }
     }
 
     /// Records why an address or a DNS name leads to no origin, or that it does.
@@ -165,6 +194,8 @@ impl Origins {
         let mut members = self.members();
         change(&mut members, now());
         let new = members.addresses();
+        let following = &self.0.following;
+        following.change(|logs| logs.retain_foreign(|at| new.contains(at)));
         self.0.addresses.send_if_modified(|addresses| {
             for gone in addresses.difference(&new) {
                 self.set_problem(gone, None);
@@ -199,6 +230,10 @@ impl Linked {
 
 impl Drop for Linked {
     fn drop(&mut self) {
+        // An origin with another log stays known until the next attempt to link to it.
+        if !self.origins.following().is_foreign(&self.address) {
+            self.origins.handle_silence(&self.address);
+        }
         self.origins
             .change(|members, now| members.handle_link_down(&self.address, now));
     }

@@ -30,6 +30,7 @@ use super::job::{Context, Job};
 use super::reloading::Configured;
 use super::{align, exchange, ffmpeg, pull, push, transcode};
 use crate::cluster::channels::Dialling;
+use crate::cluster::origins::Following;
 
 const RECONNECT: Reconnect = Reconnect {
     link: "jobs",
@@ -202,6 +203,7 @@ impl Worker {
     pub(crate) async fn run(
         mut self,
         dialling: Dialling,
+        following: Following,
         addresses: watch::Receiver<Addresses>,
         mut rules: watch::Receiver<Configured>,
         drain: Drain,
@@ -214,6 +216,7 @@ impl Worker {
         let attend = |address, listed| {
             attend(
                 dialling.clone(),
+                following.clone(),
                 (address, listed),
                 reports.subscribe(),
                 commands.clone(),
@@ -389,6 +392,7 @@ async fn run(job: Arc<Job>) {
 /// Keeps a link to one origin while its address is listed.
 async fn attend(
     dialling: Dialling,
+    following: Following,
     (address, listed): (Address, watch::Receiver<Addresses>),
     reports: watch::Receiver<Bytes>,
     commands: mpsc::Sender<Command>,
@@ -399,6 +403,7 @@ async fn attend(
         calls,
     } = &dialling;
     let (reports, commands) = (&reports, &commands);
+    let (following, at) = (&following, &address);
     let connect = |address| async move {
         let channel = node::link::dial(&address, settings, tls.as_ref()).await?;
         let mut client = JobsClient::new(calls.timed(channel))
@@ -433,6 +438,7 @@ async fn attend(
         tokio::select! {
             ended = send => ended,
             ended = receive => ended,
+            why = following.until_foreign(at) => Err(why),
         }
     };
     let candidates = || listed.borrow().contains(&address).then(|| address.clone());

@@ -5,6 +5,8 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -30,9 +32,14 @@ const UNIMPLEMENTED: &str = "12";
 #[derive(Debug, Clone)]
 pub struct Calls {
     seconds: Histograms,
+    /// See [`Calls::naming`].
+    log: Option<Arc<AtomicU64>>,
 }
 
 impl Calls {
+    /// The header in which an edge names the Raft log that it follows. An origin with another log refuses the call.
+    pub const LOG_HEADER: &str = "selvage-log";
+
     /// Calls to this process: `selvage_grpc_server_seconds`. Once for a [`Metrics`].
     #[must_use]
     pub fn answered(metrics: &Metrics) -> Self {
@@ -43,6 +50,7 @@ impl Calls {
                 LABELS,
                 SECONDS,
             ),
+            log: None,
         }
     }
 
@@ -56,7 +64,14 @@ impl Calls {
                 LABELS,
                 SECONDS,
             ),
+            log: None,
         }
+    }
+
+    /// The same calls, with the current value of `log` in [`Self::LOG_HEADER`] unless it is 0.
+    #[must_use]
+    pub fn naming(self, log: Option<Arc<AtomicU64>>) -> Self {
+        Self { log, ..self }
     }
 
     /// A client or server whose calls are measured.
@@ -119,7 +134,11 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<A>) -> Self::Future {
+    fn call(&mut self, mut request: Request<A>) -> Self::Future {
+        let log = self.calls.log.as_ref().map(|it| it.load(Ordering::Relaxed));
+        if let Some(log @ 1..) = log {
+            request.headers_mut().insert(Calls::LOG_HEADER, log.into());
+        }
         let path = request.uri().path().to_owned();
         let (calls, began) = (self.calls.clone(), Instant::now());
         let answer = self.inner.call(request);

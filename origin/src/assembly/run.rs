@@ -9,6 +9,7 @@ use node::metrics::Calls;
 use node::shutdown::Drain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tonic::service::InterceptorLayer;
 use tower::util::MapRequestLayer;
 
 use super::{Origin, RunError};
@@ -173,10 +174,12 @@ impl Origin {
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
         let old_edges = service::compat::OldEdges::default();
+        let member = raft.clone();
         let grpc = node::link::server(&config.link)
             .layer(MapRequestLayer::new(move |call| old_edges.guard(call)))
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
+            .layer(InterceptorLayer::new(move |call| member.rivals().admit(call)))
             .add_service(media.server())
             .add_service(recordings.server())
             .add_service(operators.server())

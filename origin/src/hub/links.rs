@@ -97,13 +97,24 @@ impl Links {
     /// Sends the members to the edges, if they have changed.
     pub fn set_members(&self, members: v1::Members) {
         let (known, followers) = &mut *lock(&self.members);
-        let is_same = |known: &v1::Members| known.members == members.members;
+        let is_same = |known: &v1::Members| known.members == members.members && known.log == members.log;
         if !known.as_ref().is_some_and(is_same) {
             for link in &*followers {
                 self.send_members(*link, &members);
             }
         }
         *known = Some(members);
+    }
+
+    /// The members, as edges were last told them.
+    #[must_use]
+    pub fn members(&self) -> Option<v1::Members> {
+        lock(&self.members).0.clone()
+    }
+
+    /// This origin has left its cluster.
+    pub fn forget_members(&self) {
+        lock(&self.members).0 = None;
     }
 
     fn send_members(&self, link: LinkId, members: &v1::Members) {

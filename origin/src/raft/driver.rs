@@ -44,6 +44,8 @@ pub(super) enum Ended {
     Stopped,
     /// This member was removed.
     Removed,
+    /// It has founded a second cluster, and the majority of the first one counts it as a member.
+    Outvoted,
     /// Its folder was restored to an earlier state, so entries that it had acknowledged are
     /// missing.
     Outdated(LostEntries),
@@ -169,13 +171,17 @@ impl Driver {
     }
 
     fn publish_state(&mut self) {
-        let level = self.member.is_up_to_date();
+        let rivals = self.raft.rivals();
+        rivals.set_log(self.member.ledger().name());
+        let refusal = rivals.refusal();
+        let level = self.member.is_up_to_date() && refusal.is_none();
         let state = match (self.membership.is_voter(self.node), level) {
             (true, true) => MemberState::UpToDate,
             (true, false) => MemberState::Behind,
             (false, _) => MemberState::Learner,
         };
-        self.raft.set_problem(self.problem(state));
+        self.raft
+            .set_problem(refusal.unwrap_or_else(|| self.problem(state)));
         self.lead.send_if_modified(|lead| {
             let changed = lead.state != state;
             lead.state = state;

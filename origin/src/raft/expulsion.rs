@@ -42,6 +42,12 @@ pub(super) async fn until_removed(
             continue;
         }
         let heard = founding::ask_all_known(discovery, me, raft).await;
+        let own = raft.status(false).await.map_or(0, |status| status.log);
+        for (address, said) in &heard {
+            if said.log != 0 && said.log != own {
+                raft.rivals().suspect(address.clone());
+            }
+        }
         if let Some((address, _)) = heard.iter().find(|(_, said)| has_removed(said, me, stamp)) {
             tracing::debug!(%address, "reports that this origin was removed");
             return;

@@ -1,7 +1,7 @@
 //! How an origin with an empty data folder finds or founds its cluster.
 //!
 //! ```text
-//!   no peers, none to join ──────────────────────────────▶ found a cluster of one
+//!   no peers, none to join ──────────────────────────────▶ found a cluster of one, unless a cluster calls
 //!   else ask all of them repeatedly:
 //!     one is a member of a cluster that knows this folder ─▶ wait for its leader
 //!     one is a member of a cluster that does not ──────────▶ be added, under a new number
@@ -45,6 +45,10 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// Timeout for being added.
 const ADDED: Duration = Duration::from_secs(10);
 
+/// How long a single origin with an advertised address waits for the call of an existing cluster. A leader dials an absent
+/// member twice a second.
+const CALLED: Duration = Duration::from_secs(2);
+
 /// Addresses that are asked for each name: more than a cluster has origins.
 const ASKED_PER_NAME: usize = 64;
 
@@ -55,9 +59,19 @@ pub(crate) struct Discovery {
     pub(crate) founders: BTreeMap<NodeId, Address>,
     /// Origins of an existing cluster.
     pub(crate) join: Vec<Entry>,
+    /// `cluster.advertise` is set, so this origin is meant to have others, even if it knows none.
+    pub(crate) is_advertised: bool,
 }
 
 impl Discovery {
+    /// For an origin that joins the cluster of these origins.
+    pub(super) fn through(origins: impl IntoIterator<Item = Address>) -> Self {
+        Self {
+            join: origins.into_iter().map(Entry::Fixed).collect(),
+            ..Self::default()
+        }
+    }
+
     /// The same addresses, for an origin that must not found a cluster.
     pub(super) fn joining(mut self) -> Self {
         let founders = std::mem::take(&mut self.founders).into_values();
@@ -110,11 +124,21 @@ pub(super) async fn find_or_found(
         name: raft.name(),
         address: raft.address(),
     };
+    let mut discovery = discovery.clone();
     if discovery.alone(me.node, me.address) {
-        tracing::info!(node = %me.node, "founding a cluster of one");
-        let about = about::write(me.stamp, me.name, me.address);
-        return found([(me.node, about)], log);
+        let callers = match discovery.is_advertised {
+            true => tokio::time::timeout(CALLED, raft.rivals().suspects()).await.ok(),
+            false => None,
+        };
+        let Some(callers) = callers else {
+            tracing::info!(node = %me.node, "founding a cluster of one");
+            let about = about::write(me.stamp, me.name, me.address);
+            return found([(me.node, about)], log);
+        };
+        tracing::info!("an existing cluster calls this origin, which has an empty folder");
+        discovery = Discovery::through(callers);
     }
+    let discovery = &discovery;
     let report = |waiting: String| {
         raft.enter(Stage::Blank {
             node: me.node.0.get(),

@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 use super::expulsion::REMOVED;
 use super::peers::{AddressBook, Connector};
 use super::queue::Queue;
+use super::rivals::Rivals;
 use super::tables::{Answer, Question, Update};
 
 /// Updates that a slow follower of the tables may miss before it must look at everything.
@@ -176,6 +177,7 @@ struct Inner {
     digest: Mutex<Option<(LogIndex, u128)>>,
     book: AddressBook,
     dial: Connector,
+    rivals: Rivals,
 }
 
 impl RaftHandle {
@@ -199,6 +201,7 @@ impl RaftHandle {
             digest: Mutex::new(None),
             book,
             dial,
+            rivals: Rivals::default(),
         }))
     }
 
@@ -226,6 +229,10 @@ impl RaftHandle {
         &self.0.dial
     }
 
+    pub(crate) fn rivals(&self) -> &Rivals {
+        &self.0.rivals
+    }
+
     /// A new number for an attachment.
     pub(crate) fn attach_id(&self) -> AttachId {
         AttachId(self.0.attachments.fetch_add(1, Ordering::Relaxed))
@@ -233,6 +240,9 @@ impl RaftHandle {
 
     /// The member's number and its inputs, while it runs.
     pub(crate) fn running(&self) -> Result<(NodeId, mpsc::Sender<Input>), Status> {
+        if let Some(why) = self.0.rivals.refusal() {
+            return Err(Status::unavailable(why));
+        }
         match &*self.0.stage.borrow() {
             Stage::Running { node, inputs, .. } => Ok((*node, inputs.clone())),
             Stage::Starting | Stage::Blank { .. } => Err(Status::unavailable(

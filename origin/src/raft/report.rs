@@ -33,6 +33,7 @@ pub(super) fn status(member: &Member, node: NodeId, attached: usize) -> v1::Clus
         queued: status.waiting as u64,
         attached: attached as u64,
         known: ledger::command::KNOWN,
+        log: member.ledger().name().0,
         ..v1::ClusterStatus::default()
     }
 }

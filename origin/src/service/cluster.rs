@@ -87,6 +87,7 @@ impl Service {
 
 /// Keeps the linked edges informed of the members, until the future is dropped.
 pub(crate) async fn report_members(raft: RaftHandle, hub: Arc<Hub>) {
+    let mut stages = raft.problem_changes();
     loop {
         if let Ok(status) = raft.status(false).await
             && !status.blank
@@ -99,9 +100,12 @@ pub(crate) async fn report_members(raft: RaftHandle, hub: Arc<Hub>) {
                 cluster: status.cluster,
                 index: status.applied,
                 members: members.collect(),
+                log: status.log,
+                removed: status.departed.into_iter().map(|it| it.name).collect(),
             });
         }
-        tokio::time::sleep(MEMBERS_EVERY).await;
+        // Edges must learn at once which log this origin has begun with.
+        let _ = tokio::time::timeout(MEMBERS_EVERY, raft.problem_changed(&mut stages)).await;
     }
 }
 

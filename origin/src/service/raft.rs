@@ -34,9 +34,23 @@ impl Service {
             .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 
+    /// A caller that is no member here may belong to a cluster with another Raft log.
+    fn note_stranger(&self, hello: &RaftHello) {
+        let mut members = self.raft.addresses().members().into_iter();
+        let is_member = members.any(|(node, name, _)| node.0.get() == hello.from && name == hello.name);
+        if !is_member
+            && hello.cluster == self.raft.cluster()
+            && hello.address.len() <= ADDRESS_MAX
+            && let Ok(address) = hello.address.parse()
+        {
+            self.raft.rivals().suspect(address);
+        }
+    }
+
     /// The sender, if the message is for this origin.
     fn check_hello(&self, hello: Option<&RaftHello>) -> Result<NodeId, Status> {
         let hello = hello.ok_or_else(|| Status::invalid_argument("the hello is missing"))?;
+        self.note_stranger(hello);
         let (me, _) = self.raft.running()?;
         let from = std::num::NonZeroU64::new(hello.from)
             .map(NodeId)

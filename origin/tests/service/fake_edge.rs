@@ -135,6 +135,7 @@ impl Edge {
         .await;
         let welcome = to_edge::Body::Welcome(v1::Welcome {
             origin: "origin-0".into(),
+            members: None,
         });
         assert_eq!(edge.next().await.unwrap(), welcome);
         edge

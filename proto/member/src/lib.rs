@@ -47,6 +47,7 @@
 
 pub mod about;
 pub mod limits;
+pub mod rivals;
 
 mod error;
 mod freshness;

@@ -69,6 +69,7 @@
 
 pub mod limits;
 pub mod link;
+pub mod logs;
 pub mod members;
 pub mod placement;
 pub mod publication;

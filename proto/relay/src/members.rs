@@ -96,6 +96,13 @@ impl<A: Clone + Ord> Members<A> {
         }
     }
 
+    /// The edge follows another Raft log, whose indexes are not comparable with those of the last report.
+    pub fn handle_other_log(&mut self) {
+        if let Some(report) = &mut self.report {
+            report.index = 0;
+        }
+    }
+
     /// A probe has found its member.
     pub fn handle_found(&mut self, probe: Probe<A>, now: Instant) {
         if self.unlisted().get(&probe.name) == Some(&probe.address) {

@@ -262,7 +262,7 @@ async fn keep(shared: Shared, address: Address, listed: watch::Receiver<Addresse
         .run(
             candidates,
             |address| connect(&shared, address),
-            |link| serve(&shared, link),
+            |link| serve(&shared, &address, link),
         )
         .await;
 }
@@ -296,7 +296,7 @@ async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure
     })
 }
 
-async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
+async fn serve(shared: &Shared, address: &Address, connected: Connected) -> Result<(), Failure> {
     let Connected {
         id,
         out,
@@ -341,6 +341,7 @@ async fn serve(shared: &Shared, connected: Connected) -> Result<(), Failure> {
     );
     let served = tokio::select! {
         served = served => served,
+        why = shared.setup.origins.following().until_foreign(address) => Err(why),
         never = attending => match never {},
     };
     shared.events.send(Event::Said(FromLink::Lost(id))).await?;

@@ -57,6 +57,7 @@ pub(super) fn lock(routes: &Mutex<Routes>) -> MutexGuard<'_, Routes> {
 pub(super) struct Ends {
     pub(super) edge: EdgeId,
     pub(super) origin: OriginId,
+    pub(super) address: node::link::Address,
     /// They are in one process, so payloads arrive in the memory of a backlog.
     pub(super) is_direct: bool,
 }
@@ -318,7 +319,7 @@ pub(super) async fn read(
                 Some(LinkEvent::Draining { link: link.id() })
             }
             Some(to_edge::Body::Members(members)) => {
-                origins.handle_members(members);
+                origins.handle_members(&ends.address, &ends.origin, &members)?;
                 None
             }
             // A second greeting, or a message of a newer origin, which does not depend on it.

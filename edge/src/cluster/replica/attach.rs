@@ -82,6 +82,8 @@ struct Attachment {
 
 /// A stream that an origin has accepted.
 struct Stream {
+    /// Resolves if the origin turns out to have another Raft log.
+    foreign: node::task::Boxed<'static, Failure>,
     out: mpsc::Sender<v1::ToLedger>,
     incoming: tonic::Streaming<v1::ToReplica>,
 }
@@ -208,6 +210,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
         detour: None,
         ..setup.settings.clone()
     };
+    let foreign = Box::pin(setup.origins.following().until_foreign(&address));
     let channel = node::link::dial(&address, &settings, setup.tls.as_ref()).await?;
     let mut client = SharedClient::new(setup.calls.timed(channel))
         .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
@@ -220,19 +223,21 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
     let response = client.attach(request).instrument(span).await?;
     info!(%address, "attached to the log");
     let incoming = response.into_inner();
-    Ok(Stream { out, incoming })
+    Ok(Stream { foreign, out, incoming })
 }
 
 /// Passes on messages until the stream is over or the edge leaves the origin.
 async fn serve(stream: Stream, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
-    let Stream { out, mut incoming } = stream;
+    let Stream { mut foreign, out, mut incoming } = stream;
     let (open, mut left) = oneshot::channel();
     let attachment = Attachment { out, _open: open };
     events.send(Event::Open(attachment)).await?;
     let result = loop {
         let message = tokio::select! {
-            message = incoming.message() => message,
+            biased;
+            why = &mut foreign => break Err(why),
             _ = &mut left => return Ok(()),
+            message = incoming.message() => message,
         };
         match message {
             Ok(Some(v1::ToReplica { messages })) => {

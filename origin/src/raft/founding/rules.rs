@@ -8,8 +8,11 @@ use std::fmt;
 
 use fabric::v1::ClusterStatus;
 use member::about;
+use member::rivals::{Verdict, View};
 use model::NodeId;
 use node::link::Address;
+
+use crate::raft::rivals::view;
 
 /// This origin.
 pub(super) struct Me<'a> {
@@ -100,11 +103,15 @@ pub(super) fn next_step<'a>(
     Step::Found(all)
 }
 
-/// A member of a cluster, preferably one that knows the leader.
+/// A member of a cluster, preferably one that knows the leader. An origin that must yield to another log does not count.
 fn cluster(answers: &[Answer]) -> Option<(&Address, &ClusterStatus)> {
     let reply = answers.iter().filter_map(|answer| answer.reply.as_ref());
     let members = reply.filter(|(_, status)| !status.blank && !status.members.is_empty());
+    let view = |(address, status): &(Address, ClusterStatus)| view(status, &address.to_string());
+    let views: Vec<View> = members.clone().map(view).collect();
+    let yields = |own: View| views.iter().any(|it| own.judge(it) >= Some(Verdict::Refuse));
     members
+        .filter(|member| !yields(view(member)))
         .max_by_key(|(_, status)| (status.leader != 0, status.applied))
         .map(|(address, status)| (address, status))
 }
@@ -311,6 +318,27 @@ mod tests {
             asked(2, false, member_status(2, 2, 5)),
         ];
         assert_eq!(step(3, &founders(1), &answers), "join origin-1:1");
+    }
+
+    #[test]
+    fn a_second_cluster_is_not_joined_although_only_it_has_a_leader() {
+        let member = |stamp| fabric::v1::Member {
+            name: "origin-0".into(),
+            stamp,
+            ..fabric::v1::Member::default()
+        };
+        let second = member_status(1, 1, 9).map(|status| ClusterStatus {
+            log: ledger::LogName::founded_by([(1, status.stamp)]).0,
+            members: vec![member(status.stamp)],
+            ..status
+        });
+        let first = member_status(2, 0, 5).map(|status| ClusterStatus {
+            log: 1,
+            members: vec![member(7), fabric::v1::Member::default()],
+            ..status
+        });
+        let answers = [asked(1, false, second), asked(2, false, first)];
+        assert_eq!(step(3, &BTreeMap::new(), &answers), "join origin-1:1");
     }
 
     #[test]
