@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use fabric::v1::recorded::State as Recorded;
+use relay::Recording as Recorded;
 use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
 use node::problems::Problems;
 use node::telemetry::frames::wall_micros;
@@ -248,9 +248,9 @@ impl Ingest {
             PublishEvent::Credit { link, bytes } => self.publisher.handle_credit(link, bytes),
             PublishEvent::Recorded(recorded) => {
                 if let Some(session) = self.grant.trace().session() {
-                    session.set_recorded(recorded == Recorded::Recording);
+                    session.set_recorded(recorded == Recorded::On);
                 }
-                if recorded == Recorded::Recording {
+                if recorded == Recorded::On {
                     self.publisher.handle_recording();
                     self.grant.note_recording();
                 }

@@ -395,6 +395,13 @@ impl Hub {
         stream.lock().publication()
     }
 
+    /// A segment of a stream could not be stored: asks its edge to continue the publish at another origin.
+    pub fn hand_over(&self, key: &StreamKey) {
+        if let Some((by, _)) = self.publication(key) {
+            self.links.notify_segment_refused(by);
+        }
+    }
+
     /// Subscribes an output to a stream, which need not be published.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod delete;
 mod disks;
 mod downloads;
 mod files;
+mod handover;
 mod kills;
 mod minio;
 mod mp4;

@@ -26,7 +26,7 @@ use node::metrics::Calls;
 use node::resolve::Addresses;
 use node::telemetry::{Phase, SpanPlace};
 use relay::publisher::{Grant, Uplink as _};
-use relay::{LinkId, Parting, PublicationId, Reason, SubscriptionId, ToPublisher, Vacancy};
+use relay::{LinkId, OnLink, Parting, PublicationId, Reason, Recording, SubscriptionId, ToPublisher, Vacancy};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Instrument as _, Level, info, info_span};
@@ -146,6 +146,29 @@ pub(crate) enum LinkEvent {
         /// Which.
         link: LinkId,
     },
+    /// Whether the origin's folder for recordings takes segments.
+    Store {
+        /// Which.
+        link: LinkId,
+        /// Whether it does.
+        is_writable: bool,
+    },
+    /// The origin could not store a segment of a publish.
+    SegmentRefused {
+        /// The link.
+        link: LinkId,
+        /// Which publish.
+        publication: PublicationId,
+    },
+    /// The origin reports whether it records a publish.
+    Recording {
+        /// The link, and the number on it.
+        at: OnLink,
+        /// Which publish.
+        publication: PublicationId,
+        /// Whether it does.
+        state: Recording,
+    },
     /// The origin carries a publish. The publisher has been given the [`Uplink`].
     Granted {
         /// The link.
@@ -210,7 +233,7 @@ pub(crate) enum PublishEvent {
         bytes: u64,
     },
     /// Whether the origin records it.
-    Recorded(v1::recorded::State),
+    Recorded(Recording),
     /// A decision of the placement.
     Placement(ToPublisher),
 }

@@ -364,6 +364,17 @@ impl Task {
                 self.placement.handle_link_down(link, now);
             }
             LinkEvent::Draining { link } => self.placement.handle_draining(link, now),
+            LinkEvent::Store { link, is_writable } => {
+                self.placement.handle_store(link, is_writable, now);
+            }
+            LinkEvent::SegmentRefused { link, publication } => {
+                self.placement.handle_segment_refused(link, publication, now);
+            }
+            LinkEvent::Recording {
+                at,
+                publication,
+                state,
+            } => self.placement.handle_recording(at, publication, state, now),
             LinkEvent::Granted {
                 link,
                 id,
@@ -439,6 +450,10 @@ impl Task {
                         self.claims.remove(&publication);
                     }
                     let event = (publication, PublishEvent::Placement(message));
+                    self.publishers.send_to(publication.0, event);
+                }
+                Action::Recording(publication, state) => {
+                    let event = (publication, PublishEvent::Recorded(state));
                     self.publishers.send_to(publication.0, event);
                 }
                 Action::Reachable(origins) => {

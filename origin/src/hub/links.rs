@@ -20,6 +20,10 @@ pub struct Links {
     loads: Mutex<BTreeMap<LinkId, (EdgeId, v1::Load)>>,
     /// The members of the cluster, and the links that have asked for them. Locked before `outboxes`.
     members: Mutex<(Option<v1::Members>, BTreeSet<LinkId>)>,
+    /// Whether the folder for recordings takes segments. Locked before `greeted`.
+    is_writable: Mutex<bool>,
+    /// The links that are told about that. Locked before `outboxes`.
+    greeted: Mutex<BTreeSet<LinkId>>,
     next: AtomicU64,
 }
 
@@ -30,6 +34,8 @@ impl Links {
             outboxes: Mutex::new(BTreeMap::new()),
             loads: Mutex::new(BTreeMap::new()),
             members: Mutex::new((None, BTreeSet::new())),
+            is_writable: Mutex::new(true),
+            greeted: Mutex::new(BTreeSet::new()),
             next: AtomicU64::new(1),
         }
     }
@@ -57,6 +63,7 @@ impl Links {
     /// [`Hub::link_lost`](super::Hub::link_lost) and [`Hub::unsubscribe`](super::Hub::unsubscribe).
     pub fn remove(&self, link: LinkId) {
         lock(&self.members).1.remove(&link);
+        lock(&self.greeted).remove(&link);
         lock(&self.loads).remove(&link);
         lock(&self.outboxes).remove(&link);
     }
@@ -120,6 +127,38 @@ impl Links {
     fn send_members(&self, link: LinkId, members: &v1::Members) {
         if let Some(outbox) = lock(&self.outboxes).get(&link) {
             outbox.push(Body::Members(members.clone()));
+        }
+    }
+
+    /// Tells a link that has been greeted if the folder for recordings takes no segments, and later every change.
+    pub fn follow_store(&self, link: LinkId) {
+        let is_writable = lock(&self.is_writable);
+        lock(&self.greeted).insert(link);
+        if !*is_writable {
+            self.send_store(link, false);
+        }
+    }
+
+    /// Tells the edges whether the folder for recordings takes segments, if that has changed.
+    pub fn set_writable(&self, is_writable: bool) {
+        let mut known = lock(&self.is_writable);
+        if std::mem::replace(&mut *known, is_writable) != is_writable {
+            for link in &*lock(&self.greeted) {
+                self.send_store(*link, is_writable);
+            }
+        }
+    }
+
+    fn send_store(&self, link: LinkId, is_writable: bool) {
+        if let Some(outbox) = lock(&self.outboxes).get(&link) {
+            outbox.push(Body::Store(v1::Store { is_writable }));
+        }
+    }
+
+    /// Notifies the edge of a publication that a segment of it could not be stored.
+    pub(super) fn notify_segment_refused(&self, by: OnLink) {
+        if let Some(outbox) = lock(&self.outboxes).get(&by.link) {
+            outbox.push(Body::SegmentRefused(v1::SegmentRefused { id: by.id }));
         }
     }
 

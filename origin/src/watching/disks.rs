@@ -10,7 +10,7 @@ use node::health::Health;
 use node::problems::{LastError, Problems};
 use node::task::{boxed, spawn_blocking};
 use problems::Code;
-use problems::disk::{FolderId, Sample, Watch};
+use problems::disk::{FolderId, Room, Sample, Watch};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -36,8 +36,8 @@ struct Disk {
     on_sample: OnSample,
 }
 
-/// Called after each sample with the reason why the folder is not writable, or with `None` if it is writable.
-type OnSample = Box<dyn Fn(Option<&str>) + Send>;
+/// Called after each sample with the free bytes, or with the reason why the folder is not writable.
+type OnSample = Box<dyn FnMut(Result<u64, &str>) + Send>;
 
 pub(super) fn watch(
     config: &Config,
@@ -53,15 +53,18 @@ pub(super) fn watch(
         record.max_size == 0 && record.store.is_none() && !rules.any(|it| !it.max_age.is_zero());
     let condition = health.map(|it| it.condition("its folder for recordings takes files"));
     condition.iter().for_each(node::health::Condition::hold);
+    let segment = (record.keep_free / 8).clamp(SEGMENT_MIN, SEGMENT_MAX);
+    let reserve = record.keep_free.saturating_add(segment);
+    let (mut room, edges) = (Room::new(reserve, segment), hub.clone());
     let recordings = Disk {
         folder: config.recordings(),
-        reserve: record
-            .keep_free
-            .saturating_add((record.keep_free / 8).clamp(SEGMENT_MIN, SEGMENT_MAX)),
+        reserve,
         is_needed: record.folder.is_some() || rules.any(|it| it.is_recorded),
         is_log: false,
         kept: Box::new(move || hub.counters().recorded_bytes.get() * u64::from(keeps_all)),
-        on_sample: Box::new(move |error| {
+        on_sample: Box::new(move |free| {
+            edges.links().set_writable(room.takes_segments(free.ok()));
+            let error = free.err();
             repair.set_unwritable(error.is_some());
             match (&condition, error) {
                 (Some(condition), Some(error)) => condition.break_with(error),
@@ -108,7 +111,7 @@ pub(super) fn watch(
 }
 
 impl Disk {
-    async fn sample(self, problems: Problems) {
+    async fn sample(mut self, problems: Problems) {
         let (samples, newest) = watch::channel(Sample::default());
         let mut watch = Watch::new(self.folder.display().to_string(), self.reserve, self.is_log);
         problems.watch(move |inspection| watch.inspect(&newest.borrow(), inspection));
@@ -124,7 +127,7 @@ impl Disk {
             let Ok((free, folder)) = spawn_blocking(look).await else {
                 return;
             };
-            (self.on_sample)(free.as_ref().err().map(String::as_str));
+            (self.on_sample)(free.as_ref().copied().map_err(String::as_str));
             samples.send_replace(Sample {
                 number,
                 folder,

@@ -161,6 +161,40 @@ impl Watch {
     }
 }
 
+/// Decides whether an origin asks edges to record their streams elsewhere.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    reserve: u64,
+    segment: u64,
+    is_full: bool,
+}
+
+impl Room {
+    /// A full disk takes streams again when it has room for this many segments. Otherwise each segment that retention removes
+    /// would move them back and forth.
+    const SEGMENTS_AFTER_FULL: u64 = 4;
+
+    /// The disk is full with `reserve` bytes free. `segment` is the usual size of a segment.
+    #[must_use]
+    pub const fn new(reserve: u64, segment: u64) -> Self {
+        Self {
+            reserve,
+            segment,
+            is_full: false,
+        }
+    }
+
+    /// Takes the free bytes of a sample; `None` if the folder is not writable.
+    pub fn takes_segments(&mut self, free: Option<u64>) -> bool {
+        let Some(free) = free else {
+            return false;
+        };
+        let margin = u64::from(self.is_full) * Self::SEGMENTS_AFTER_FULL * self.segment;
+        self.is_full = free <= self.reserve.saturating_add(margin);
+        !self.is_full
+    }
+}
+
 /// A size with few digits, so that a cause rarely changes.
 fn size(bytes: u64) -> String {
     match bytes >> 20 {

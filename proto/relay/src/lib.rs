@@ -57,7 +57,7 @@
 //!         // The replicated log decides who may publish the name.
 //!         Action::ToLog(ToLog::Claim { .. }) => claims += 1,
 //!         Action::ToLog(_) | Action::Reachable(_) | Action::Notice(_) => {}
-//!         Action::ToLink { .. } | Action::ToPublisher { .. } => unreachable!(),
+//!         Action::ToLink { .. } | Action::ToPublisher { .. } | Action::Recording(..) => unreachable!(),
 //!     }
 //! }
 //! assert_eq!(claims, 1);
@@ -79,7 +79,7 @@ pub mod stream;
 pub mod tap;
 pub mod telemetry;
 
-pub use link::{LinkId, OnLink, Parting, Reason, Vacancy};
+pub use link::{LinkId, OnLink, Parting, Reason, Recording, Vacancy};
 pub use placement::Placement;
 pub use publication::{PublicationId, ToPlacement, ToPublisher};
 pub use publisher::Publisher;

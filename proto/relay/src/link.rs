@@ -40,6 +40,19 @@ pub enum Vacancy {
     Refused,
 }
 
+/// Whether an origin records a publish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recording {
+    /// It does.
+    On,
+    /// Recording is turned off.
+    Off,
+    /// There is no space.
+    Full,
+    /// The disk fails, or is too slow.
+    Failed,
+}
+
 /// Why an origin refuses or ends a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {

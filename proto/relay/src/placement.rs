@@ -6,6 +6,8 @@
 //! and the next owner continues the publish. The log learns of it afterwards; media does not wait for
 //! the log. An owner that returns takes the stream back after [`SETTLE`], so that edges agree again.
 //!
+//! Origins that cannot store recordings are avoided while there are others: see the module `recordings`.
+//!
 //! *A subscription* goes where the log says that the media is, or to the owner if the log says nothing.
 //! It stays where the stream is published, and is placed again when it is not, or no longer, published
 //! there.
@@ -14,6 +16,7 @@
 
 mod interface;
 mod publications;
+mod recordings;
 mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -66,6 +69,8 @@ struct Link {
     /// From then on it takes over streams that other origins carry.
     settles: Instant,
     is_draining: bool,
+    /// Its folder for recordings takes segments.
+    is_writable: bool,
     /// The last number that was given to a publication or subscription.
     last_id: u32,
 }
@@ -106,12 +111,14 @@ impl<T: Traces> Placement<T> {
     pub fn handle_link_up(&mut self, link: LinkId, origin: OriginId, now: Instant) {
         // The origins that an edge finds when it starts need not settle.
         let settles = if self.is_open() { now + SETTLE } else { now };
+        self.forget_refusals(&origin);
         self.links.insert(
             link,
             Link {
                 origin,
                 settles,
                 is_draining: false,
+                is_writable: true,
                 last_id: 0,
             },
         );
@@ -188,13 +195,25 @@ impl<T: Traces> Placement<T> {
         }
     }
 
-    /// The link to the owner of a stream among the settled origins and the one that carries it now;
-    /// among all, if none is settled.
+    /// The link to the origin at which a new publish of a stream would begin.
     fn owner(&self, key: &StreamKey, current: Option<LinkId>, now: Instant) -> Option<LinkId> {
+        self.owner_among(|link| link.is_writable, key, current, now)
+            .or_else(|| self.owner_among(|_| true, key, current, now))
+    }
+
+    /// The link to the owner of a stream among the fit origins that are settled or carry it now;
+    /// among all fit ones, if none is settled.
+    fn owner_among(
+        &self,
+        is_fit: impl Fn(&Link) -> bool,
+        key: &StreamKey,
+        current: Option<LinkId>,
+        now: Instant,
+    ) -> Option<LinkId> {
         if !self.is_open() {
             return None;
         }
-        let usable = || self.links.iter().filter(|(_, link)| !link.is_draining);
+        let usable = || self.links.iter().filter(|(_, link)| !link.is_draining && is_fit(link));
         let settled = usable().filter(|(id, link)| current == Some(**id) || now >= link.settles);
         let owner = owner(key, settled.map(|(_, link)| &link.origin))
             .or_else(|| owner(key, usable().map(|(_, link)| &link.origin)))?;

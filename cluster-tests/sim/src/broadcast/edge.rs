@@ -192,7 +192,16 @@ impl Edge {
                 }
             }
             ToEdge::Draining(_) => self.placement.handle_draining(link, now),
-            ToEdge::Welcome(_) | ToEdge::Recorded(_) | ToEdge::Members(_) => {}
+            ToEdge::Store(store) => self.placement.handle_store(link, store.is_writable, now),
+            // Origins of this world have no recorder, and only say that they record.
+            ToEdge::Recorded(v1::Recorded { id, .. }) => {
+                if let Some(&publication) = from.publications.get(&id) {
+                    let at = OnLink { link, id };
+                    self.placement
+                        .handle_recording(at, publication, relay::Recording::On, now);
+                }
+            }
+            ToEdge::Welcome(_) | ToEdge::Members(_) | ToEdge::SegmentRefused(_) => {}
         }
     }
 
@@ -318,6 +327,7 @@ impl Edge {
                     self.send(link, message, effects);
                 }
             }
+            Action::Recording(..) => {}
             Action::Reachable(origins) => {
                 effects.push(Effect::Notice(format!("reaches {origins:?}")));
             }

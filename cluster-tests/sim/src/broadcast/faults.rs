@@ -52,6 +52,7 @@ impl World {
             7 => self.disconnect(encoder, Parting::Ended)?,
             8 => self.disconnect(encoder, Parting::Lost)?,
             9 => {
+                self.change_disk(origin, encoder % 2 == 0);
                 let viewer = self.dice.below(self.viewers.len());
                 self.unsubscribe(viewer)?;
                 self.at(repair, Event::Join(viewer));
@@ -59,6 +60,15 @@ impl World {
             _ => self.fall_silent(encoder),
         }
         Ok(())
+    }
+
+    /// The folder for recordings of an origin fails or recovers. It may stay failed: live streams must not depend on it.
+    fn change_disk(&mut self, origin: usize, is_writable: bool) {
+        if self.origins[origin].is_up {
+            self.note(format_args!("o{origin} can record: {is_writable}"));
+            self.origins[origin].set_writable(is_writable);
+            self.drain_origin(origin);
+        }
     }
 
     /// Kills an origin, and starts it again after this time.

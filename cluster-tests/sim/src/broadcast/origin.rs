@@ -89,6 +89,11 @@ impl Origin {
         self.hub.drain();
     }
 
+    /// Its folder for recordings fails, or recovers.
+    pub(super) fn set_writable(&self, is_writable: bool) {
+        self.hub.links().set_writable(is_writable);
+    }
+
     pub(super) fn is_draining(&self) -> bool {
         self.hub.is_draining()
     }
@@ -123,6 +128,7 @@ impl Origin {
     pub(super) fn connect(&mut self, link: LinkId, edge: EdgeLife) {
         let outbox = Arc::new(Outbox::new(CONTROL_MAX));
         let id = self.hub.links().add(Arc::clone(&outbox)).unwrap();
+        self.hub.links().follow_store(id);
         if self.hub.is_draining() {
             outbox.push(ToEdge::Draining(v1::Draining {}));
         }
@@ -255,6 +261,11 @@ impl Link {
             }),
         };
         self.outbox.push(answer);
+        // Every second publish is recorded.
+        if self.publications.contains_key(&id) && resume.epoch % 2 == 0 {
+            let state = v1::recorded::State::Recording;
+            hub.links().notify_recorded(self.on(id), state);
+        }
         Ok(())
     }
 

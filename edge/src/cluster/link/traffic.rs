@@ -292,14 +292,15 @@ pub(super) async fn read(
                 }
                 None
             }
-            Some(to_edge::Body::Recorded(recorded)) => {
-                let publication = lock(routes).publications.get(&recorded.id).copied();
-                if let Some(publication) = publication {
-                    let recorded = PublishEvent::Recorded(recorded.state());
-                    let publishers = &receivers.publishers;
-                    publishers.send_to(publication.0, (publication, recorded));
-                }
-                None
+            Some(to_edge::Body::Recorded(recorded)) => handle_recorded(recorded, routes, link.id()),
+            Some(to_edge::Body::Store(v1::Store { is_writable })) => Some(LinkEvent::Store {
+                link: link.id(),
+                is_writable,
+            }),
+            Some(to_edge::Body::SegmentRefused(refused)) => {
+                let publication = lock(routes).publications.get(&refused.id).copied();
+                let link = link.id();
+                publication.map(|publication| LinkEvent::SegmentRefused { link, publication })
             }
             Some(to_edge::Body::Granted(granted)) => handle_grant(granted, routes, link, receivers),
             Some(to_edge::Body::Refused(refused)) => handle_refusal(refused, routes, link.id()),
@@ -372,6 +373,22 @@ fn handle_grant(
         id,
         publication,
         span: SpanPlace::parse(traceparent.as_bytes()),
+    })
+}
+
+fn handle_recorded(recorded: v1::Recorded, routes: &Mutex<Routes>, link: LinkId) -> Option<LinkEvent> {
+    let state = match recorded.state() {
+        v1::recorded::State::Recording => relay::Recording::On,
+        v1::recorded::State::Off => relay::Recording::Off,
+        v1::recorded::State::Full => relay::Recording::Full,
+        v1::recorded::State::Failed => relay::Recording::Failed,
+        v1::recorded::State::Unspecified => return None,
+    };
+    let id = recorded.id;
+    Some(LinkEvent::Recording {
+        at: relay::OnLink { link, id },
+        publication: *lock(routes).publications.get(&id)?,
+        state,
     })
 }
 

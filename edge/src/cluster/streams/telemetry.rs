@@ -83,6 +83,10 @@ pub(super) fn end_claim(mut claim: Phase, outcome: &ClaimOutcome) {
 pub(super) fn log(notice: &Notice) {
     match notice {
         Notice::OriginDrains(origin) => info!(%origin, "origin drains: moving its streams"),
+        Notice::OriginRecords(origin, true) => info!(%origin, "an origin can store recordings again"),
+        Notice::OriginRecords(origin, false) => {
+            info!(%origin, "an origin cannot store recordings: recorded streams go to other origins");
+        }
         Notice::NoOrigin => warn!("no origin is reachable: publishers and viewers wait"),
         Notice::OriginReachable => info!("an origin is reachable again"),
         Notice::PublishRestarts {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use fabric::v1::recorded::State as Recorded;
+use relay::Recording as Recorded;
 use jobs::via::Via;
 use model::{Frame, RecordMode};
 use node::moderation;
@@ -215,11 +215,10 @@ impl State {
                 }
                 Event::Recording(recorded) => {
                     let recording = match recorded {
-                        Recorded::Recording => Recording::Started,
+                        Recorded::On => Recording::Started,
                         Recorded::Off => Recording::Off,
                         Recorded::Full => Recording::Full,
                         Recorded::Failed => Recording::Failed,
-                        Recorded::Unspecified => continue,
                     };
                     self.session
                         .handle_notice(stream, Notice::Recording(recording), now);

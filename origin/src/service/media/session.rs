@@ -157,6 +157,7 @@ impl Session {
         if hello.wants_members {
             self.hub.links().follow_members(self.link);
         }
+        self.hub.links().follow_store(self.link);
         if self.hub.is_draining() {
             self.send(to_edge::Body::Draining(v1::Draining {}));
         }

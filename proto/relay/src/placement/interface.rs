@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ledger::Replica;
 use model::{Epoch, OriginId, RecordMode, StreamKey};
 
-use crate::link::{LinkId, Parting};
+use crate::link::{LinkId, Parting, Recording};
 use crate::publication::{PublicationId, ToPublisher};
 use crate::stream::Stream;
 use crate::telemetry::Traces;
@@ -33,6 +33,8 @@ pub enum Action<T: Traces> {
         /// The message.
         message: ToPublisher,
     },
+    /// Tell a publisher whether it is recorded.
+    Recording(PublicationId, Recording),
     /// The set of origins that streams can be placed at has changed.
     Reachable(BTreeSet<OriginId>),
     /// Tell the operator.
@@ -175,6 +177,8 @@ impl ToLog {
 pub enum Notice {
     /// An origin drains: its streams move.
     OriginDrains(OriginId),
+    /// An origin's folder for recordings takes segments again (`true`), or no longer.
+    OriginRecords(OriginId, bool),
     /// No origin is reachable: publishers and viewers wait.
     NoOrigin,
     /// An origin is reachable again.

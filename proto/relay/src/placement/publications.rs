@@ -20,6 +20,7 @@ use std::time::Instant;
 use ledger::replica::ClaimOutcome;
 use model::{Epoch, RecordMode, StreamKey};
 
+use super::recordings::Recorded;
 use super::{Action, Command, Notice, Placement, Request, ToLog};
 use crate::link::{LinkId, OnLink, Parting, Reason};
 use crate::publication::{Challenger, PublicationId, ToPlacement, ToPublisher};
@@ -28,17 +29,18 @@ use crate::telemetry::Traces;
 /// One publish of one client.
 #[derive(Debug)]
 pub(super) struct Publication<T: Traces> {
-    key: StreamKey,
+    pub(super) key: StreamKey,
     client: IpAddr,
     span: Option<T::Span>,
     record: Option<RecordMode>,
+    pub(super) recorded: Recorded,
     /// Span context of the origin that carries it, or did.
     owner: Option<T::Span>,
     claim: Claim,
     /// The epoch from which on viewers see one stream. The first grant of the log says it.
     began: Option<Epoch>,
     /// The origin that carries it.
-    granted: Option<OnLink>,
+    pub(super) granted: Option<OnLink>,
     /// The origin that was asked to carry it.
     asked: Option<OnLink>,
     /// The link that the end of the earlier epoch was sent on, until an origin carries the new one.
@@ -107,6 +109,7 @@ impl<T: Traces> Placement<T> {
                 client: client.to_canonical(),
                 span,
                 record,
+                recorded: Recorded::default(),
                 owner: None,
                 claim: Claim::Open,
                 began: None,
@@ -278,6 +281,7 @@ impl<T: Traces> Placement<T> {
         entry.granted = Some(at);
         entry.completed_on = None;
         entry.owner = span;
+        entry.recorded.withheld = None;
         entry.is_begun = true;
         if let Some(link) = self.links.get(&at.link) {
             let place = ToLog::Place(publication, link.origin.clone());
@@ -311,9 +315,15 @@ impl<T: Traces> Placement<T> {
                 self.place(publication, now);
             }
             Reason::Superseded => self.doubt(publication),
-            // It continues where it is, and only could not move.
             Reason::InUse | Reason::Limit | Reason::Invalid | Reason::Unspecified => {
-                if entry.granted.is_none() {
+                entry.restore_start();
+                let is_carried = entry.granted.is_some();
+                if reason == Reason::Limit && self.avoid_substitute(at.link, publication, now) {
+                    self.place(publication, now);
+                } else if is_carried {
+                    // It continues where it is, and only could not move.
+                    self.report_withheld(publication);
+                } else {
                     self.end(publication, reason);
                 }
             }
@@ -367,11 +377,11 @@ impl<T: Traces> Placement<T> {
         if is_busy || !matches!(entry.claim, Claim::Held(_)) {
             return;
         }
-        let Some(link) = self.owner(&entry.key, current, now) else {
-            return;
+        let Some(link) = self.carrier(entry, now) else {
+            return self.report_withheld(publication);
         };
         if current == Some(link) {
-            return;
+            return self.report_withheld(publication);
         }
         let (Some(to), Some(entry)) = (
             self.links.get_mut(&link),
@@ -446,6 +456,11 @@ impl<T: Traces> Placement<T> {
 }
 
 impl<T: Traces> Publication<T> {
+    /// Whether the log has granted the name, so that another origin may carry the publish.
+    pub(super) const fn may_move(&self) -> bool {
+        matches!(self.claim, Claim::Held(_))
+    }
+
     /// The origin that was asked did not take the position, and a publish that has not begun cannot
     /// report it again.
     const fn restore_start(&mut self) {

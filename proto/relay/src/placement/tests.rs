@@ -5,6 +5,8 @@
     reason = "a test looks for one kind of action"
 )]
 
+mod recordings;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
