@@ -149,10 +149,14 @@ impl Running {
         let (_, state) = streams.into_iter().find(|(it, _)| it.is_called(&path))?;
         let origin = state.origin?;
         let of_disk = [Code::DiskFull, Code::DiskUnwritable, Code::DiskStalled].map(Code::name);
-        let mut all = self.known().await.problems.into_iter();
-        let found =
-            all.find(|it| it.node == origin.as_str() && of_disk.contains(&it.code.as_str()));
-        found.map(|it| it.cause)
+        let mut all = self.known().await.problems;
+        all.retain(|it| of_disk.contains(&it.code.as_str()));
+        let found = all.iter().find(|it| it.node == origin.as_str())?;
+        // The stream moves to an origin that can record it, unless the disk only hangs.
+        let mut members = self.raft.addresses().members().into_iter();
+        let moves = found.code != Code::DiskStalled.name()
+            && members.any(|(_, name, _)| all.iter().all(|it| it.node != name));
+        (!moves).then(|| found.cause.clone())
     }
 
     /// Returns how many segments it had.

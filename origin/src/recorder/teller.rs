@@ -59,6 +59,9 @@ impl Told for Teller {
     }
 
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>) {
+        if failure.is_some() {
+            self.hub.hand_over(key);
+        }
         self.shared.tell(&self.hub, key, state, failure);
     }
 }
