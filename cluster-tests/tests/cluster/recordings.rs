@@ -4,6 +4,7 @@ mod access;
 mod basics;
 mod codecs;
 mod damage;
+mod data;
 mod delete;
 mod disks;
 mod downloads;

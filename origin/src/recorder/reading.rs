@@ -120,6 +120,7 @@ impl Reader {
                         streams.remove(&id);
                     }
                 }
+                streams.values_mut().for_each(|it| self.flush(it));
                 has_waited = false;
             } else {
                 has_waited = true;
@@ -227,6 +228,14 @@ impl Reader {
                 let stream = recorded.stream.key();
                 info!(%stream, frames, "the recording resumes after frames that were not sent to this origin");
             }
+        }
+    }
+
+    /// Stores data messages that no further frame has followed.
+    fn flush(&self, recorded: &mut Recorded) {
+        let writer = recorded.writer.as_mut();
+        if let Some(finished) = writer.and_then(|(_, writer)| writer.flush(node::clock::now_ms())) {
+            self.store(recorded, finished, Ending::Boundary);
         }
     }
 

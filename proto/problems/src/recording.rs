@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::code::Code;
-use crate::inspection::{Counted, Inspection};
+use crate::inspection::{Counted, Held, Inspection};
 use crate::problem::Subject;
 
 /// What the recorder counts of one stream.
@@ -24,6 +24,7 @@ pub struct Progress<'a> {
 pub struct Watch {
     reads: Counted,
     segments: Counted,
+    flowing: Held,
     /// The number of a segment that waits for the disk, and the uptime at which it was first seen waiting.
     awaited: Option<(u64, Duration)>,
 }
@@ -49,6 +50,9 @@ impl Watch {
         let complete = progress.handled + progress.waiting;
         let without_segment = self.segments.still_for(complete, inspection);
         let without_frames = self.reads.still_for(progress.reads, inspection);
+        // A whiteboard may pause for hours, and its next segment is complete some seconds after the next message.
+        let is_flowing = without_frames < settings.confirm();
+        let without_segment = without_segment.min(self.flowing.held_for(is_flowing, inspection));
         self.awaited
             .take_if(|(number, _)| *number <= progress.handled);
         if self.awaited.is_none() && progress.waiting > 0 {
@@ -61,8 +65,8 @@ impl Watch {
         } else if let Some(waited) = waited.filter(|it| *it >= settings.stall) {
             let cause = "Segments of the recording wait for the disk, which hangs or is slower than the streams.";
             (Code::RecordingStalled, cause, waited)
-        } else if without_segment >= settings.long_stall() && without_frames < settings.confirm() {
-            let cause = "Frames arrive, but no segment is complete: the stream lacks key frames, or has only data.";
+        } else if without_segment >= settings.long_stall() {
+            let cause = "Frames arrive, but no segment is complete: the stream lacks key frames, or its audio and video have stopped.";
             (Code::NotRecorded, cause, without_segment)
         } else {
             return;

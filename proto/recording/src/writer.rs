@@ -1,5 +1,7 @@
 //! Cuts a stream into pieces. An origin has one for each publish that it records.
 
+mod data;
+
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -8,9 +10,11 @@ use flv::limits::TAG_FORMAT_MAX;
 use media::limits::FRAME_PAYLOAD_MAX;
 use media::{Configs, Limits};
 use model::{Class, Frame, Kind, MediaTime, Position, RecordMode, Sequenced};
+use segment::data::Interval;
 use segment::limits::LEAP_MS;
 use segment::{Cut, timeline};
 
+use self::data::Messages;
 use crate::limits::{LONG_SEGMENT_MS, PIECE_BYTES_MAX, PIECE_MS_MAX, PIECE_SEGMENTS, START_MS};
 use crate::metadata::{NAME, SET};
 use crate::piece::Piece;
@@ -31,6 +35,8 @@ pub struct Writer {
     /// The last frame of one track, and its milliseconds so far, while no piece has begun.
     waiting: Option<(Kind, MediaTime, u64)>,
     open: Option<Open>,
+    /// The piece that is being made, while the publish has had only data messages.
+    messages: Option<Messages>,
     /// All frames of the publish have come, and none has begun a piece.
     is_at_start: bool,
 }
@@ -69,13 +75,14 @@ impl Writer {
             cut: None,
             waiting: None,
             open: None,
+            messages: None,
             is_at_start: false,
         }
     }
 
     /// Takes a configuration that is in force before the first frame.
     pub fn prime(&mut self, frame: &Frame) {
-        if self.open.is_none() {
+        if !self.is_open() {
             self.configs.note(frame, &Limits::DEFAULT);
         }
     }
@@ -98,6 +105,19 @@ impl Writer {
             ..*at
         });
         let is_media = matches!(frame.class, Class::Key | Class::Delta | Class::Audio);
+        let interval = Some(frame).filter(|it| it.class == Class::Cut && self.open.is_none());
+        let interval = interval.and_then(|it| Interval::read(&it.payload));
+        if interval.is_some() || self.messages.is_some() && !timeline::is_media(frame) && !frame.is_boundary() {
+            return self.push_message(item, interval, now_ms).or(finished);
+        }
+        let mut prelude = None;
+        match self.messages.take() {
+            Some(messages) if frame.is_boundary() && messages.is_prelude() => {
+                prelude = messages.before(frame.time);
+            }
+            Some(messages) => finished = Some(messages.finished(self.mode)),
+            None => {}
+        }
         let cut = match frame.class {
             Class::Cut => Cut::read(&frame.payload),
             Class::Config
@@ -144,14 +164,18 @@ impl Writer {
             let wall_ms = self
                 .cut
                 .map(|(cut, time)| cut.recorded_ms() + frame.time.0.saturating_sub(time.0));
+            let (at, in_force, frames) = match prelude {
+                Some(prelude) => (prelude.at, prelude.in_force, prelude.frames),
+                None => (*at, self.configs.frames().clone(), Vec::new()),
+            };
             self.open = Some(Open {
-                at: *at,
+                at,
                 time: frame.time,
                 wall_ms: wall_ms.unwrap_or(now_ms),
                 cut: self.cut.map(|(cut, _)| cut),
-                in_force: self.configs.frames().clone(),
-                frames: Vec::new(),
-                bytes: 0,
+                in_force,
+                bytes: frames.iter().map(|it| it.payload.len()).sum(),
+                frames,
             });
         }
         self.configs.note(frame, &Limits::DEFAULT);
@@ -162,9 +186,28 @@ impl Writer {
         finished
     }
 
+    /// Takes a frame before the first media frame; `interval` is its content if it is such a stamp.
+    fn push_message(&mut self, item: &Sequenced, interval: Option<Interval>, now_ms: u64) -> Option<Finished> {
+        let finished = interval.and_then(|_| self.flush(now_ms));
+        if let (None, Some(first)) = (&self.messages, interval) {
+            let in_force = self.configs.frames().clone();
+            self.messages = Some(Messages::new(item.at, first, in_force, now_ms));
+        }
+        self.configs.note(&item.frame, &Limits::DEFAULT);
+        self.messages.as_mut()?.push(&item.frame, interval, now_ms);
+        finished
+    }
+
+    /// Returns a piece of data messages that has waited long enough. Call it about every second, also if no frame has come.
+    pub fn flush(&mut self, now_ms: u64) -> Option<Finished> {
+        let messages = self.messages.take_if(|it| it.is_due(now_ms))?;
+        Some(messages.finished(self.mode))
+    }
+
     /// No frame follows: returns the last piece.
     pub fn end(&mut self) -> Option<Finished> {
-        let finished = self.finish(None);
+        let messages = self.messages.take().map(|it| it.finished(self.mode));
+        let finished = self.finish(None).or(messages);
         self.timeline = timeline::Reader::default();
         self.cut = None;
         self.waiting = None;
@@ -175,13 +218,16 @@ impl Writer {
     /// What there is of the piece that is being made, as a piece. A later one with more frames takes its place.
     #[must_use]
     pub fn so_far(&self) -> Option<Finished> {
-        self.open.as_ref()?.finished(None, self.mode)
+        match &self.messages {
+            Some(messages) => Some(messages.finished(self.mode)),
+            None => self.open.as_ref()?.finished(None, self.mode),
+        }
     }
 
     /// Whether a piece is being made.
     #[must_use]
     pub const fn is_open(&self) -> bool {
-        self.open.is_some()
+        self.open.is_some() || self.messages.is_some()
     }
 
     /// Ends the piece before a frame with this time.

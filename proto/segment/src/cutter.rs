@@ -21,7 +21,7 @@ use crate::limits::{
     TARGET_MS,
 };
 use crate::mapping::{Mapping, Medium};
-use crate::silence;
+use crate::{data, silence};
 
 /// Makes the stamps of a publish.
 ///
@@ -47,6 +47,10 @@ pub struct Cutter {
     tracks: Tracks,
     filler: Filler,
     wall: Wall,
+    /// Runs until the first media frame.
+    data: data::Clock,
+    /// In a file, the milliseconds of data messages before that frame.
+    data_ms: u64,
     /// The least [`Cut::wall_ms`] of the next cut.
     least_wall_ms: u64,
     /// Frames were sent before there was an epoch, so the stream is in the middle of a group of frames.
@@ -130,12 +134,18 @@ impl Cutter {
         date: impl FnOnce(u64) -> u64,
     ) -> Vec<Frame> {
         let Some(medium) = self.tracks.note(frame) else {
-            return Vec::new();
+            let has_media = self.began.is_some() || self.is_resumed;
+            if has_media || self.epoch == Epoch::default() {
+                return Vec::new();
+            }
+            return Vec::from_iter(self.data.note(frame, date));
         };
         if self.epoch == Epoch::default() {
             self.is_resumed = true;
             return Vec::new();
         }
+        self.data_ms = self.data.elapsed().unwrap_or(self.data_ms);
+        let after_data = self.data.end(frame, arrived_ms);
         let ids = self.tracks.ids();
         let is_shifted = (std::mem::replace(&mut self.clock.mapping.ids, ids) != ids)
             | self.clock.adjust(medium, frame.time, arrived_ms);
@@ -157,7 +167,7 @@ impl Cutter {
             position: self.position(medium, time),
             is_start: is_key || !self.tracks.is_running(Medium::Video),
             mapping,
-            now_ms: date(time.saturating_sub(began)),
+            now_ms: date(self.data_ms + time.saturating_sub(began)),
         };
         if let Some(open) = self
             .open
@@ -184,7 +194,7 @@ impl Cutter {
             None => (cuts.is_empty() && is_shifted).then(|| mapping.frame(frame.time)),
         };
         let cuts = cuts.iter().map(|cut| cut.frame(frame.time));
-        between.into_iter().chain(cuts).collect()
+        after_data.into_iter().chain(between).chain(cuts).collect()
     }
 
     /// The silence before a frame. `missed` is how long video had gone on without audio before it: after a gap in both

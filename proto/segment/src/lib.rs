@@ -21,6 +21,7 @@ mod configured;
 mod cue;
 mod cut;
 mod cutter;
+pub mod data;
 mod draft;
 pub mod film;
 mod fragment;

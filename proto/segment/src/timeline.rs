@@ -12,6 +12,7 @@
 use model::{Class, Frame, MediaTime, Slot};
 
 use crate::cut::Cut;
+use crate::data::Interval;
 pub use crate::mapping::is_media;
 use crate::mapping::{Both, Mapping};
 
@@ -24,6 +25,7 @@ pub fn restore_stamp(frame: Frame) -> Frame {
     let slot = match Cut::read(&frame.payload) {
         Some(cut) => cut.slot(),
         None if Mapping::of_shift(&frame.payload).is_some() => Slot::SHIFT,
+        None if Interval::read(&frame.payload).is_some() => Slot::SHIFT,
         None => return frame,
     };
     let class = Class::Cut;

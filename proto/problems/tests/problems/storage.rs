@@ -152,6 +152,19 @@ fn each_failure_of_a_recording_begins_one_problem_which_ends_after_the_repair() 
 }
 
 #[test]
+fn messages_after_a_long_pause_are_no_problem_before_their_segment_is_due() {
+    let (mut bench, mut watch) = (Bench::new(), recording::Watch::default());
+    let mut progress = Progress::default();
+    for (seconds, reads) in [(600, 0), (7, 1)] {
+        let changes = bench.run(seconds, |inspection| {
+            progress.reads += reads;
+            watch.inspect(&progress, &|| "live/a".to_owned(), inspection);
+        });
+        assert_eq!(changes, "");
+    }
+}
+
+#[test]
 fn copies_are_missing_only_when_the_repair_stands_and_no_origin_restarts() {
     let (mut bench, mut watch, mut missing) = (Bench::new(), CopiesWatch::default(), 1_000_u64);
     let mut run = |seconds, made: u64, is_away| {

@@ -7,6 +7,7 @@
 )]
 
 mod corpus;
+mod data;
 mod edits;
 mod exports;
 mod films;

@@ -1,0 +1,130 @@
+//! Streams of data messages, such as those of a whiteboard.
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::feed::{tags, video_frames};
+use selvage_cluster_tests::lab::netstream::NetStream;
+use selvage_cluster_tests::lab::raw::amf::{self, Amf};
+use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
+use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, until, until_ok};
+
+use crate::product::site::{Site, len};
+
+fn publish(edge: SocketAddr, name: &str, times: &[u32]) -> NetStream {
+    let mut board = NetStream::connect(edge);
+    board.say("publish", &[Amf::text(name), Amf::text("record")]);
+    board.until("Record.Start");
+    draw(&mut board, times);
+    board
+}
+
+fn draw(board: &mut NetStream, times: &[u32]) {
+    for time in times {
+        let body = amf::bytes(&[Amf::text("draw"), Amf::Number((*time).into())]);
+        board.raw.send(kind::DATA, board.stream, *time, &body).unwrap();
+    }
+}
+
+fn end(mut board: NetStream) {
+    board.say("closeStream", &[]);
+    board.until("Unpublish.Success");
+}
+
+/// The times of all data messages but the metadata.
+fn drawn(messages: &[Message]) -> Vec<u32> {
+    let name = |it: &Message| Some(amf::values(&it.body)?.first()?.as_text()?.to_owned());
+    let data = messages.iter().filter(|it| it.kind == kind::DATA);
+    let drawn = data.filter(|it| match name(it).as_deref() {
+        Some("draw") => true,
+        Some("onMetaData" | "onStatus" | "|RtmpSampleAccess") => false,
+        other => panic!("a client gets {other:?}"),
+    });
+    drawn.map(|it| it.time).collect()
+}
+
+#[track_caller]
+fn until_file(edge: SocketAddr, stream: &str, is_wanted: impl Fn(&[u8]) -> bool) {
+    until_ok(SOON, || {
+        let file = http::get_bytes(edge, &format!("/recordings/{stream}.flv"));
+        let file = file.map_err(|it| it.to_string())?;
+        let why = || format!("{stream} has {:?}", drawn(&tags(&file)));
+        is_wanted(&file).then_some(()).ok_or_else(why)
+    });
+}
+
+#[test]
+fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() {
+    let mut site = Site::start(1, 1);
+    let edge = site.public(0);
+    let times = [0, 40, 3_600_000, 3_630_000, 3_630_500];
+    let mut board = publish(edge, "board", &times[..3]);
+    let single = publish(edge, "single", &[0]);
+    let origin = &mut site.cluster.origins[0];
+    until("both are stored without a further message", SOON, || origin.recorded().len() >= 2);
+    origin.process.kill();
+    // No edge can send this message again.
+    drop(single);
+    draw(&mut board, &times[3..4]);
+    origin.start_again();
+    until_file(edge, "live/board", |it| drawn(&tags(it)) == times[..4]);
+    draw(&mut board, &times[4..]);
+    end(board);
+    until_file(edge, "live/board", |it| drawn(&tags(it)) == times);
+    until_file(edge, "live/single", |it| drawn(&tags(it)) == [0]);
+    site.edges[0].until("/recordings", |it| len(&it["recordings"]) == 2);
+    let listed = site.edges[0].until("/recordings/live/board", |it| it["recording"] == false);
+    assert_eq!(len(&listed["sessions"]), 1, "{listed}");
+
+    let mut player = NetStream::connect(edge);
+    // A buffer of two hours takes everything at once.
+    let buffer = [&[0, 3][..], &player.stream.to_be_bytes(), &7_200_000_u32.to_be_bytes()].concat();
+    player.raw.send(4, 0, 0, &buffer).unwrap();
+    player.say("play", &[Amf::text("board"), Amf::Number(0.0)]);
+    assert_eq!(drawn(&player.until("Play.Complete").1), times);
+
+    for file in ["board/index.m3u8", "board.mp4"] {
+        let (status, why) = http::get(edge, &format!("/recordings/live/{file}")).unwrap();
+        assert_eq!(status, 406, "{file}: {why}");
+        assert!(why.contains("neither audio nor video") && why.contains(".flv"), "{why}");
+    }
+}
+
+#[test]
+fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
+    let apps = tempfile::tempdir().unwrap();
+    let script = "application.onAppStart = function () {
+        var notes = application.notes = Stream.get('notes');
+        notes.record();
+        notes.send('draw', 1);
+        setTimeout(function () { notes.send('draw', 2); }, 3000);
+    };";
+    std::fs::create_dir(apps.path().join("room")).unwrap();
+    std::fs::write(apps.path().join("room/main.asc"), script).unwrap();
+    let settings = Settings::new(&format!("apps.folder = {:?}", apps.path()));
+    let cluster = Cluster::start_configured(1, &settings.args(), 1, &[]);
+    let edge = cluster.edges[0].addr;
+    let _guest = Raw::connect(edge, "room").unwrap();
+
+    let mut lesson = publish(edge, "lesson", &[0, 20_000]);
+    let film = std::fs::read(Fixture::H264.path()).unwrap();
+    let second: Vec<_> = tags(&film).into_iter().take_while(|it| it.time < 1_000).collect();
+    for tag in second.iter().filter(|it| it.kind != kind::DATA) {
+        lesson.raw.send(tag.kind, lesson.stream, 30_000 + tag.time, &tag.body).unwrap();
+    }
+    end(lesson);
+    until_file(edge, "live/lesson", |file| {
+        let first = tags(file).into_iter().find(selvage_cluster_tests::lab::netstream::is_picture);
+        drawn(&tags(file)) == [0, 20_000]
+            && first.is_some_and(|it| it.time.abs_diff(30_000) < 100)
+            && video_frames(file).len() >= 24
+    });
+    let (status, playlist) = http::get(edge, "/recordings/live/lesson/index.m3u8").unwrap();
+    assert_eq!(status, 200, "{playlist}");
+    let segments: Vec<_> = playlist.lines().filter(|it| !it.starts_with('#')).collect();
+    assert_eq!(segments.len(), 1, "{playlist}");
+    http::get_bytes(edge, &format!("/recordings/live/lesson/{}", segments[0])).unwrap();
+    http::get_bytes(edge, "/recordings/live/lesson.mp4").unwrap();
+
+    until_file(edge, "room/notes", |it| matches!(drawn(&tags(it))[..], [0, 250..]));
+}
