@@ -214,6 +214,10 @@ impl Recordings {
         if found.timeline.entries().is_empty() {
             return nothing(&found);
         }
+        if !found.timeline.entries().iter().any(|it| it.piece.has_media()) {
+            let why = "this recording has neither audio nor video: download it as .flv";
+            return refuse(StatusCode::NOT_ACCEPTABLE, why);
+        }
         let (key, timeline) = (
             (grant.stream().clone(), found.is_growing),
             Arc::downgrade(&found.timeline),

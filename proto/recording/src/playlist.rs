@@ -40,8 +40,10 @@ impl Timeline {
         is_whole.filter(|_| last.epoch == catalog.last)
     }
 
+    /// The segments of the playlist.
     fn pieces(&self) -> Vec<Piece> {
-        self.entries().iter().map(|entry| entry.piece).collect()
+        let pieces = self.entries().iter().map(|entry| entry.piece);
+        pieces.filter(Piece::has_media).collect()
     }
 }
 
@@ -57,8 +59,9 @@ impl Catalog {
 /// The playlist of a recording; `is_growing` says that more will follow. `suffix` is repeated in every address.
 #[must_use]
 pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
-    let mut entries = timeline.entries();
-    let longest = entries.iter().map(length).max().unwrap_or_default();
+    let entries = timeline.entries().iter();
+    let mut entries: Vec<_> = entries.filter(|it| it.piece.has_media()).collect();
+    let longest = entries.iter().copied().map(length).max().unwrap_or_default();
     let head = timeline.head.or(is_growing.then(Head::default));
     let (target, kind) = match head {
         None => (longest.div_ceil(1_000).max(1), Some("VOD")),
@@ -88,7 +91,7 @@ pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
             first.discontinuities
         );
         if is_growing && is_last_unsure {
-            entries = &entries[..entries.len() - 1];
+            entries.pop();
         }
     }
     text.push_str("#EXT-X-INDEPENDENT-SEGMENTS\n");
