@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use relay::Recording as Recorded;
 use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
 use node::problems::Problems;
 use node::telemetry::frames::wall_micros;
 use problems::End;
+use relay::Recording as Recorded;
 use relay::publisher::{Action, Cause, Input, Notice, Publisher};
 use relay::{Parting, PublicationId, Reason, ToPublisher};
 use segment::{Cut, Cutter};

@@ -26,7 +26,9 @@ use node::metrics::Calls;
 use node::resolve::Addresses;
 use node::telemetry::{Phase, SpanPlace};
 use relay::publisher::{Grant, Uplink as _};
-use relay::{LinkId, OnLink, Parting, PublicationId, Reason, Recording, SubscriptionId, ToPublisher, Vacancy};
+use relay::{
+    LinkId, OnLink, Parting, PublicationId, Reason, Recording, SubscriptionId, ToPublisher, Vacancy,
+};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Instrument as _, Level, info, info_span};

@@ -368,7 +368,8 @@ impl Task {
                 self.placement.handle_store(link, is_writable, now);
             }
             LinkEvent::SegmentRefused { link, publication } => {
-                self.placement.handle_segment_refused(link, publication, now);
+                self.placement
+                    .handle_segment_refused(link, publication, now);
             }
             LinkEvent::Recording {
                 at,

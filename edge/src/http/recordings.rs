@@ -214,7 +214,12 @@ impl Recordings {
         if found.timeline.entries().is_empty() {
             return nothing(&found);
         }
-        if !found.timeline.entries().iter().any(|it| it.piece.has_media()) {
+        if !found
+            .timeline
+            .entries()
+            .iter()
+            .any(|it| it.piece.has_media())
+        {
             let why = "this recording has neither audio nor video: download it as .flv";
             return refuse(StatusCode::NOT_ACCEPTABLE, why);
         }

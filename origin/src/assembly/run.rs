@@ -9,8 +9,9 @@ use node::metrics::Calls;
 use node::shutdown::Drain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tonic::body::Body;
 use tonic::service::InterceptorLayer;
-use tower::util::MapRequestLayer;
+use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use super::{Origin, RunError};
 use crate::apps::Apps;
@@ -179,7 +180,12 @@ impl Origin {
             .layer(MapRequestLayer::new(move |call| old_edges.guard(call)))
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
-            .layer(InterceptorLayer::new(move |call| member.rivals().admit(call)))
+            .layer(MapResponseLayer::new(|answer: axum::http::Response<_>| {
+                answer.map(Body::new)
+            }))
+            .layer(InterceptorLayer::new(move |call| {
+                member.rivals().admit(call)
+            }))
             .add_service(media.server())
             .add_service(recordings.server())
             .add_service(operators.server())

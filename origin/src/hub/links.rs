@@ -104,7 +104,8 @@ impl Links {
     /// Sends the members to the edges, if they have changed.
     pub fn set_members(&self, members: v1::Members) {
         let (known, followers) = &mut *lock(&self.members);
-        let is_same = |known: &v1::Members| known.members == members.members && known.log == members.log;
+        let is_same =
+            |known: &v1::Members| known.members == members.members && known.log == members.log;
         if !known.as_ref().is_some_and(is_same) {
             for link in &*followers {
                 self.send_members(*link, &members);

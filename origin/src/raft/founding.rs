@@ -127,7 +127,9 @@ pub(super) async fn find_or_found(
     let mut discovery = discovery.clone();
     if discovery.alone(me.node, me.address) {
         let callers = match discovery.is_advertised {
-            true => tokio::time::timeout(CALLED, raft.rivals().suspects()).await.ok(),
+            true => tokio::time::timeout(CALLED, raft.rivals().suspects())
+                .await
+                .ok(),
             false => None,
         };
         let Some(callers) = callers else {

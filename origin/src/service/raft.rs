@@ -37,7 +37,8 @@ impl Service {
     /// A caller that is no member here may belong to a cluster with another Raft log.
     fn note_stranger(&self, hello: &RaftHello) {
         let mut members = self.raft.addresses().members().into_iter();
-        let is_member = members.any(|(node, name, _)| node.0.get() == hello.from && name == hello.name);
+        let is_member =
+            members.any(|(node, name, _)| node.0.get() == hello.from && name == hello.name);
         if !is_member
             && hello.cluster == self.raft.cluster()
             && hello.address.len() <= ADDRESS_MAX

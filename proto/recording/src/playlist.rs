@@ -61,7 +61,12 @@ impl Catalog {
 pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
     let entries = timeline.entries().iter();
     let mut entries: Vec<_> = entries.filter(|it| it.piece.has_media()).collect();
-    let longest = entries.iter().copied().map(length).max().unwrap_or_default();
+    let longest = entries
+        .iter()
+        .copied()
+        .map(length)
+        .max()
+        .unwrap_or_default();
     let head = timeline.head.or(is_growing.then(Head::default));
     let (target, kind) = match head {
         None => (longest.div_ceil(1_000).max(1), Some("VOD")),

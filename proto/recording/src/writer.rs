@@ -107,7 +107,9 @@ impl Writer {
         let is_media = matches!(frame.class, Class::Key | Class::Delta | Class::Audio);
         let interval = Some(frame).filter(|it| it.class == Class::Cut && self.open.is_none());
         let interval = interval.and_then(|it| Interval::read(&it.payload));
-        if interval.is_some() || self.messages.is_some() && !timeline::is_media(frame) && !frame.is_boundary() {
+        if interval.is_some()
+            || self.messages.is_some() && !timeline::is_media(frame) && !frame.is_boundary()
+        {
             return self.push_message(item, interval, now_ms).or(finished);
         }
         let mut prelude = None;
@@ -187,7 +189,12 @@ impl Writer {
     }
 
     /// Takes a frame before the first media frame; `interval` is its content if it is such a stamp.
-    fn push_message(&mut self, item: &Sequenced, interval: Option<Interval>, now_ms: u64) -> Option<Finished> {
+    fn push_message(
+        &mut self,
+        item: &Sequenced,
+        interval: Option<Interval>,
+        now_ms: u64,
+    ) -> Option<Finished> {
         let finished = interval.and_then(|_| self.flush(now_ms));
         if let (None, Some(first)) = (&self.messages, interval) {
             let in_force = self.configs.frames().clone();

@@ -114,7 +114,8 @@ impl<A: Clone + Ord> Logs<A> {
     fn has_replaced(&self, new: &Log<A>, old: &Log<A>) -> bool {
         let is_removed = |name| new.removed.contains(name) && !new.members.contains_key(name);
         let members = old.members.iter();
-        let won = members.filter(|&(name, at)| is_removed(name) || self.answers_with(new.name, name, at));
+        let won =
+            members.filter(|&(name, at)| is_removed(name) || self.answers_with(new.name, name, at));
         2 * won.count() > old.members.len()
     }
 

@@ -213,7 +213,11 @@ impl<T: Traces> Placement<T> {
         if !self.is_open() {
             return None;
         }
-        let usable = || self.links.iter().filter(|(_, link)| !link.is_draining && is_fit(link));
+        let usable = || {
+            self.links
+                .iter()
+                .filter(|(_, link)| !link.is_draining && is_fit(link))
+        };
         let settled = usable().filter(|(id, link)| current == Some(**id) || now >= link.settles);
         let owner = owner(key, settled.map(|(_, link)| &link.origin))
             .or_else(|| owner(key, usable().map(|(_, link)| &link.origin)))?;

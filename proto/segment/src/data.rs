@@ -116,10 +116,17 @@ impl Clock {
     pub(crate) fn end(&mut self, frame: &Frame, now_ms: Option<u64>) -> Option<Frame> {
         let Progress { last, offset, .. } = self.0.take()?;
         let waited = now_ms.map_or(0, |now| now.saturating_sub(last.wall_ms));
-        let step = frame.time.0.saturating_add_signed(offset).checked_sub(last.time);
+        let step = frame
+            .time
+            .0
+            .saturating_add_signed(offset)
+            .checked_sub(last.time);
         // Otherwise the media has a clock of its own.
         let step = step.filter(|step| *step <= waited + SPARSE_GAP_MS);
-        Some(last.until(last.time + step.unwrap_or(waited)).frame(frame.time))
+        Some(
+            last.until(last.time + step.unwrap_or(waited))
+                .frame(frame.time),
+        )
     }
 
     /// The milliseconds from the first message to the last.
@@ -156,8 +163,14 @@ mod tests {
     #[test]
     fn pauses_stay_and_the_edge_replaces_a_clock_that_stands_or_goes_back() {
         let hour = 3_600_000;
-        assert_eq!(times([(7, 0), (7, 1), (hour, 2), (hour, 900)]), [7, 7, hour, hour]);
-        assert_eq!(times([(0, 0), (0, 100), (0, 300), (0, 9_000)]), [0, 0, 300, 9_000]);
+        assert_eq!(
+            times([(7, 0), (7, 1), (hour, 2), (hour, 900)]),
+            [7, 7, hour, hour]
+        );
+        assert_eq!(
+            times([(0, 0), (0, 100), (0, 300), (0, 9_000)]),
+            [0, 0, 300, 9_000]
+        );
         let restarted = [(0, 0), (9_000, 9_000), (0, 9_500), (40, 9_600)];
         assert_eq!(times(restarted), [0, 9_000, 9_500, 9_540]);
     }

@@ -12,7 +12,11 @@ use selvage_cluster_tests::lab::{SOON, Settings, http, ports, stays_async, until
 /// Three origins, of which two have joined the first.
 fn grow(first: Node) -> Vec<Node> {
     let known = [first.addr];
-    let origins = vec![first, Node::joining(1, &known, &[]), Node::joining(2, &known, &[])];
+    let origins = vec![
+        first,
+        Node::joining(1, &known, &[]),
+        Node::joining(2, &known, &[]),
+    ];
     until_voters(&origins, 3, SOON);
     origins
 }
@@ -49,13 +53,18 @@ async fn an_origin_that_its_cluster_calls_joins_instead_of_founding() {
     let new_edge = Node::edge(1, &[addr], &patient.args());
     let members = until_ok(SOON, || {
         let members = standing(addr).unwrap_or_default().members;
-        members.contains_key(&4).then_some(members).ok_or("it has not joined".to_owned())
+        members
+            .contains_key(&4)
+            .then_some(members)
+            .ok_or("it has not joined".to_owned())
     });
     assert_eq!(members.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
     let new = client(&new_edge, 1, &recorder).await;
     assert!(is_made(&new.set("after", "2").await));
     assert_eq!(new.slot("before").as_deref(), Some("1"));
-    until("both edges have one log", SOON, || old.slot("after").is_some());
+    until("both edges have one log", SOON, || {
+        old.slot("after").is_some()
+    });
     let said = origins[0].process.stderr();
     assert!(!said.contains("founding a cluster"), "{said}");
 }
@@ -76,9 +85,11 @@ async fn a_second_cluster_acknowledges_nothing_and_yields_to_the_majority() {
     until("the second cluster runs", SOON, || origins[0].is_ready());
     until("the edge reports it", SOON, || reports(&edge));
     let attached = edge.process.stderr().matches("attached to the log").count();
-    stays_async("the edge does not attach", Duration::from_secs(1), async || {
-        edge.process.stderr().matches("attached to the log").count() == attached
-    })
+    stays_async(
+        "the edge does not attach",
+        Duration::from_secs(1),
+        async || edge.process.stderr().matches("attached to the log").count() == attached,
+    )
     .await;
     assert_eq!(old.slot("before").as_deref(), Some("1"));
 
@@ -94,7 +105,9 @@ async fn a_second_cluster_acknowledges_nothing_and_yields_to_the_majority() {
     }
 
     origins[2].start_again();
-    until("the first origin has joined", SOON, || origins[0].is_ready());
+    until("the first origin has joined", SOON, || {
+        origins[0].is_ready()
+    });
     let members = until_voters(&origins, 3, SOON).members;
     assert_eq!(members.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
     let files = origins[0].data_files();
@@ -102,8 +115,12 @@ async fn a_second_cluster_acknowledges_nothing_and_yields_to_the_majority() {
     let new = client(&new_edge, 1, &recorder).await;
     assert!(is_made(&new.set("after", "2").await));
     assert_eq!(new.slot("before").as_deref(), Some("1"));
-    until("both edges have one log", SOON, || old.slot("after").is_some());
-    until("the edges use all origins", SOON, || !reports(&edge) && !reports(&new_edge));
+    until("both edges have one log", SOON, || {
+        old.slot("after").is_some()
+    });
+    until("the edges use all origins", SOON, || {
+        !reports(&edge) && !reports(&new_edge)
+    });
     assert!(reports(&origins[0]), "the operator learns of it");
 
     // The origin that has changed its log counts for the majority.

@@ -22,7 +22,10 @@ fn publish(edge: SocketAddr, name: &str, times: &[u32]) -> NetStream {
 fn draw(board: &mut NetStream, times: &[u32]) {
     for time in times {
         let body = amf::bytes(&[Amf::text("draw"), Amf::Number((*time).into())]);
-        board.raw.send(kind::DATA, board.stream, *time, &body).unwrap();
+        board
+            .raw
+            .send(kind::DATA, board.stream, *time, &body)
+            .unwrap();
     }
 }
 
@@ -61,7 +64,9 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     let mut board = publish(edge, "board", &times[..3]);
     let single = publish(edge, "single", &[0]);
     let origin = &mut site.cluster.origins[0];
-    until("both are stored without a further message", SOON, || origin.recorded().len() >= 2);
+    until("both are stored without a further message", SOON, || {
+        origin.recorded().len() >= 2
+    });
     origin.process.kill();
     // No edge can send this message again.
     drop(single);
@@ -78,7 +83,12 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
 
     let mut player = NetStream::connect(edge);
     // A buffer of two hours takes everything at once.
-    let buffer = [&[0, 3][..], &player.stream.to_be_bytes(), &7_200_000_u32.to_be_bytes()].concat();
+    let buffer = [
+        &[0, 3][..],
+        &player.stream.to_be_bytes(),
+        &7_200_000_u32.to_be_bytes(),
+    ]
+    .concat();
     player.raw.send(4, 0, 0, &buffer).unwrap();
     player.say("play", &[Amf::text("board"), Amf::Number(0.0)]);
     assert_eq!(drawn(&player.until("Play.Complete").1), times);
@@ -86,7 +96,10 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     for file in ["board/index.m3u8", "board.mp4"] {
         let (status, why) = http::get(edge, &format!("/recordings/live/{file}")).unwrap();
         assert_eq!(status, 406, "{file}: {why}");
-        assert!(why.contains("neither audio nor video") && why.contains(".flv"), "{why}");
+        assert!(
+            why.contains("neither audio nor video") && why.contains(".flv"),
+            "{why}"
+        );
     }
 }
 
@@ -108,13 +121,21 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
 
     let mut lesson = publish(edge, "lesson", &[0, 20_000]);
     let film = std::fs::read(Fixture::H264.path()).unwrap();
-    let second: Vec<_> = tags(&film).into_iter().take_while(|it| it.time < 1_000).collect();
+    let second: Vec<_> = tags(&film)
+        .into_iter()
+        .take_while(|it| it.time < 1_000)
+        .collect();
     for tag in second.iter().filter(|it| it.kind != kind::DATA) {
-        lesson.raw.send(tag.kind, lesson.stream, 30_000 + tag.time, &tag.body).unwrap();
+        lesson
+            .raw
+            .send(tag.kind, lesson.stream, 30_000 + tag.time, &tag.body)
+            .unwrap();
     }
     end(lesson);
     until_file(edge, "live/lesson", |file| {
-        let first = tags(file).into_iter().find(selvage_cluster_tests::lab::netstream::is_picture);
+        let first = tags(file)
+            .into_iter()
+            .find(selvage_cluster_tests::lab::netstream::is_picture);
         drawn(&tags(file)) == [0, 20_000]
             && first.is_some_and(|it| it.time.abs_diff(30_000) < 100)
             && video_frames(file).len() >= 24
@@ -126,5 +147,7 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
     http::get_bytes(edge, &format!("/recordings/live/lesson/{}", segments[0])).unwrap();
     http::get_bytes(edge, "/recordings/live/lesson.mp4").unwrap();
 
-    until_file(edge, "room/notes", |it| matches!(drawn(&tags(it))[..], [0, 250..]));
+    until_file(edge, "room/notes", |it| {
+        matches!(drawn(&tags(it))[..], [0, 250..])
+    });
 }

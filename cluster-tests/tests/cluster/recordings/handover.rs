@@ -29,7 +29,11 @@ impl Take {
         let viewer = Viewer::play(site.public(1), "live", name);
         let mut publisher = NetStream::connect(site.public(0));
         publisher.say("publish", &[Amf::text(name), Amf::text(mode)]);
-        publisher.until(if mode == "live" { "Publish.Start" } else { "Record.Start" });
+        publisher.until(if mode == "live" {
+            "Publish.Start"
+        } else {
+            "Record.Start"
+        });
         let mut this = Self {
             name,
             publisher,
@@ -45,11 +49,15 @@ impl Take {
     fn run_to(&mut self, second: usize) {
         while self.sent.len() < 25 * second {
             let (tag, to) = (self.rest.next().unwrap(), &mut self.publisher);
-            to.raw.send(tag.kind, to.stream, tag.time, &tag.body).unwrap();
+            to.raw
+                .send(tag.kind, to.stream, tag.time, &tag.body)
+                .unwrap();
             if is_picture(&tag) {
                 self.sent.push(tag.body);
                 if self.sent.len().is_multiple_of(25) {
-                    until("the viewer has every video frame", SOON, || self.seen() == self.sent);
+                    until("the viewer has every video frame", SOON, || {
+                        self.seen() == self.sent
+                    });
                 }
             }
         }
@@ -73,7 +81,10 @@ impl Take {
     /// The publisher has noticed nothing, and the recording has every frame.
     fn finish(mut self, site: &Site) {
         self.publisher.say("closeStream", &[]);
-        assert_eq!(self.publisher.until("Unpublish.Success").0, ["Unpublish.Success"]);
+        assert_eq!(
+            self.publisher.until("Unpublish.Success").0,
+            ["Unpublish.Success"]
+        );
         let path = format!("/recordings/live/{}.flv", self.name);
         until_ok(SOON, || {
             let file = http::get_bytes(site.public(1), &path).map_err(|it| it.to_string())?;
@@ -85,7 +96,9 @@ impl Take {
 }
 
 fn origin_of(site: &Site, name: &str) -> usize {
-    let stream = site.edges[0].until(&format!("/streams/live/{name}"), |it| it["origin"].is_string());
+    let stream = site.edges[0].until(&format!("/streams/live/{name}"), |it| {
+        it["origin"].is_string()
+    });
     index(&stream["origin"])
 }
 
@@ -128,7 +141,10 @@ fn hand_over(site: &Site, fail: impl FnOnce()) {
     requested.until_left(site, 0);
     assert_eq!(commanded.origin(site), 0, "it is not recorded");
     site.edges[0].until("/problems", |it| it["status"] == "critical");
-    let command = format!(r#"POST /recordings/live/{} {{"record":true}}"#, commanded.name);
+    let command = format!(
+        r#"POST /recordings/live/{} {{"record":true}}"#,
+        commanded.name
+    );
     site.edges[0].must(&command);
     commanded.until_left(site, 0);
     let new = Take::start(site, listed.next().unwrap(), "live");
@@ -165,8 +181,10 @@ fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() 
 
     let grants = || {
         let logs = site.cluster.origins.iter().map(|it| it.process.stderr());
-        let is_grant = |line: &&str| line.contains("granted") && line.contains(&format!("/{nowhere} "));
-        logs.map(|log| log.lines().filter(is_grant).count()).collect::<Vec<_>>()
+        let is_grant =
+            |line: &&str| line.contains("granted") && line.contains(&format!("/{nowhere} "));
+        logs.map(|log| log.lines().filter(is_grant).count())
+            .collect::<Vec<_>>()
     };
     until("each origin has tried", SOON, || grants() == [1, 1, 1]);
     let is_reported = |it: &serde_json::Value| {
@@ -174,8 +192,12 @@ fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() 
         problems.any(|it| it["code"] == "not_recorded")
     };
     site.edges[0].until(&format!("/streams/live/{nowhere}"), is_reported);
-    stays("the stream stays", Duration::from_secs(2), || grants() == [1, 1, 1]);
-    assert!(is_reported(&site.edges[0].must(&format!("GET /streams/live/{nowhere}"))));
+    stays("the stream stays", Duration::from_secs(2), || {
+        grants() == [1, 1, 1]
+    });
+    assert!(is_reported(
+        &site.edges[0].must(&format!("GET /streams/live/{nowhere}"))
+    ));
 }
 
 mod needs_system {

@@ -376,7 +376,11 @@ fn handle_grant(
     })
 }
 
-fn handle_recorded(recorded: v1::Recorded, routes: &Mutex<Routes>, link: LinkId) -> Option<LinkEvent> {
+fn handle_recorded(
+    recorded: v1::Recorded,
+    routes: &Mutex<Routes>,
+    link: LinkId,
+) -> Option<LinkEvent> {
     let state = match recorded.state() {
         v1::recorded::State::Recording => relay::Recording::On,
         v1::recorded::State::Off => relay::Recording::Off,

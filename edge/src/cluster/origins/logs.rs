@@ -89,7 +89,9 @@ impl Following {
     pub(crate) fn inspect(&self, inspection: &mut Inspection) {
         let decision = self.0.decision.borrow();
         let foreign = decision.foreign.iter();
-        let foreign: Vec<_> = foreign.map(|(at, name)| format!("{name} at {at}")).collect();
+        let foreign: Vec<_> = foreign
+            .map(|(at, name)| format!("{name} at {at}"))
+            .collect();
         if !foreign.is_empty() {
             let cause = format!(
                 "There are two clusters. This edge refuses {}, whose Raft log is not the one that it follows.",
@@ -108,7 +110,10 @@ pub(super) fn read(report: &v1::Members) -> Log<Address> {
         let address = address.filter(|it| matches!(it, Address::Tcp(_)));
         Some((OriginId::new(&member.name).ok()?, address))
     });
-    let removed = report.removed.iter().filter_map(|it| OriginId::new(it).ok());
+    let removed = report
+        .removed
+        .iter()
+        .filter_map(|it| OriginId::new(it).ok());
     Log {
         name: LogName(report.log),
         index: report.index,

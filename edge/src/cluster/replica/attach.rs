@@ -223,12 +223,20 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
     let response = client.attach(request).instrument(span).await?;
     info!(%address, "attached to the log");
     let incoming = response.into_inner();
-    Ok(Stream { foreign, out, incoming })
+    Ok(Stream {
+        foreign,
+        out,
+        incoming,
+    })
 }
 
 /// Passes on messages until the stream is over or the edge leaves the origin.
 async fn serve(stream: Stream, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
-    let Stream { mut foreign, out, mut incoming } = stream;
+    let Stream {
+        mut foreign,
+        out,
+        mut incoming,
+    } = stream;
     let (open, mut left) = oneshot::channel();
     let attachment = Attachment { out, _open: open };
     events.send(Event::Open(attachment)).await?;

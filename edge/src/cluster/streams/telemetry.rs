@@ -83,7 +83,9 @@ pub(super) fn end_claim(mut claim: Phase, outcome: &ClaimOutcome) {
 pub(super) fn log(notice: &Notice) {
     match notice {
         Notice::OriginDrains(origin) => info!(%origin, "origin drains: moving its streams"),
-        Notice::OriginRecords(origin, true) => info!(%origin, "an origin can store recordings again"),
+        Notice::OriginRecords(origin, true) => {
+            info!(%origin, "an origin can store recordings again");
+        }
         Notice::OriginRecords(origin, false) => {
             info!(%origin, "an origin cannot store recordings: recorded streams go to other origins");
         }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use relay::Recording as Recorded;
 use jobs::via::Via;
 use model::{Frame, RecordMode};
 use node::moderation;
 use problems::End;
+use relay::Recording as Recorded;
 use relay::publisher::{Cause, Input};
 use relay::{PublicationId, Reason};
 use rtmp::{Message, MessageKind, StreamId, UserControl};

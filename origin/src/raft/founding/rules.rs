@@ -109,7 +109,11 @@ fn cluster(answers: &[Answer]) -> Option<(&Address, &ClusterStatus)> {
     let members = reply.filter(|(_, status)| !status.blank && !status.members.is_empty());
     let view = |(address, status): &(Address, ClusterStatus)| view(status, &address.to_string());
     let views: Vec<View> = members.clone().map(view).collect();
-    let yields = |own: View| views.iter().any(|it| own.judge(it) >= Some(Verdict::Refuse));
+    let yields = |own: View| {
+        views
+            .iter()
+            .any(|it| own.judge(it) >= Some(Verdict::Refuse))
+    };
     members
         .filter(|member| !yields(view(member)))
         .max_by_key(|(_, status)| (status.leader != 0, status.applied))

@@ -37,7 +37,15 @@ impl Disk {
 #[test]
 fn a_full_disk_takes_streams_again_only_with_room_for_several_segments() {
     let mut room = disk::Room::new(100, 10);
-    let samples = [Some(101), None, Some(101), Some(100), Some(140), Some(141), Some(101)];
+    let samples = [
+        Some(101),
+        None,
+        Some(101),
+        Some(100),
+        Some(140),
+        Some(141),
+        Some(101),
+    ];
     let expected = [true, false, true, false, false, true, true];
     assert_eq!(samples.map(|free| room.takes_segments(free)), expected);
 }

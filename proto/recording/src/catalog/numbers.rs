@@ -160,7 +160,8 @@ impl Numbers {
     /// Whether the marks have reached this segment. One without media needs no number.
     pub(super) fn has(&self, piece: &Piece) -> bool {
         let newest = self.marks.last();
-        !piece.has_media() || newest.is_some_and(|mark| mark.epoch == piece.epoch && mark.next >= piece.next)
+        !piece.has_media()
+            || newest.is_some_and(|mark| mark.epoch == piece.epoch && mark.next >= piece.next)
     }
 
     /// Numbers a stored segment, if it is certain which segment precedes it. `sessions_before` is set if the segment adds a

@@ -52,7 +52,12 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    pub(super) const fn new(at: Position, first: Interval, in_force: Arc<[Frame]>, now_ms: u64) -> Self {
+    pub(super) const fn new(
+        at: Position,
+        first: Interval,
+        in_force: Arc<[Frame]>,
+        now_ms: u64,
+    ) -> Self {
         Self {
             at,
             in_force,
@@ -79,13 +84,15 @@ impl Messages {
 
     /// Whether the segment should end now.
     pub(super) const fn is_due(&self, now_ms: u64) -> bool {
-        let is_old = now_ms.abs_diff(self.read_ms) >= IDLE_MS || now_ms.abs_diff(self.began_ms) >= AGE_MS;
+        let is_old =
+            now_ms.abs_diff(self.read_ms) >= IDLE_MS || now_ms.abs_diff(self.began_ms) >= AGE_MS;
         !self.is_announced && (is_old || self.bytes >= BYTES_MAX)
     }
 
     /// Whether the messages belong to the media that follows.
     pub(super) const fn is_prelude(&self) -> bool {
-        self.first.since.0 == self.first.time.0 && self.time.0.abs_diff(self.first.time.0) <= PRELUDE_MS
+        self.first.since.0 == self.first.time.0
+            && self.time.0.abs_diff(self.first.time.0) <= PRELUDE_MS
     }
 
     /// The prelude of media that begins at `time`; `None` if it has only configurations, which stay in force.

@@ -1,5 +1,8 @@
 //! Publishes with data messages and no media, or with data messages first.
-#![allow(clippy::disallowed_methods, reason = "a player needs one instant to begin with")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "a player needs one instant to begin with"
+)]
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,7 +11,9 @@ use bytes::{Bytes, BytesMut};
 use model::{Class, Epoch, Frame, Kind, MediaTime, Position, RecordMode, Sequenced};
 use proptest::prelude::*;
 use segment::Cutter;
-use selvage_recording::{Catalog, Content, Finished, Next, Player, Timeline, Wanted, Writer, playlist};
+use selvage_recording::{
+    Catalog, Content, Finished, Next, Player, Timeline, Wanted, Writer, playlist,
+};
 
 const NOW: u64 = 1_766_000_000_000;
 
@@ -19,10 +24,15 @@ fn frame(kind: Kind, time: u64, payload: &'static [u8]) -> Frame {
 
 /// Messages at these times, and then eight seconds of video, in real time.
 fn publish(times: &[u64], video: Option<u64>) -> Vec<Sequenced> {
-    let messages = times.iter().map(|time| frame(Kind::Data, *time, b"\x02\x00\x04draw"));
+    let messages = times
+        .iter()
+        .map(|time| frame(Kind::Data, *time, b"\x02\x00\x04draw"));
     let video = video.into_iter().flat_map(|begin| {
-        let keys = (0..200).map(move |it| frame(Kind::Video, begin + it * 40, b"\x17\x01\0\0\0\x01"));
-        [frame(Kind::Video, begin, b"\x17\0\0\0\0avcC")].into_iter().chain(keys)
+        let keys =
+            (0..200).map(move |it| frame(Kind::Video, begin + it * 40, b"\x17\x01\0\0\0\x01"));
+        [frame(Kind::Video, begin, b"\x17\0\0\0\0avcC")]
+            .into_iter()
+            .chain(keys)
     });
     let (mut cutter, mut sent, epoch) = (Cutter::default(), Vec::new(), Epoch(7));
     cutter.begin(epoch, None);
@@ -80,13 +90,22 @@ fn messages_before_the_media_keep_their_times_and_hls_begins_with_the_media() {
         assert_eq!(stored[0].piece.has_media(), begin == 0);
 
         let mut catalog = Catalog::default();
-        stored.iter().for_each(|it| drop(catalog.note_stored(&it.piece)));
+        for finished in &stored {
+            assert!(catalog.note_stored(&finished.piece));
+        }
         let pieces = || stored.iter().map(|it| it.piece);
         catalog.renumber(pieces(), true);
         let text = playlist(&Timeline::new(pieces()).numbered(&catalog, true), false, "");
         let with_media = pieces().filter(selvage_recording::Piece::has_media);
-        assert_eq!(text.matches("#EXTINF").count(), with_media.count(), "{text}");
-        assert!(text.contains("DURATION:15\n") && text.contains("MEDIA-SEQUENCE:0\n"), "{text}");
+        assert_eq!(
+            text.matches("#EXTINF").count(),
+            with_media.count(),
+            "{text}"
+        );
+        assert!(
+            text.contains("DURATION:15\n") && text.contains("MEDIA-SEQUENCE:0\n"),
+            "{text}"
+        );
     }
 }
 

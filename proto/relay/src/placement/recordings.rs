@@ -48,7 +48,12 @@ impl<T: Traces> Placement<T> {
     }
 
     /// An origin could not store a segment of a publish.
-    pub fn handle_segment_refused(&mut self, link: LinkId, publication: PublicationId, now: Instant) {
+    pub fn handle_segment_refused(
+        &mut self,
+        link: LinkId,
+        publication: PublicationId,
+        now: Instant,
+    ) {
         if let Some(link) = self.links.get(&link)
             && let Some(entry) = self.publications.get_mut(&publication)
         {
@@ -77,7 +82,8 @@ impl<T: Traces> Placement<T> {
             }
             self.place(publication, now);
         } else if !is_failure {
-            self.actions.push_back(Action::Recording(publication, state));
+            self.actions
+                .push_back(Action::Recording(publication, state));
         }
     }
 
@@ -115,7 +121,8 @@ impl<T: Traces> Placement<T> {
     pub(super) fn report_withheld(&mut self, publication: PublicationId) {
         let entry = self.publications.get_mut(&publication);
         if let Some(state) = entry.and_then(|entry| entry.recorded.withheld.take()) {
-            self.actions.push_back(Action::Recording(publication, state));
+            self.actions
+                .push_back(Action::Recording(publication, state));
         }
     }
 

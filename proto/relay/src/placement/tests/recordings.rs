@@ -133,7 +133,11 @@ fn a_publish_stays_if_no_origin_is_writable_and_moves_to_the_first_that_recovers
 fn a_stream_whose_segments_all_origins_refuse_visits_each_once() {
     let mut studio = Studio::new(true);
     assert_eq!(studio.refuse_segment() + studio.refuse_segment(), 2);
-    assert_eq!(studio.told, [Recording::On], "the publisher notices nothing");
+    assert_eq!(
+        studio.told,
+        [Recording::On],
+        "the publisher notices nothing"
+    );
     for _ in 0..3 {
         assert_eq!(studio.refuse_segment(), 0);
         studio.edge.pass(Duration::from_secs(60));
