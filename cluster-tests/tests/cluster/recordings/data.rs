@@ -148,6 +148,6 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
     http::get_bytes(edge, "/recordings/live/lesson.mp4").unwrap();
 
     until_file(edge, "room/notes", |it| {
-        matches!(drawn(&tags(it))[..], [0, 250..])
+        matches!(drawn(&tags(it))[..], [0, 250..=u32::MAX])
     });
 }
