@@ -71,10 +71,17 @@ impl Clock {
     /// The stamp before a frame that is no media. `date` gets the milliseconds since the first message.
     pub(crate) fn note(&mut self, frame: &Frame, date: impl FnOnce(u64) -> u64) -> Option<Frame> {
         let is_metadata = self.0.is_none() && frame.payload.starts_with(METADATA);
-        if frame.kind != Kind::Data || frame.class == Class::Cut || is_metadata {
+        if frame.class == Class::Cut || is_metadata {
             return None;
         }
         let published = frame.time;
+        if frame.kind != Kind::Data {
+            // A codec configuration has the clock of the media. It follows the last message at once.
+            let last = &mut self.0.as_mut()?.last;
+            let interval = last.until(last.time + 1);
+            last.time += 1;
+            return Some(interval.frame(published));
+        }
         let Some(progress) = &mut self.0 else {
             let (time, wall_ms) = (published.0, date(0));
             let first = Message {
@@ -116,13 +123,12 @@ impl Clock {
     pub(crate) fn end(&mut self, frame: &Frame, now_ms: Option<u64>) -> Option<Frame> {
         let Progress { last, offset, .. } = self.0.take()?;
         let waited = now_ms.map_or(0, |now| now.saturating_sub(last.wall_ms));
-        let step = frame
-            .time
-            .0
-            .saturating_add_signed(offset)
-            .checked_sub(last.time);
+        let stamped = frame.time.0.saturating_add_signed(offset);
+        let near = last.time.saturating_sub(JITTER_MS)..=last.time + waited + SPARSE_GAP_MS;
         // Otherwise the media has a clock of its own.
-        let step = step.filter(|step| *step <= waited + SPARSE_GAP_MS);
+        let step = near
+            .contains(&stamped)
+            .then(|| stamped.saturating_sub(last.time));
         Some(
             last.until(last.time + step.unwrap_or(waited))
                 .frame(frame.time),
