@@ -40,7 +40,8 @@ impl Repair {
             // It may have returned a moment ago.
             stores.poll().await;
         }
-        let gathered = tokio::time::timeout(LIST_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
+        let gathered =
+            tokio::time::timeout(LIST_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
         let gathered = gathered.map_err(|_| incomplete())??;
         gathered.uploaded.as_ref().ok_or_else(incomplete)?;
         let is_all = gathered.has_all_folders();
