@@ -398,7 +398,7 @@ impl Player {
                     let index = match place {
                         Place::Seek(at) => {
                             let time = entry.time_at(at.saturating_sub(self.shift_ms));
-                            content.start(entry.from, time)
+                            with_prelude(&content, entry.from, content.start(entry.from, time))
                         }
                         Place::Number(next) => {
                             content.frames.partition_point(|it| it.at.seq < next)
@@ -535,5 +535,16 @@ impl Player {
         let ahead = self.ahead_ms();
         let early = position.saturating_sub(playing.saturating_add(ahead));
         (early > 0).then(|| now + Duration::from_millis(early + BURST_MS.min(ahead / 2)))
+    }
+}
+
+/// The index at which a player begins instead of `start`, if only data messages precede that in the piece.
+fn with_prelude(content: &Content, from: u64, start: usize) -> usize {
+    let first = content.frames.partition_point(|it| it.at.seq < from);
+    let before = || content.frames[first..start].iter().map(|it| &it.frame);
+    let has_messages = before().any(|it| it.class == Class::Data);
+    match has_messages && !before().any(segment::timeline::is_media) {
+        true => first,
+        false => start,
     }
 }

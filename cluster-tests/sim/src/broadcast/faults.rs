@@ -52,7 +52,7 @@ impl World {
             7 => self.disconnect(encoder, Parting::Ended)?,
             8 => self.disconnect(encoder, Parting::Lost)?,
             9 => {
-                self.change_disk(origin, encoder % 2 == 0);
+                self.change_disk(origin, encoder.is_multiple_of(2));
                 let viewer = self.dice.below(self.viewers.len());
                 self.unsubscribe(viewer)?;
                 self.at(repair, Event::Join(viewer));

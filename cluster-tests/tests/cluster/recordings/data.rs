@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::feed::{tags, video_frames};
-use selvage_cluster_tests::lab::netstream::NetStream;
+use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, until, until_ok};
@@ -119,33 +119,31 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
     let edge = cluster.edges[0].addr;
     let _guest = Raw::connect(edge, "room").unwrap();
 
-    let mut lesson = publish(edge, "lesson", &[0, 20_000]);
-    let film = std::fs::read(Fixture::H264.path()).unwrap();
-    let second: Vec<_> = tags(&film)
-        .into_iter()
-        .take_while(|it| it.time < 1_000)
-        .collect();
-    for tag in second.iter().filter(|it| it.kind != kind::DATA) {
-        lesson
-            .raw
-            .send(tag.kind, lesson.stream, 30_000 + tag.time, &tag.body)
-            .unwrap();
+    let film = tags(&std::fs::read(Fixture::H264.path()).unwrap());
+    for (name, times, begin) in [("lesson", &[0, 20_000][..], 30_000), ("prompt", &[0], 0)] {
+        let mut lesson = publish(edge, name, times);
+        let second = film.iter().take_while(|it| it.time < 1_000);
+        for tag in second.filter(|it| it.kind != kind::DATA) {
+            let sent = lesson
+                .raw
+                .send(tag.kind, lesson.stream, begin + tag.time, &tag.body);
+            sent.unwrap();
+        }
+        end(lesson);
+        until_file(edge, &format!("live/{name}"), |file| {
+            let first = tags(file).into_iter().find(is_picture);
+            drawn(&tags(file)) == times
+                && first.is_some_and(|it| it.time.abs_diff(begin) < 100)
+                && video_frames(file).len() >= 24
+        });
+        let path = format!("/recordings/live/{name}");
+        let (status, playlist) = http::get(edge, &format!("{path}/index.m3u8")).unwrap();
+        assert_eq!(status, 200, "{playlist}");
+        let segments: Vec<_> = playlist.lines().filter(|it| !it.starts_with('#')).collect();
+        assert_eq!(segments.len(), 1, "{playlist}");
+        http::get_bytes(edge, &format!("{path}/{}", segments[0])).unwrap();
+        http::get_bytes(edge, &format!("{path}.mp4")).unwrap();
     }
-    end(lesson);
-    until_file(edge, "live/lesson", |file| {
-        let first = tags(file)
-            .into_iter()
-            .find(selvage_cluster_tests::lab::netstream::is_picture);
-        drawn(&tags(file)) == [0, 20_000]
-            && first.is_some_and(|it| it.time.abs_diff(30_000) < 100)
-            && video_frames(file).len() >= 24
-    });
-    let (status, playlist) = http::get(edge, "/recordings/live/lesson/index.m3u8").unwrap();
-    assert_eq!(status, 200, "{playlist}");
-    let segments: Vec<_> = playlist.lines().filter(|it| !it.starts_with('#')).collect();
-    assert_eq!(segments.len(), 1, "{playlist}");
-    http::get_bytes(edge, &format!("/recordings/live/lesson/{}", segments[0])).unwrap();
-    http::get_bytes(edge, "/recordings/live/lesson.mp4").unwrap();
 
     until_file(edge, "room/notes", |it| {
         matches!(drawn(&tags(it))[..], [0, 250..=u32::MAX])
