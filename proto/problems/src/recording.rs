@@ -27,6 +27,7 @@ pub struct Watch {
     flowing: Held,
     /// The number of a segment that waits for the disk, and the uptime at which it was first seen waiting.
     awaited: Option<(u64, Duration)>,
+    is_stalled: bool,
 }
 
 /// Follows the copies that one origin has to make.
@@ -53,16 +54,19 @@ impl Watch {
         // A whiteboard may pause for hours, and its next segment is complete some seconds after the next message.
         let is_flowing = without_frames < settings.confirm();
         let without_segment = without_segment.min(self.flowing.held_for(is_flowing, inspection));
-        self.awaited
-            .take_if(|(number, _)| *number <= progress.handled);
+        // A stall ends when the disk has caught up, and not with each segment that it takes.
+        self.awaited.take_if(|(number, _)| {
+            *number <= progress.handled && (progress.waiting == 0 || !self.is_stalled)
+        });
         if self.awaited.is_none() && progress.waiting > 0 {
             self.awaited = Some((complete, inspection.now.uptime));
         }
         let waited = self.awaited.map(|(_, since)| inspection.since(since));
+        self.is_stalled = waited.is_some_and(|it| it >= settings.stall);
 
         let (code, cause, lasted) = if let Some(failure) = progress.failure {
             (Code::NotRecorded, failure, Duration::ZERO)
-        } else if let Some(waited) = waited.filter(|it| *it >= settings.stall) {
+        } else if let Some(waited) = waited.filter(|_| self.is_stalled) {
             let cause = "Segments of the recording wait for the disk, which hangs or is slower than the streams.";
             (Code::RecordingStalled, cause, waited)
         } else if without_segment >= settings.long_stall() {

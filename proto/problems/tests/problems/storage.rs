@@ -200,3 +200,23 @@ fn a_certificate_is_reported_two_weeks_before_its_end() {
         assert_eq!(found, changes);
     }
 }
+
+#[test]
+fn a_disk_that_takes_a_segment_now_and_then_is_stalled_until_it_has_caught_up() {
+    let (mut bench, mut watch) = (Bench::new(), recording::Watch::default());
+    for (handled, waiting, expected) in [
+        (0, 1, "+recording_stalled"),
+        (1, 1, ""),
+        (2, 0, "-recording_stalled"),
+    ] {
+        let progress = Progress {
+            handled,
+            waiting,
+            ..Progress::default()
+        };
+        let changes = bench.run(PROMISED, |inspection| {
+            watch.inspect(&progress, &|| "live/a".to_owned(), inspection);
+        });
+        assert_eq!(changes, expected);
+    }
+}
