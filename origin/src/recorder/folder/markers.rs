@@ -27,17 +27,15 @@ impl Folder {
         }
         fs::create_dir_all(self.own("logs"))?;
         let path = self.own("logs").join(format!("{log:x}"));
-        let mut file = File::options()
-            .read(true)
-            .append(true)
-            .create(true)
-            .open(path)?;
+        let mut written = File::options().append(true).create(true).open(&path)?;
+        // A file that stays open for writing would keep the disk from being mounted read-only.
+        let file = File::open(path)?;
         // Some network file systems have no locks. Seals and claims still protect the segments of others there.
         let _ = file.lock_shared();
         if let Some(since_ms) = marker.claimed_all_ms
             && file.metadata()?.len() == 0
         {
-            writeln!(file, "{since_ms}")?;
+            writeln!(written, "{since_ms}")?;
         }
         marker.locked = Some((log, file));
         Ok(())
