@@ -105,6 +105,7 @@ fn documented_commands_are_accepted() {
             let line = command
                 .replace(['[', ']'], "")
                 .replace("HOST:PORT", "127.0.0.1:9352")
+                .replace("$ALL", "127.0.0.1:9350")
                 .replace("$PEERS", "1=127.0.0.1:9350")
                 .replace("--connect ID", &format!("--connect {id}"));
             let parsed = Command::new("sh")

@@ -45,8 +45,8 @@ use self::numbers::Numbers;
 pub(crate) use self::numbers::{Head, is_discontinuous};
 pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
 use crate::limits::SESSIONS_MAX;
+use crate::marks::Marks;
 use crate::piece::Piece;
-use crate::sessions::Marks;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
 const IMPORTS: Epoch = Epoch(1_000_000_000_000);
@@ -223,7 +223,8 @@ impl Catalog {
 
     /// The sessions that are played, in order.
     pub(crate) fn arrange(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Run> {
-        let (mut runs, _) = self.sort(pieces);
+        let mut runs = self.sort(pieces).0;
+        runs.drain(..self.superseded(&runs));
         // The row may not know of this session yet.
         if let Some(rank) = runs
             .iter()

@@ -36,6 +36,7 @@ pub mod fuzzing;
 mod import;
 pub mod limits;
 pub mod manifest;
+mod marks;
 mod metadata;
 mod names;
 pub mod packed;

@@ -1,5 +1,7 @@
 //! The row that the Raft log has for the sessions of one stream.
 
+mod span;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -8,8 +10,7 @@ use bytes::Bytes;
 use ledger::tables::Schema;
 use model::Epoch;
 
-use super::{Publish, Span};
-use crate::catalog::Recording;
+pub(crate) use self::span::{DATING_MS, Publish, Span};
 use crate::packed::{put, take};
 use crate::piece::Piece;
 
@@ -106,7 +107,7 @@ impl FromStr for Title {
 }
 
 impl Change {
-    pub(super) fn label(spans: Vec<Span>, title: &str, is_hidden: bool) -> Self {
+    pub(crate) fn label(spans: Vec<Span>, title: &str, is_hidden: bool) -> Self {
         let label = |span| Label {
             span,
             is_hidden,
@@ -120,7 +121,7 @@ impl Change {
         Self { labels, deleted }
     }
 
-    pub(super) fn deleting(self, deleted: Vec<Span>) -> Self {
+    pub(crate) fn deleting(self, deleted: Vec<Span>) -> Self {
         Self { deleted, ..self }
     }
 }
@@ -194,10 +195,9 @@ impl Marks {
         Ok(())
     }
 
-    /// Extends the labels of sessions to the publishes that have joined them, as the catalog's `row` lists them. Without
+    /// Extends the labels of sessions to the publishes that have joined them, as the catalog's row lists them. Without
     /// this, the rest of a hidden session would appear when retention removes its beginning.
-    pub fn follow(&mut self, row: &Recording, gap_ms: u64) {
-        let publishes: Vec<Publish> = row.publishes().collect();
+    pub(crate) fn follow_publishes(&mut self, publishes: &[Publish], gap_ms: u64) {
         for pair in publishes.windows(2) {
             let (earlier, later) = (&pair[0], &pair[1]);
             let Some(label) = self.labels_of(&earlier.span).next().cloned() else {
@@ -231,7 +231,7 @@ impl Marks {
     }
 
     /// Whether `later` continues the session of the publish before it. A reconnect always has a greater epoch.
-    pub(super) fn joins(&self, earlier: &Publish, later: &Publish, gap_ms: u64) -> bool {
+    pub(crate) fn joins(&self, earlier: &Publish, later: &Publish, gap_ms: u64) -> bool {
         let from_ms = earlier.span.from_ms.saturating_sub(gap_ms);
         gap_ms > 0
             && earlier.span.epoch < later.span.epoch
@@ -246,15 +246,15 @@ impl Marks {
             .any(|it| it.overlaps(span))
     }
 
-    pub(super) fn hides_any(&self) -> bool {
+    pub(crate) fn hides_any(&self) -> bool {
         self.labels.iter().any(|it| it.is_hidden)
     }
 
-    pub(super) fn is_hidden(&self, span: &Span) -> bool {
+    pub(crate) fn is_hidden(&self, span: &Span) -> bool {
         self.labels_of(span).any(|it| it.is_hidden)
     }
 
-    pub(super) fn title(&self, span: &Span) -> Option<&str> {
+    pub(crate) fn title(&self, span: &Span) -> Option<&str> {
         let mut titles = self.labels_of(span).map(|it| it.title.as_str());
         titles.find(|it| !it.is_empty())
     }

@@ -7,7 +7,6 @@
 
 mod clip;
 mod file_name;
-mod marks;
 #[cfg(test)]
 mod tests;
 mod tickets;
@@ -20,17 +19,14 @@ use model::Epoch;
 
 pub use self::clip::{Clip, parse_time};
 pub use self::file_name::{content_disposition, file_name};
-pub use self::marks::{Change, Full, Inventory, Marks, Stop, TITLE_CHARS_MAX, Title};
 pub use self::tickets::Tickets;
 use crate::catalog::Recording;
-use crate::piece::Piece;
+pub use crate::marks::{Change, Full, Inventory, Marks, Stop, TITLE_CHARS_MAX, Title};
+use crate::marks::{DATING_MS, Publish, Span};
 use crate::timeline::{Entry, Timeline};
 
 /// How long an edge uses what the origins have said about a recording. A change is acknowledged only after this time.
 pub const CACHED_FOR: Duration = Duration::from_secs(1);
-
-/// Two origins may date the same segment differently by this much.
-const DATING_MS: u64 = 1_000;
 
 /// Divides recordings into sessions.
 #[derive(Clone, Debug, Default)]
@@ -71,59 +67,8 @@ pub enum NoSession {
     Ambiguous(Vec<u64>),
 }
 
-/// The segments of one epoch that began in a range of wall times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Span {
-    pub(crate) epoch: Epoch,
-    pub(crate) from_ms: u64,
-    /// Inclusive.
-    pub(crate) until_ms: u64,
-}
-
-/// What is known to be recorded of one publish.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Publish {
-    pub(crate) span: Span,
-    /// When its last segment ended.
-    pub(crate) ended_ms: u64,
-}
-
-impl Span {
-    const fn of(piece: &Piece) -> Self {
-        Self {
-            epoch: piece.epoch,
-            from_ms: piece.wall_ms,
-            until_ms: piece.wall_ms,
-        }
-    }
-
-    fn overlaps(&self, other: &Self) -> bool {
-        self.epoch == other.epoch
-            && self.from_ms <= other.until_ms
-            && other.from_ms <= self.until_ms
-    }
-}
-
-impl Publish {
-    fn of(entries: &[Entry]) -> Self {
-        let (first, last) = (&entries[0].piece, &entries[entries.len() - 1].piece);
-        Self {
-            span: Span {
-                until_ms: last.wall_ms,
-                ..Span::of(first)
-            },
-            ended_ms: last.wall_ms.saturating_add(last.duration_ms),
-        }
-    }
-
-    /// The span that also has the copies which other origins have dated differently.
-    const fn extent(&self) -> Span {
-        Span {
-            epoch: self.span.epoch,
-            from_ms: self.span.from_ms.saturating_sub(DATING_MS),
-            until_ms: self.ended_ms.saturating_add(DATING_MS),
-        }
-    }
+fn publish_of(entries: &[Entry]) -> Publish {
+    Publish::of(&entries[0].piece, &entries[entries.len() - 1].piece)
 }
 
 impl Grouping {
@@ -133,7 +78,7 @@ impl Grouping {
         let mut sessions: Vec<Session<'a>> = Vec::new();
         let mut before: Option<Publish> = None;
         for entries in timeline.publishes() {
-            let publish = Publish::of(entries);
+            let publish = publish_of(entries);
             if !before.is_some_and(|it| self.marks.joins(&it, &publish, self.gap_ms)) {
                 sessions.push(Session {
                     publishes: Vec::new(),
@@ -274,10 +219,7 @@ impl Session<'_> {
 
     /// The `extent` of each publish, without the publishes to which another log has granted the same epoch.
     fn spans(&self, timeline: &Timeline, extent: impl Fn(&Publish) -> Span) -> Vec<Span> {
-        let all: Vec<Span> = timeline
-            .publishes()
-            .map(|it| Publish::of(it).span)
-            .collect();
+        let all: Vec<Span> = timeline.publishes().map(|it| publish_of(it).span).collect();
         // The last wall time that belongs to the earlier publish. Both use it, so that their marks never overlap.
         let border = |earlier: &Span, later: &Span| {
             let before_later = later.from_ms.saturating_sub(DATING_MS + 1);
@@ -294,7 +236,7 @@ impl Session<'_> {
             }
             span
         };
-        let publishes = self.publishes.iter().map(|it| Publish::of(it));
+        let publishes = self.publishes.iter().map(|it| publish_of(it));
         publishes.map(limited).collect()
     }
 }

@@ -64,7 +64,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
         numbered::record(edge, name, "append", session);
     }
     api.until("/recordings/live/rec-old", |it| {
-        len(&it["sessions"]) == 2 && it["recording"] == false
+        len(&it["sessions"][0]["publishes"]) == 2 && it["recording"] == false
     });
     api.until("/recordings/live/rec-deleted", |it| {
         it["recording"] == false

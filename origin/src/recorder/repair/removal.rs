@@ -54,8 +54,7 @@ impl Repair {
         let of = key.clone();
         let all = self.with_folder(move |folder| folder.pieces(&of)).await?;
         let known = catalog::read(&self.0.setup.raft, key).await?;
-        let is_tidy =
-            |row: Row| !is_expected && row.catalog.kept(all.iter().copied()).len() == all.len();
+        let is_tidy = |row: Row| !is_expected && row.catalog.unplayed(&all) == 0;
         if all.is_empty() || known.is_none_or(is_tidy) {
             self.note_left(key, Place::Folder, LeftAlone::default());
             return Ok(None);

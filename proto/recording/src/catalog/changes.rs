@@ -139,7 +139,8 @@ impl Catalog {
             self.recording.sessions.clear();
         }
         let floor = self.recording.floor.rank;
-        for run in runs.iter().filter(|run| run.rank >= floor) {
+        let played = runs[self.superseded(runs)..].iter();
+        for run in played.filter(|run| run.rank >= floor) {
             self.merge(run, is_all);
         }
         self.fold();

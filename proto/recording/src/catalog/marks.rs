@@ -1,9 +1,9 @@
-//! What the row of a recording has to do with the [marks](crate::sessions::Marks) of its sessions.
+//! What the row of a recording has to do with the [marks](Marks) of its sessions.
 
 use super::{Catalog, Recording, Session};
 use crate::limits::SESSIONS_MAX;
+use crate::marks::{Marks, Publish, Span};
 use crate::piece::Piece;
-use crate::sessions::{Publish, Span};
 
 impl Session {
     const fn publish(&self) -> Publish {
@@ -23,6 +23,13 @@ impl Recording {
     pub(crate) fn publishes(&self) -> impl Iterator<Item = Publish> {
         let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
         self.sessions.iter().skip(folded).map(Session::publish)
+    }
+}
+
+impl Marks {
+    /// Extends the labels of sessions to the publishes that have joined them in this row.
+    pub fn follow(&mut self, row: &Recording, gap_ms: u64) {
+        self.follow_publishes(&row.publishes().collect::<Vec<_>>(), gap_ms);
     }
 }
 

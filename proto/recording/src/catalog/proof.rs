@@ -94,7 +94,7 @@ impl Catalog {
         };
         let removed = with(Verdict::Remove);
         Verdicts {
-            left: all.len() - self.kept(all.iter().copied()).len() - removed.len(),
+            left: self.unplayed(all) - removed.len(),
             strays: with(Verdict::Adopt),
             removed,
         }
@@ -190,6 +190,34 @@ impl Catalog {
         let is_foreign =
             run.rank.wall_ms != 0 && (first.epoch > self.since || self.era(&run.pieces).is_some());
         first.mode == model::RecordMode::Replace && !is_foreign
+    }
+
+    /// How many of the first sessions another log has replaced, whose store this log has taken over: release 0.2.0 kept their
+    /// files. They are not played, and are removed with the rest of the recording.
+    pub(super) fn superseded(&self, runs: &[Run]) -> usize {
+        let inherited = runs
+            .iter()
+            .take_while(|it| it.rank.epoch == Epoch(0))
+            .count();
+        let replaces = |index: &usize| {
+            let first = runs[*index].pieces[0];
+            let precedes =
+                |run: &Run| run.pieces[0].epoch < first.epoch || run.pieces[0].is_imported();
+            first.mode == model::RecordMode::Replace
+                && first.wall_ms < self.start.wall_ms
+                && runs[..*index].iter().all(precedes)
+        };
+        (0..inherited).rfind(replaces).unwrap_or_default()
+    }
+
+    /// How many of these segments are neither played nor about to be replaced.
+    #[must_use]
+    pub fn unplayed(&self, pieces: &[Piece]) -> usize {
+        let runs = self.sort(pieces.iter().copied()).0;
+        let played = runs[self.superseded(&runs)..]
+            .iter()
+            .map(|it| it.pieces.len());
+        pieces.len() - played.sum::<usize>()
     }
 
     pub(super) fn raises(&self, run: &Run) -> bool {

@@ -392,3 +392,18 @@ fn of_two_imports_the_later_one_stays_and_the_earlier_one_fails() {
     }
     assert_eq!(played(&catalog, &[&one, &other]), [other[0].epoch.0]);
 }
+
+#[test]
+fn a_session_that_the_lost_log_had_replaced_is_not_played_and_stays_until_a_deletion() {
+    let mut catalog = catalog(2, 3);
+    restart(&mut catalog, 3, 600);
+    let old = [session(14, 0, Replace, 1), session(17, 60, Replace, 2)].concat();
+    find(&mut catalog, &old, Owner::Unknown);
+    assert_eq!(played(&catalog, &[&old]), [17]);
+    assert_eq!(
+        (catalog.kept(old.clone()), catalog.unplayed(&old)),
+        (old.clone(), 1)
+    );
+    catalog.delete(None, 0..0, NOW + 700_000);
+    assert_eq!(catalog.garbage(old.clone()), old);
+}

@@ -3,7 +3,7 @@ use model::{MediaTime, RecordMode};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Catalog, LogStart};
+use crate::{Catalog, LogStart, Piece};
 
 const NOW: u64 = 1_798_350_920_000;
 const GAP_MS: u64 = 300_000;
