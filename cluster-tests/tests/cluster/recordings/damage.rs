@@ -187,7 +187,7 @@ fn an_unreadable_folder_stops_neither_lists_nor_retention_nor_repair() {
         .collect();
     for folder in &locked {
         std::fs::create_dir_all(folder).unwrap();
-        std::fs::set_permissions(folder, Permissions::from_mode(0)).unwrap();
+        std::fs::set_permissions(folder, Permissions::from_mode(0o000)).unwrap();
     }
     record(operated.edge, "old", "record", 1);
     operated.record("kept", 2);
@@ -265,7 +265,7 @@ fn the_restart_of_an_origin_makes_the_others_compare_digests_and_list_nothing() 
     let settle = |operated: &Operated| {
         until(
             "the cluster is ready",
-            SOON * (1 + streams as u32 / 1_000),
+            SOON * u32::try_from(1 + streams / 1_000).unwrap(),
             || operated.wait(0, "30s").status.success(),
         );
     };
