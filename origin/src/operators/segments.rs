@@ -18,7 +18,7 @@ use recording::limits::FILE_BYTES_MAX;
 use serde_json::Value;
 use tonic::{Code, Request, Status};
 
-use super::running::{Running, decided};
+use super::running::Running;
 
 /// How long one origin may take to send or store a segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ impl Running {
         api::recordings::segments(&timeline, lists.iter().any(|it| it.recording))
     }
 
-    /// Stores a segment here, and at as many other origins as keep copies. Returns how many have it.
+    /// Stores a segment at as many origins as keep copies, here first. Returns how many have it.
     pub(super) async fn store(
         &self,
         key: &StreamKey,
@@ -49,36 +49,62 @@ impl Running {
         position: ImportPosition,
     ) -> Result<usize, Error> {
         check_segment(&piece, &file)?;
-        let kept = self
-            .recordings
-            .keep(key.clone(), piece, file.clone(), position.into());
-        decided(SEGMENT_TIMEOUT, kept).await?;
-        let (others, mut copies) = (self.raft.others().await, 1);
-        let wanted = pieces::copies(others.len() + 1);
-        for channel in others.into_iter().filter_map(|(_, channel)| channel) {
+        let others = self.raft.others().await;
+        let (wanted, mut copies, mut failures) = (pieces::copies(others.len() + 1), 0, Vec::new());
+        let others = others
+            .into_iter()
+            .filter_map(|(name, channel)| Some((name, Some(channel?))));
+        for (name, channel) in std::iter::once((self.raft.name().to_owned(), None)).chain(others) {
+            // After the first copy, the catalog has the segment of an import.
+            let details = match copies > 0 && piece.is_imported() {
+                true => Purpose::Copy.into(),
+                false => PieceQuery::from(position),
+            };
+            let stored = async {
+                let Some(channel) = channel else {
+                    return self
+                        .recordings
+                        .keep(key.clone(), piece, file.clone(), details)
+                        .await;
+                };
+                let messages =
+                    pieces::store(key, piece.to_string(), std::slice::from_ref(&file), details);
+                let messages = futures_util::stream::iter(messages);
+                RecordingsClient::new(channel)
+                    .store(messages)
+                    .await
+                    .map(drop)
+            };
+            match tokio::time::timeout(SEGMENT_TIMEOUT, stored).await {
+                Ok(Ok(())) => copies += 1,
+                Ok(Err(why)) if copies == 0 && is_final(&why) => return Err(why.into()),
+                Ok(Err(why)) => failures.push((name, why)),
+                // The other origins would wait for the same Raft log.
+                Err(_) if copies == 0 => {
+                    let why = "the cluster does not decide in time; an import needs a majority of the origins";
+                    return Err(Error::Unavailable(why.into()));
+                }
+                Err(_) => {}
+            }
             if copies == wanted {
                 break;
             }
-            let messages = pieces::store(
-                key,
-                piece.to_string(),
-                std::slice::from_ref(&file),
-                // The catalog has the segment of an import by now.
-                if piece.is_imported() {
-                    Purpose::Copy
-                } else {
-                    Purpose::Unspecified
-                }
-                .into(),
-            );
-            let mut origin = RecordingsClient::new(channel);
-            let stored = decided(
-                SEGMENT_TIMEOUT,
-                origin.store(futures_util::stream::iter(messages)),
-            );
-            copies += usize::from(stored.await.is_ok());
         }
-        Ok(copies)
+        if copies > 0 {
+            return Ok(copies);
+        }
+        let reasons = failures
+            .iter()
+            .map(|(name, why)| format!("{name}: {}", why.message()));
+        let why = format!(
+            "no origin stores the segment ({})",
+            reasons.collect::<Vec<_>>().join("; ")
+        );
+        Err(Status::new(
+            failures.first().map_or(Code::Unavailable, |it| it.1.code()),
+            why,
+        )
+        .into())
     }
 
     /// The file of a segment, from the first origin that has it whole.
@@ -126,6 +152,11 @@ impl Running {
             false => Err(incomplete()),
         }
     }
+}
+
+/// Whether every origin would refuse a segment for the same reason.
+fn is_final(why: &Status) -> bool {
+    [Code::FailedPrecondition, Code::InvalidArgument].contains(&why.code())
 }
 
 /// Stops after the first message beyond `most` bytes.

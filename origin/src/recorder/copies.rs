@@ -6,7 +6,8 @@ use bytes::Bytes;
 use fabric::v1::PieceQuery;
 use fabric::v1::piece_query::Purpose;
 use model::StreamKey;
-use recording::{Piece, seal};
+use recording::Piece;
+use recording::seal::{self, Provenance};
 use tracing::warn;
 
 use super::Recorder;
@@ -33,6 +34,8 @@ impl Recorder {
         if !self.folder.make_room(keep_free.saturating_add(piece.bytes)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        let filled = Provenance::new(self.folder.log(), key).fill_in(&file);
+        let (file, checksum) = filled.unwrap_or((file, checksum));
         // A segment of another server's publish is like a file that an operator has copied here.
         let is_ours = purpose != Purpose::Unspecified || piece.is_imported();
         let stored_ms = Some(details.stored_ms).filter(|it| *it > 0);

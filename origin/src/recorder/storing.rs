@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fabric::v1::recorded::State;
 use model::{Epoch, StreamKey};
 use recording::Finished;
-use recording::seal::Seal;
+use recording::seal::{Provenance, Seal};
 use tracing::{info, warn};
 
 use super::folder::{Folder, Vouched};
@@ -152,7 +152,7 @@ impl<T: Told> Writer<T> {
         mut trace: SegmentTrace,
     ) {
         let queued = finished.piece.bytes;
-        let finished = finished.sealed(self.folder.log());
+        let finished = finished.sealed(Provenance::new(self.folder.log(), &key));
         let vouched = finished.data.first().and_then(|head| Seal::read(head));
         let vouched = vouched.map(|Seal { checksum, .. }| Vouched {
             checksum,

@@ -4,6 +4,7 @@ use flv::file::Tag;
 use model::{Epoch, Frame, Position, RecordMode, Sequenced, Unwrapper};
 use segment::Cutter;
 
+use crate::seal::Provenance;
 use crate::writer::{Finished, Writer};
 
 /// Makes pieces of the tags of an FLV file, as if it had been published.
@@ -36,7 +37,7 @@ impl ImportQueue {
     /// Takes the next segment, and returns the one before it.
     pub fn push(&mut self, finished: Finished) -> Option<Imported> {
         self.0.replace(Imported {
-            finished: finished.sealed(0),
+            finished: finished.sealed(Provenance::default()),
             is_first: self.0.is_none(),
             is_last: false,
         })

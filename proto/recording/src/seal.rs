@@ -1,8 +1,9 @@
-//! The seal of a recording segment names the Raft log that it was recorded under, and has a checksum of the file.
+//! The seal of a recording segment names the Raft log and the stream that it was recorded for, and has a checksum of the file.
 //!
 //! ```text
 //!   file = FLV header | seal | tags
-//!   seal = a tag of type 0 with: "selvage2" | name of the log u64 | CRC-32C of all other bytes of the file u32
+//!   seal = a tag of type 0 with: "selvage2" | name of the log u64 | CRC-32C of the stream's path u32
+//!          | CRC-32C of all other bytes of the file u32
 //! ```
 //!
 //! Players and release 0.3.0 skip tags of an unknown type. Segments of format 1 have no seal; the
@@ -10,6 +11,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
+use model::StreamKey;
 
 use crate::content::{Content, Damage};
 use crate::piece::Piece;
@@ -18,33 +20,76 @@ use crate::writer::Finished;
 /// The FLV header with the first back-pointer.
 const FILE_HEADER: usize = 13;
 
-/// The header of a tag with 20 bytes, and the first 8 of them.
-const TAG_START: &[u8; 19] = b"\0\0\0\x14\0\0\0\0\0\0\0selvage2";
-const BACK_POINTER: u32 = 31;
+/// The header of a tag with 24 bytes, and the first 8 of them.
+const TAG_START: &[u8; 19] = b"\0\0\0\x18\0\0\0\0\0\0\0selvage2";
+const BACK_POINTER: u32 = 35;
 
 const LOG_AT: usize = FILE_HEADER + TAG_START.len();
-const CHECKSUM_AT: usize = LOG_AT + 8;
+const CHECKSUM_AT: usize = LOG_AT + 12;
 
 /// So many bytes at the start of a file are enough for [`Seal::read`].
 pub const HEAD_BYTES: usize = CHECKSUM_AT + 4;
 
+/// The recording that a segment was made for. The default is none: an import is sealed before it reaches a server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Provenance {
+    log: u64,
+    stream: u32,
+}
+
 /// What a seal says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// The name of the Raft log; 0 for an import, which is sealed before it reaches a server.
-    pub log: u64,
+    provenance: Provenance,
     /// Of the whole file, without the checksum's own bytes.
     pub checksum: u32,
 }
 
+impl Provenance {
+    /// The recording of a stream under the Raft log with this name.
+    #[must_use]
+    pub fn new(log: u64, key: &StreamKey) -> Self {
+        let stream = checksum([key.to_string().as_bytes()]);
+        Self { log, stream }
+    }
+
+    fn bytes(self) -> Vec<u8> {
+        [&self.log.to_be_bytes()[..], &self.stream.to_be_bytes()].concat()
+    }
+
+    /// Puts itself into the seal of an import, which must be verified. Returns the new file and its checksum; `None` if the
+    /// file has no seal, or names a log already.
+    #[must_use]
+    pub fn fill_in(self, file: &[u8]) -> Option<(Bytes, u32)> {
+        Seal::read(file).filter(|seal| seal.provenance.log == 0)?;
+        let mut file = file.to_vec();
+        file[LOG_AT..CHECKSUM_AT].copy_from_slice(&self.bytes());
+        let sum = checksum([&file[..CHECKSUM_AT], &file[HEAD_BYTES..]]);
+        file[CHECKSUM_AT..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
+        Some((file.into(), sum))
+    }
+}
+
 impl Seal {
+    /// The log that has recorded the segment for this stream. `None` for a file that was moved here from another stream: the
+    /// deletions of this stream have not meant it.
+    #[must_use]
+    pub fn log_of(&self, key: &StreamKey) -> Option<u64> {
+        let log = self.provenance.log;
+        (self.provenance == Provenance::new(log, key)).then_some(log)
+    }
+
     /// The seal at the start of a file, if there is one. The checksum is not verified.
     #[must_use]
     pub fn read(head: &[u8]) -> Option<Self> {
         let fields = head.get(FILE_HEADER..)?.strip_prefix(TAG_START)?;
         let (log, rest) = fields.split_first_chunk()?;
+        let (stream, rest) = rest.split_first_chunk()?;
         Some(Self {
-            log: u64::from_be_bytes(*log),
+            provenance: Provenance {
+                log: u64::from_be_bytes(*log),
+                stream: u32::from_be_bytes(*stream),
+            },
             checksum: u32::from_be_bytes(*rest.first_chunk()?),
         })
     }
@@ -53,14 +98,14 @@ impl Seal {
 impl Finished {
     /// Adds the seal to a segment of the [`Writer`](crate::Writer). The first part of `data` then has the whole seal.
     #[must_use]
-    pub fn sealed(mut self, log: u64) -> Self {
+    pub fn sealed(mut self, provenance: Provenance) -> Self {
         let Some(first) = self.data.first_mut().filter(|it| it.len() >= FILE_HEADER) else {
             return self;
         };
         let mut head = BytesMut::with_capacity(HEAD_BYTES + 4);
         head.put_slice(&first.split_to(FILE_HEADER));
         head.put_slice(TAG_START);
-        head.put_u64(log);
+        head.put_slice(&provenance.bytes());
         let back_pointer = BACK_POINTER.to_be_bytes();
         let parts = self.data.iter().map(Bytes::as_ref);
         let sum = checksum([&head[..], &back_pointer].into_iter().chain(parts));
@@ -116,6 +161,10 @@ mod tests {
     use super::*;
     use crate::writer::encode;
 
+    fn key(path: &str) -> StreamKey {
+        StreamKey::at_path(model::VhostName::default_vhost(), path).unwrap()
+    }
+
     fn plain() -> Finished {
         let frame = Frame {
             kind: Kind::Video,
@@ -147,9 +196,20 @@ mod tests {
 
     #[test]
     fn a_sealed_segment_names_its_log_and_has_the_same_frames() {
-        let (plain, sealed) = (plain(), plain().sealed(0xabc));
+        let (plain, sealed) = (
+            plain(),
+            plain().sealed(Provenance::new(0xabc, &key("live/a"))),
+        );
         assert_eq!(Seal::read(&plain.data.concat()), None);
-        assert_eq!(Seal::read(&sealed.data[0]).unwrap().log, 0xabc);
+        let seal = Seal::read(&sealed.data[0]).unwrap();
+        assert_eq!(
+            ["live/a", "live/b"].map(|it| seal.log_of(&key(it))),
+            [Some(0xabc), None]
+        );
+        let imported = self::plain().sealed(Provenance::default()).data.concat();
+        let filled = seal.provenance.fill_in(&imported).unwrap();
+        assert_eq!(filled, (sealed.data.concat().into(), seal.checksum));
+        assert_eq!(Provenance::new(7, &key("live/a")).fill_in(&filled.0), None);
         let read = |it: &Finished| Content::read(&it.piece, it.data.concat()[..].into()).unwrap();
         assert_eq!(read(&sealed).frames, read(&plain).frames);
         assert_eq!(read(&sealed).in_force, []);
@@ -157,7 +217,9 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_found_with_and_without_a_seal() {
-        for Finished { piece, data } in [plain(), plain().sealed(7)] {
+        for Finished { piece, data } in
+            [plain(), plain().sealed(Provenance::new(7, &key("live/a")))]
+        {
             let file = data.concat();
             let known = verify(&piece, &file, || None).unwrap();
             for bit in 0..8 * file.len() {

@@ -101,7 +101,7 @@ impl Bucket {
             return Ok(None);
         }
         match self.store.get_range(&path, head).await {
-            Ok(head) => Ok(Seal::read(&head).map(|seal| seal.log)),
+            Ok(head) => Ok(Seal::read(&head).and_then(|seal| seal.log_of(key))),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(plain(error)),
         }

@@ -166,7 +166,7 @@ impl Folder {
     pub(crate) fn sealed_by(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
         let (mut file, mut head) = (fs::File::open(self.file(key, piece)).ok()?, [0; HEAD_BYTES]);
         file.read_exact(&mut head).ok()?;
-        Some(Seal::read(&head)?.log)
+        Seal::read(&head)?.log_of(key)
     }
 
     /// The file of a segment, verified. A damaged one gives [`io::ErrorKind::InvalidData`], and is marked.

@@ -15,7 +15,7 @@ pub enum Owner {
     Neighbour,
     /// Another log: the file was copied here, or this log was restored from that one.
     Other,
-    /// None: the segment has format 1, was imported, or cannot be read.
+    /// None: the segment has format 1, was made for another stream, or cannot be read.
     Unknown,
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flv::file::Writer;
 use model::{Epoch, MediaTime, RecordMode};
-use recording::seal::Seal;
+use recording::seal::{Provenance, Seal};
 use recording::{Finished, Piece};
 
 use super::{Disk, HOUR_MS, NEIGHBOUR, OTHER, THIS, Truth, World};
@@ -93,7 +93,7 @@ impl World<'_> {
             };
             let finished = Finished { piece, data };
             match sealed_by {
-                Some(log) => finished.sealed(log),
+                Some(log) => finished.sealed(Provenance::new(log, &self.key)),
                 None => finished,
             }
         });

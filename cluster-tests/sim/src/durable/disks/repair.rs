@@ -12,7 +12,9 @@ use crate::durable::log::ORIGINS;
 impl World<'_> {
     fn owner(&self, origin: usize, piece: &Piece) -> Owner {
         let file = self.disks[origin].files.get(piece);
-        let sealed = file.and_then(|it| Seal::read(&it.content)).map(|it| it.log);
+        let sealed = file
+            .and_then(|it| Seal::read(&it.content))
+            .and_then(|it| it.log_of(&self.key));
         let neighbours: &[u64] = if origin == 0 { &[NEIGHBOUR] } else { &[] };
         Owner::of(sealed, THIS, neighbours)
     }
