@@ -218,7 +218,14 @@ impl Sender {
 
     /// The session of a recording that is asked for. Anything but a number may be meant for an authorization webhook.
     pub(super) fn session(&self) -> Option<Epoch> {
-        model::url::values(self.query(), "publish").find_map(|it| it.parse().ok().map(Epoch))
+        let mut values = model::url::values(self.query(), "publish");
+        // No session has the last epoch, so a text that is no number is not found.
+        Some(Epoch(
+            values
+                .find(|it| !it.is_empty())?
+                .parse()
+                .unwrap_or(u64::MAX),
+        ))
     }
 
     /// Keeps the request counted while the body of its response is sent.

@@ -215,6 +215,7 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     });
     assert_eq!(shown(edge, ""), json!([[kept]]));
     assert_eq!(get(edge, ".mp4").status, 200);
+    assert_eq!(get(edge, ".mp4?publish=abc").status, 404);
 }
 
 #[test]
@@ -240,7 +241,8 @@ fn an_ended_session_resumes_only_on_a_command() {
         viewer.count() > 0
     });
     assert_eq!(api.must(&format!("GET {RECORDING}")), stopped);
-    let listed = api.must("GET /recordings");
+    // The origin may have been killed before the catalog had the last segment.
+    let listed = api.until("/recordings", |it| it["recordings"][0].is_object());
     assert_eq!(listed["recordings"][0]["recording"], false);
     assert_eq!(
         site.command(api, "record start live/rec"),

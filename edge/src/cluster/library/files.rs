@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{Bytes, Found, Library, Missing};
 use crate::limits::{FILES_BYTES, FILES_INDEXED, INDEXED_MS_MAX};
 
-/// For how long files are served that lack a segment because its origin did not answer.
+/// For how long files are served that lack a segment. Its origin may return, or its file may be repaired.
 const INCOMPLETE_FOR: Duration = Duration::from_secs(30);
 
 /// The files of one version of a recording.
@@ -92,7 +92,7 @@ impl Library {
         let version = Version::of(entries, is_long || self.is_rolling(key, format, found));
         let (place, all) = ((key.clone(), format, version), &self.0.files.exported);
         all.remove_if(&place, |it| {
-            matches!(it.lost, Some((_, Missing::Origin))) && it.made.elapsed() > INCOMPLETE_FOR
+            it.lost.is_some() && it.made.elapsed() > INCOMPLETE_FOR
         });
         let make = self.make(key, (format, version), entries, found);
         all.get_or_insert_async(&place, make).await
