@@ -383,7 +383,18 @@ async fn wait(
         *refused = Some(match client.status(request).await {
             Ok(status) => match unsettled(status.get_ref()) {
                 Some(why) => tonic::Status::unavailable(why),
-                None => return Ok(Outcome::new(json!({"ready": true}), "ready\n")),
+                None => {
+                    let origins = status.get_ref().members.len();
+                    if origins < 3 {
+                        print_error(&format!(
+                            "the cluster has only {origins} of the 3 origins that it needs to survive the loss of one"
+                        ));
+                    }
+                    return Ok(Outcome::new(
+                        json!({"ready": true, "origins": origins}),
+                        "ready\n",
+                    ));
+                }
             },
             Err(why) if node::link::refusal(&why).is_some() => return Err(why),
             Err(why) => why,

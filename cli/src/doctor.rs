@@ -113,7 +113,16 @@ fn describe(answer: &Value, now: u64) -> String {
             answer["total"]
         ));
     }
-    let unreported: Vec<_> = items(&answer["unreported"]).map(text).collect();
+    let unreported: Vec<_> = items(&answer["unreported"])
+        .map(text)
+        .map(|name| {
+            if name.is_empty() {
+                "an origin that has never run".to_owned()
+            } else {
+                name
+            }
+        })
+        .collect();
     if !unreported.is_empty() {
         lines.push(format!(
             "\nNo report from: {}. They do not answer, or are older than release 0.4.0.",

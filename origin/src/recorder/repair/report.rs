@@ -178,7 +178,7 @@ impl Findings {
                 "the object store"
             };
             let cause = format!(
-                "{} segments in {place} are not played, because this recording was deleted or replaced. They are not \
+                "{} segments in {place} are not played, because a deletion, a publish or an import has taken their place. They are not \
                  removed, because they may belong to another server.",
                 left.segments
             );

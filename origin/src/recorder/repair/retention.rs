@@ -1,6 +1,5 @@
 //! Removes old segments from the folder as [`recording::retention`] decides, and empties the trash.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -21,8 +20,9 @@ use crate::recorder::stores::Peer;
 /// How often old recordings are looked for, at most.
 const RETAIN_EVERY: Duration = Duration::from_secs(60);
 
-/// How often the markers and the trash of a bucket are looked at, unless another log shares it or the bucket fails.
-const TEND_EVERY: Duration = Duration::from_secs(3_600);
+/// How often the markers of a bucket are read, how often its trash is emptied, and the pause after a failure.
+const TEND_EVERY: Duration = Duration::from_secs(60);
+const EMPTY_EVERY: Duration = Duration::from_secs(3_600);
 const TEND_AGAIN: Duration = Duration::from_secs(5);
 
 fn millis(time: Duration) -> u64 {
@@ -181,29 +181,34 @@ impl Repair {
         let Some(bucket) = self.0.setup.bucket.clone() else {
             return;
         };
+        let mut empty_at = Instant::now();
         loop {
-            let pause = self.tend(&bucket).await.unwrap_or_else(|why| {
-                debug!(
-                    why = why.message(),
-                    "the object store is looked after later"
-                );
-                TEND_AGAIN
-            });
+            let is_due = self.0.setup.lead.borrow().here && empty_at <= Instant::now();
+            let pause = match self.tend(&bucket, is_due).await {
+                Ok(()) => {
+                    if is_due {
+                        empty_at = Instant::now() + self.pause(EMPTY_EVERY);
+                    }
+                    self.pause(TEND_EVERY)
+                }
+                Err(why) => {
+                    debug!(
+                        why = why.message(),
+                        "the object store is looked after later"
+                    );
+                    TEND_AGAIN
+                }
+            };
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Returns when that is due again.
-    async fn tend(&self, bucket: &Arc<Bucket>) -> Result<Duration, Status> {
-        let logs = self.bucket_logs(bucket).await?;
-        if self.0.setup.lead.borrow().here {
+    async fn tend(&self, bucket: &Bucket, empties_trash: bool) -> Result<(), Status> {
+        self.bucket_logs(bucket).await?;
+        if empties_trash {
             let before_ms = self.trash_before(self.time_of_cluster().await);
             bucket.empty_trash(before_ms).await.map_err(bucket_error)?;
         }
-        Ok(self.pause(if logs.neighbours.is_empty() {
-            TEND_EVERY
-        } else {
-            RETAIN_EVERY
-        }))
+        Ok(())
     }
 }
