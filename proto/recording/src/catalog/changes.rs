@@ -125,10 +125,19 @@ impl Catalog {
         session[0].epoch > self.bound && !session[0].is_imported() && self.era(session).is_none()
     }
 
+    /// Whether a session would fall below the floor if it were later taken for one of this log.
+    fn is_kept_by_date(&self, run: &Run) -> bool {
+        let epoch = run.pieces[0].epoch;
+        epoch > self.since
+            && Rank::of(epoch) < self.recording.floor.rank
+            && self.era(&run.pieces).is_none()
+    }
+
     fn take_in(&mut self, runs: &[Run], is_all: bool) {
         for run in runs {
-            if self.is_ahead(&run.pieces) {
-                self.remember(&run.pieces, run.rank.epoch, false);
+            let is_ahead = self.is_ahead(&run.pieces);
+            if is_ahead || self.is_kept_by_date(run) {
+                self.remember(&run.pieces, run.rank.epoch, !is_ahead);
             }
         }
         let identities = |sessions: &[Session]| -> Vec<_> {

@@ -108,9 +108,13 @@ impl Catalog {
             return Verdict::Leave;
         }
         if evidence.owner == Owner::This || evidence.is_claimed {
-            return match self.is_misplaced(piece, evidence.owner) {
-                true => Verdict::Adopt,
+            return match self.is_misplaced(piece) {
                 false => Verdict::Remove,
+                // A deletion may have ended the era, or the segment is ours and its seal is damaged.
+                true if evidence.owner != Owner::This && self.era(&[*piece]).is_some() => {
+                    Verdict::Leave
+                }
+                true => Verdict::Adopt,
             };
         }
         // A session that has replaced the recording is meant to be all of it.
@@ -128,11 +132,10 @@ impl Catalog {
 
     /// Whether the floor has not passed a segment, which is below it only for its date: the clock of its edge was wrong, or
     /// the row has since listed another session with its epoch.
-    fn is_misplaced(&self, piece: &Piece, owner: Owner) -> bool {
+    fn is_misplaced(&self, piece: &Piece) -> bool {
         Rank::of(piece.epoch) >= self.recording.floor.rank
             && (self.since.0..self.bound.0).contains(&piece.epoch.0.saturating_sub(1))
             && self.rank(&[*piece]).is_none()
-            && (owner == Owner::This || self.era(&[*piece]).is_none())
     }
 
     /// Puts the segments with [`Verdict::Adopt`] above the floor. The row can only name ranges of segments, so all stores must
