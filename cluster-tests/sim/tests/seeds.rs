@@ -64,3 +64,13 @@ fn the_same_seed_is_the_same_run() {
         assert_ne!(first.fingerprint, other.fingerprint, "seed {seed}");
     }
 }
+
+#[test]
+fn seeds_that_have_found_faults_of_jobs_and_recordings_pass() {
+    // Two workers passed a job or an exchange between them for ever; a file was removed without proof.
+    for seed in [2812, 6177, 5872, 6211] {
+        let mut options = Options::of(seed);
+        options.worlds = "durable".parse().unwrap();
+        run(options).unwrap();
+    }
+}

@@ -44,6 +44,8 @@ struct Job {
     standby: Option<String>,
     /// When the job replaced another one of its rule, or when the roles of an exchange last changed.
     changed: Option<Instant>,
+    /// When the offer last moved to a worker because that worker reported the lease.
+    followed: Option<Instant>,
     /// When a pull on demand last had viewers.
     demanded: Instant,
     via: Via,
@@ -177,7 +179,7 @@ impl Scheduler {
         }
         let reported = self.reported();
         let mut jobs = self.wanted(published, &reported, now);
-        let loads = self.assign(&mut jobs, &reported);
+        let loads = self.assign(&mut jobs, &reported, now);
         self.assign_exchanges(&mut jobs, loads, now);
         let is_ending = |id: &&JobId| !jobs.contains_key(*id) && reported.contains_key(*id);
         let ending = self
@@ -436,6 +438,7 @@ impl Scheduler {
                             worker: Err(String::new()),
                             standby: None,
                             changed: None,
+                            followed: before.and_then(|it| it.followed),
                             demanded,
                             via,
                         },
@@ -479,6 +482,7 @@ impl Scheduler {
         &'a self,
         jobs: &mut BTreeMap<JobId, Job>,
         reported: &Reported<'a>,
+        now: Instant,
     ) -> BTreeMap<&'a str, Load> {
         let mut loads: BTreeMap<&str, Load> = BTreeMap::new();
         for is_first_pass in [true, false] {
@@ -532,10 +536,16 @@ impl Scheduler {
                         .jobs
                         .get(id)
                         .and_then(|it| self.edges.get(it.worker.as_ref().ok()?));
-                    [holder, offered, running.map(|(edge, _)| *edge)]
-                        .into_iter()
-                        .flatten()
-                        .find(is_able)
+                    let settling = offered.filter(|_| job.has_just_followed(now));
+                    let candidates = [settling, holder, offered, running.map(|(edge, _)| *edge)];
+                    let chosen = candidates.into_iter().flatten().find(is_able);
+                    if chosen
+                        .zip(offered.filter(is_able))
+                        .is_some_and(|(new, old)| new.report.edge != old.report.edge)
+                    {
+                        job.followed = Some(now);
+                    }
+                    chosen
                 } else {
                     let weight = |edge: &&Edge| {
                         let Load { transcodes, all } = load(edge);
@@ -563,6 +573,12 @@ impl Job {
     /// would undo that, without end.
     fn is_settling(&self, now: Instant) -> bool {
         self.changed.is_some_and(|at| now < at + SETTLES_WITHIN)
+    }
+
+    /// Whether its offer has just followed a lease. The worker that lost the offer may still report the lease, and following
+    /// that report, too, would pass the job between the two workers without end.
+    fn has_just_followed(&self, now: Instant) -> bool {
+        self.followed.is_some_and(|at| now < at + SETTLES_WITHIN)
     }
 
     /// The role of its worker and of its standby.

@@ -16,6 +16,8 @@ const NO_EDGE: &str =
 /// Orders the candidates, field by field. The first candidate is the worker, and the second one stands by.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
+    /// See [`Job::has_just_followed`].
+    is_followed: Reverse<bool>,
     /// The exchange stays with the newest lease.
     epoch: Reverse<u64>,
     /// The cause of a failure may be local, such as a port in use, so other edges try during the back-off.
@@ -47,6 +49,20 @@ impl Scheduler {
             };
             let mut candidates: Vec<_> = self.edges.values().filter(is_able).collect();
             candidates.sort_by_cached_key(|edge| self.rank(id, edge, &loads, now));
+            let has_lease = |edge: &&Edge| {
+                edge.report
+                    .jobs
+                    .iter()
+                    .any(|it| it.id == *id && it.epoch > 0)
+            };
+            let offered = self.jobs.get(id).and_then(|it| it.worker.as_ref().ok());
+            let holder = candidates.first().copied().filter(has_lease);
+            if holder
+                .zip(offered)
+                .is_some_and(|(new, old)| new.report.edge != *old)
+            {
+                job.followed = Some(now);
+            }
             let mut names = candidates.iter().map(|it| it.report.edge.as_str());
             let worker = names.next();
             job.worker = worker.map(str::to_owned).ok_or_else(|| NO_EDGE.to_owned());
@@ -72,7 +88,11 @@ impl Scheduler {
         if before.is_some_and(|it| it.is_settling(now)) {
             reported = reported.min(offered);
         }
+        let is_followed = offered == Role::Worker
+            && before.is_some_and(|it| it.has_just_followed(now))
+            && status.is_none_or(|it| it.state != State::Waiting);
         Rank {
+            is_followed: Reverse(is_followed),
             epoch: Reverse(status.map_or(0, |it| it.epoch)),
             is_backing_off: status.is_some_and(|it| it.state == State::Waiting),
             reported,
