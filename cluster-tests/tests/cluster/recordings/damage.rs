@@ -179,7 +179,9 @@ fn unprivileged(folder: &Path) -> Launch {
 #[test]
 fn an_unreadable_folder_stops_neither_lists_nor_retention_nor_repair() {
     let scripts = tempfile::tempdir().unwrap();
-    let settings = "[[record.rules]]\nstreams = ['live/old']\nmax_age = '1s'";
+    // With a short keep_trash, retention runs every second.
+    let settings =
+        "record.keep_trash = '1s'\n[[record.rules]]\nstreams = ['live/old']\nmax_age = '1s'";
     let mut operated = Operated::of(&unprivileged(scripts.path()), &[settings; 3]);
     let folders = operated.folders.iter().map(|it| it.join("recordings"));
     let locked: Vec<_> = folders

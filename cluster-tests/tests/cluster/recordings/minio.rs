@@ -204,7 +204,8 @@ fn a_recording_that_is_deleted_during_its_upload_stays_deleted() {
             .iter()
             .any(|line| line.starts_with(start))
     };
-    until("the upload has begun", PLAYER, || has_sent("PUT"));
+    let upload = format!("PUT /recordings/{FOLDER}/a/");
+    until("the upload has begun", PLAYER, || has_sent(&upload));
     edge.record(&["delete", "live/a"]);
     store.set(Fault::None);
     until("the late upload is removed", PLAYER, || {
