@@ -154,7 +154,8 @@ impl Output {
 }
 
 impl Upload {
-    /// S3 takes 10,000 parts, and a part is kept in memory. These sizes allow 1.7 TB.
+    /// The size of the next part of a multipart upload. S3 allows 10,000 parts, and each part is buffered in memory. With these
+    /// sizes an archive can have 1.7 TB.
     const fn part_bytes(&self) -> usize {
         match self.parts {
             ..2_000 => 16 << 20,

@@ -120,7 +120,8 @@ impl Sessions {
         }
     }
 
-    /// Resolves when the log is applied. Without a majority, a member applies its own copy while the barrier times out.
+    /// Waits until this origin has applied the Raft log. Without a majority the read barrier times out, and the origin uses
+    /// the entries that it has.
     pub(super) async fn catch_up(&self) {
         loop {
             let was_member = self.raft.running().is_ok();
@@ -138,7 +139,8 @@ impl Recorder {
         &self.shared.sessions
     }
 
-    /// Whether a publish that arrives at this origin was stopped before. A publisher that `asks` for a recording is told.
+    /// Whether an operator has already stopped the recording of a publish that arrives at this origin. If so, a publisher
+    /// that `asks` for a recording is notified.
     pub(super) fn stays_stopped(
         &self,
         hub: &Hub,

@@ -363,7 +363,7 @@ fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
     }
     let mut sessions: Vec<Vec<Piece>> = Vec::new();
     for mut pieces in epochs.into_values() {
-        // Of two segments with the same frames, the sealed one is longer.
+        // Origins of 0.3.0 may store the same frames without a seal. Sorting by length prefers the sealed file.
         pieces.sort_by_key(|it| (it.wall_ms, it.first, Reverse((it.next, it.bytes))));
         pieces.dedup();
         // Two logs may have granted the same epoch.

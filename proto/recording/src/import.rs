@@ -43,7 +43,7 @@ impl ImportQueue {
         })
     }
 
-    /// Returns the last segment; `None` if there was none.
+    /// Returns the last segment of the import; `None` if the import has no segments.
     #[must_use]
     pub fn end(self) -> Option<Imported> {
         self.0.map(|it| Imported {

@@ -160,7 +160,7 @@ impl Manifest {
         manifest
     }
 
-    /// Takes one more line.
+    /// Applies a change as if its line were appended to the manifest.
     pub fn apply(&mut self, piece: &Piece, change: Change) {
         self.lines += 1;
         let entry = self.entries.entry(*piece).or_default();

@@ -49,7 +49,7 @@ struct Label {
     title: String,
 }
 
-/// An operator has ended the recording of one publish.
+/// An operator's command to stop recording one publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
     /// The publish.

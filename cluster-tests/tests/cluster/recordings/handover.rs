@@ -106,7 +106,7 @@ fn folder(site: &Site, origin: usize) -> PathBuf {
     site.cluster.origins[origin].data().join("recordings")
 }
 
-/// Puts a file in the place of a folder, which stops root, too.
+/// Replaces a folder by a file, so that writes fail. Permissions would not stop a server that runs as root.
 fn block(folder: &Path) {
     fs::create_dir_all(folder.parent().unwrap()).unwrap();
     until("a file is in the folder's place", SOON, || {

@@ -59,7 +59,7 @@ impl Library {
         let arrived = Instant::now();
         let fresh = || Ok::<_, Missing>(Arc::default());
         let known = self.0.marks.0.get_or_insert_with(key, fresh)?;
-        // Whoever comes meanwhile waits for the same answer.
+        // Concurrent requests wait at this lock, and share one answer of the origins.
         let mut known = known.lock().await;
         if let Some(known) = known.as_ref().filter(|it| it.answered.elapsed() < FRESH) {
             let has = |ticket| {

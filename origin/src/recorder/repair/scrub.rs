@@ -17,7 +17,7 @@ const REST_FACTOR: u32 = 10;
 const REST_MIN: Duration = Duration::from_secs(60);
 const REST_MAX: Duration = Duration::from_secs(7 * 86_400);
 
-/// The pause after the results could not be noted, as on a full disk.
+/// How long verification waits when it cannot write its results to the manifests, as on a full disk.
 const FAILURE_PAUSE: Duration = Duration::from_secs(30);
 
 /// An audit reads so many bytes or files, which is all of a small store.

@@ -9,9 +9,9 @@ use crate::piece::Piece;
 /// The Raft log that the [seal](crate::seal) of a segment names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// This one.
+    /// The log of this cluster.
     This,
-    /// Another log that uses the same store.
+    /// The log of another cluster that shares this folder or bucket.
     Neighbour,
     /// Another log: the file was copied here, or this log was restored from that one.
     Other,
@@ -22,7 +22,7 @@ pub enum Owner {
 /// What is known about a segment in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// What its seal says.
+    /// The log that the seal of the segment names.
     pub owner: Owner,
     /// This log has claimed it in this store, while it was part of the recording.
     pub is_claimed: bool,

@@ -62,7 +62,7 @@ impl Digest {
         digest
     }
 
-    /// Adds a number to a hash. Origins of all releases must get the same result.
+    /// Mixes a number into a hash. Origins compare these hashes, so the formula must not change between releases.
     #[must_use]
     pub const fn mix(hash: u64, number: u64) -> u64 {
         let mixed = (hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -5,15 +5,15 @@ use std::fmt;
 /// What an origin says about its recordings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// It has compared all its recordings with the present members, as recently as was asked for.
+    /// The origin has compared all its recordings with the present members, as recently as was asked for.
     pub is_current: bool,
-    /// Its folder takes no files, or a part of it cannot be read or changed.
+    /// The origin's folder takes no files, or a part of the folder cannot be read or changed.
     pub is_failing: bool,
-    /// Copies that it has yet to make.
+    /// Copies that the origin has yet to make.
     pub missing: u64,
-    /// Segments that it has yet to verify.
+    /// Segments that the origin has yet to verify.
     pub unverified: u64,
-    /// Damaged segments in its folder of which no origin has a good copy.
+    /// Damaged segments in the origin's folder of which no origin has a good copy.
     pub lost: u64,
 }
 

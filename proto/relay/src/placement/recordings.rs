@@ -27,7 +27,7 @@ pub(super) struct Recorded {
     is_wanted: bool,
     /// The origins that have refused a segment, or the publish itself.
     refused_by: BTreeSet<OriginId>,
-    /// A failure that the publisher is told unless another origin takes over.
+    /// A recording failure that is reported to the publisher only if no other origin takes the stream.
     pub(super) withheld: Option<Recording>,
 }
 
