@@ -15,6 +15,7 @@ use access::Verb;
 use axum::Router;
 use fabric::v1::EdgeSite;
 use model::EdgeId;
+use node::budget::Budget;
 use node::health::{Health, Server};
 use node::link::Mutual;
 use node::metrics::{Calls, Metrics};
@@ -92,6 +93,7 @@ pub struct Edge {
     addresses: watch::Receiver<Addresses>,
     origins: origins::Origins,
     gate: Gate,
+    budget: Budget,
     web: Web,
     streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
     apps: (Apps, apps::Inbox),
@@ -177,6 +179,7 @@ impl Edge {
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
         let problems = Problems::of_edge(&config.id, config.problems, &metrics);
+        let budget = Budget::of_process(config.limits.memory);
         let exchanges = load_exchanges(&config.groups)?;
         let rules = config.load_rules()?;
         let streams = streams::channel();
@@ -259,6 +262,7 @@ impl Edge {
             channels,
             config,
             gate,
+            budget,
             web,
             streams,
             apps,
@@ -412,6 +416,7 @@ impl Edge {
             gate: gate.clone(),
             exchanges: exchanges.clone(),
             failures,
+            budget: self.budget.clone(),
         };
         let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);

@@ -248,6 +248,9 @@ pub enum Conflict {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
+    /// The memory that the process may use; 0 is the limit of its control group, or the machine's memory.
+    #[serde(with = "node::config::bytes")]
+    pub memory: u64,
     /// Connections in total.
     pub connections: usize,
     /// Connections from one address.
@@ -366,6 +369,7 @@ impl Default for Objects {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            memory: 0,
             connections: 16_000,
             connections_per_address: 8_000,
             connections_per_second: 0,

@@ -38,6 +38,7 @@
 //! | [`moderation`] | fewer wake-ups of threads that pass on many frames |
 //! | [`process`] | runtime, telemetry and exit code around a role |
 //! | [`task`] | starting tasks, with little generic code |
+//! | [`budget`](mod@budget) | the memory that clients may cause |
 //! | [`descriptors`] | the limit of open files, and its division |
 //! | [`shutdown`] | draining, and waiting for the remaining work |
 //! | [`link`] | gRPC connections over TCP, TLS, Unix sockets and memory, and how they are re-established |
@@ -82,6 +83,7 @@
 
 pub mod admin;
 pub mod announce;
+pub mod budget;
 pub mod certificate;
 pub mod check;
 pub mod clock;

@@ -24,6 +24,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("group", &["rtmfp"]),
     ("flv", &["amf", "model"]),
     ("proxy", &[]),
+    ("budget", &[]),
     ("access", &["model"]),
     // Pure machines.
     ("session", &["amf", "flv", "model", "rtmp"]),
@@ -56,7 +57,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         ],
     ),
     // Processes. `node` has what they share, and no protocol.
-    ("node", &["ledger", "model", "problems"]),
+    ("node", &["budget", "ledger", "model", "problems"]),
     ("script", &["amf"]),
     (
         "client",

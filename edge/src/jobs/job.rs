@@ -42,6 +42,7 @@ pub(crate) struct Context {
     /// See [`Self::failures`].
     pub(crate) failures: Counters,
     pub(crate) problems: Problems,
+    pub(crate) budget: node::budget::Budget,
 }
 
 /// See the [module](self).
