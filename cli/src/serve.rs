@@ -104,6 +104,10 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         id: ORIGIN.to_owned(),
         data: Some(folder),
         problems: settings.edge.value.problems,
+        limits: origin::limits::Limits {
+            memory: settings.edge.value.limits.memory,
+            ..settings.origin.value.limits.clone()
+        },
         ..settings.origin.value.clone()
     };
     let parts = Parts {

@@ -20,6 +20,7 @@ use access::gate::{self, Knowledge, Now, Settings};
 pub(crate) use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
 use access::issued::IssuedKeys;
 use access::{Network, Policy, Verb};
+use node::budget::Budget;
 use node::problems::LastError;
 use problems::{Code, Inspection};
 use tokio::sync::watch;
@@ -53,6 +54,7 @@ struct Inner {
     began: Instant,
     places: Places,
     apps: Apps,
+    budget: Budget,
     /// The grants of HTTP clients by address, to count whom a kick disconnects.
     http_clients: Mutex<HashMap<IpAddr, usize>>,
     sessions: Sessions,
@@ -82,6 +84,7 @@ impl Gate {
         config: Access,
         settings: Settings,
         apps: Apps,
+        budget: Budget,
     ) -> Result<Self, AccessError> {
         let (config, configured) = watch::channel(Arc::new(config));
         let not_loaded = LastError::default();
@@ -96,6 +99,7 @@ impl Gate {
             began: Instant::now(),
             places: Places::default(),
             apps,
+            budget,
             http_clients: Mutex::default(),
             sessions: Sessions::default(),
             not_loaded,
@@ -116,7 +120,13 @@ impl Gate {
     pub(crate) fn with_rules(toml: &str) -> Self {
         let config = crate::Config::default();
         let (apps, _) = crate::cluster::apps::channel();
-        let gate = Self::load(toml::from_str(toml).unwrap(), config.gate(), apps).unwrap();
+        let gate = Self::load(
+            toml::from_str(toml).unwrap(),
+            config.gate(),
+            apps,
+            Budget::unlimited(),
+        )
+        .unwrap();
         gate.learn_scripts(BTreeSet::new());
         gate.learn_keys(Knowledge::Confirmed);
         gate
@@ -167,6 +177,11 @@ impl Gate {
         if let Some(back_end) = &self.in_force().back_end {
             back_end.told().await;
         }
+    }
+
+    /// The budget that grants are charged to.
+    pub(crate) fn budget(&self) -> &Budget {
+        &self.0.budget
     }
 
     /// Slots of quotas.

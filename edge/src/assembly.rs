@@ -180,11 +180,17 @@ impl Edge {
         let metrics = Metrics::new("edge", &config.id);
         let problems = Problems::of_edge(&config.id, config.problems, &metrics);
         let budget = Budget::of_process(config.limits.memory);
+        budget.report(&metrics, &problems);
         let exchanges = load_exchanges(&config.groups)?;
         let rules = config.load_rules()?;
         let streams = streams::channel();
         let apps = apps::channel();
-        let gate = Gate::load(config.access_rules(), config.gate(), apps.0.clone())?;
+        let gate = Gate::load(
+            config.access_rules(),
+            config.gate(),
+            apps.0.clone(),
+            budget.clone(),
+        )?;
         let mut routes = health.router().merge(metrics.router());
         let client_tls = link_tls.as_ref().map(|tls| tls.client.clone());
         let (origins, addresses) = origins::Origins::follow(entries, &mut config.link, client_tls);
@@ -201,7 +207,7 @@ impl Edge {
             calls: calls.clone(),
         };
         let channels = Channels::new(dialling.clone(), addresses.clone());
-        let library = Library::new(dialling, addresses.clone());
+        let library = Library::new(dialling, addresses.clone(), &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
         let web = Web {
@@ -210,6 +216,7 @@ impl Edge {
                 proxies.unwrap_or_default(),
                 pages.unwrap_or(Some(Vec::new())),
                 &config.limits,
+                budget.clone(),
             ),
             visits: Visits::new(gate.clone(), config.limits.connections_per_address),
             readers,
@@ -467,6 +474,7 @@ impl Edge {
         let acceptor = |tls, seed| Acceptor {
             tls,
             permits: parts.permits.clone(),
+            budget: self.budget.clone(),
             shards: parts
                 .shards
                 .iter()

@@ -8,6 +8,7 @@
 pub(crate) mod frame_traces;
 pub(crate) mod reader;
 mod recordings;
+mod refusal;
 pub(crate) mod run;
 pub(crate) mod segments;
 pub(crate) mod tap;
@@ -15,3 +16,4 @@ pub(crate) mod viewers;
 
 pub(crate) use self::reader::{Next, Reader, Readers};
 pub(crate) use self::recordings::Recordings;
+pub(crate) use self::refusal::Full;

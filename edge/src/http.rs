@@ -1,6 +1,7 @@
 //! What HTTP clients get from an edge: live streams as HTTP-FLV and HLS, recordings, and pages.
 
 mod admin;
+mod charge;
 mod client;
 pub(crate) mod connection;
 mod console;
@@ -57,7 +58,7 @@ impl Web {
     fn with_rules(streams: &crate::cluster::streams::Handle, toml: &str) -> Self {
         let (gate, limits) = (Gate::with_rules(toml), crate::config::Limits::default());
         Self {
-            senders: Senders::new(Vec::new(), Some(Vec::new()), &limits),
+            senders: Senders::new(Vec::new(), Some(Vec::new()), &limits, gate.budget().clone()),
             visits: Visits::new(gate.clone(), limits.connections_per_address),
             gate,
             readers: Readers::new(streams, std::time::Duration::from_secs(10)),

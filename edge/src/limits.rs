@@ -204,18 +204,33 @@ pub const VISITS_BYTES: usize = 128 << 20;
 /// Bytes of one such session, without the texts that its client sends.
 pub const VISIT_BYTES: usize = 2048;
 
-/// Streams that HLS players wait for and that nobody publishes. Each is a subscription at an origin. The oldest is given
-/// up first: a published stream arrives within milliseconds.
+/// Streams that the HLS players of one address wait for and that nobody publishes. Each is a subscription at an origin. The oldest is
+/// given up first: a published stream arrives within milliseconds.
 pub const ABSENT_STREAMS_MAX: usize = 1024;
 
-/// Bytes of playlists of recordings that are kept for other players. One of 48 hours has 2 MB.
-pub const PLAYLISTS_BYTES: u64 = 16 << 20;
+/// The size of a cache: one `part` of the process's memory limit, and at most `max` bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct CacheSize {
+    /// The limit is divided by this.
+    pub part: u64,
+    /// In bytes.
+    pub max: u64,
+}
+
+/// Playlists of recordings that are kept for other players. One of 48 hours has 2 MB.
+pub const PLAYLISTS_CACHE: CacheSize = CacheSize {
+    part: 64,
+    max: 16 << 20,
+};
 
 /// Bytes of playlist text that is kept with its compressed form, for other players with the same query.
 pub const COMPRESSED_BYTES: u64 = 16 << 20;
 
-/// Bytes of recordings that are kept in memory for other viewers: 100 pieces of 2.5 Mbit/s.
-pub const PIECES_BYTES: u64 = 192 << 20;
+/// Segments of recordings that are kept in memory for other viewers: up to 100 of 2.5 Mbit/s.
+pub const PIECES_CACHE: CacheSize = CacheSize {
+    part: 16,
+    max: 192 << 20,
+};
 
 /// Files that are indexed at a time: their recordings are read from the beginning to the end.
 pub const FILES_INDEXED: usize = 2;
@@ -223,8 +238,17 @@ pub const FILES_INDEXED: usize = 2;
 /// Downloads whose version is remembered for clients that send no validator: two entries of some 300 bytes for each.
 pub const FILES_BEGUN: usize = 8_192;
 
-/// Bytes of the indexes of files that are kept for further requests, and as many each for growing ones and for plans.
-pub const FILES_BYTES: u64 = 64 << 20;
+/// Indexes of files that are kept for further requests. Without its index, each range of a file reads the whole recording.
+pub const FILES_CACHE: CacheSize = CacheSize {
+    part: 8,
+    max: 64 << 20,
+};
+
+/// The beginnings of such indexes, for recordings that grow, and as much for plans.
+pub const GROWING_CACHE: CacheSize = CacheSize {
+    part: 32,
+    max: 64 << 20,
+};
 
 /// Milliseconds of a recording whose files have an index of every frame. That takes 4 MB for each hour, and 14 MB while it is
 /// made. Longer ones have an index of their pieces.
@@ -232,6 +256,12 @@ pub const INDEXED_MS_MAX: u64 = 12 * 3_600_000;
 
 /// Recordings whose pieces are known. One of 48 hours takes 4 MB.
 pub const RECORDINGS_KNOWN: usize = 256;
+
+/// The timelines of those recordings.
+pub const TIMELINES_CACHE: CacheSize = CacheSize {
+    part: 32,
+    max: 256 << 20,
+};
 
 /// Instances of applications whose clients are counted: more than an edge has clients by default. Beyond, those without
 /// clients are forgotten.

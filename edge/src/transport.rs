@@ -5,6 +5,7 @@
 //! task waits for room when its socket is full.
 
 pub(crate) mod accept;
+mod charge;
 mod outbox;
 mod pages;
 pub(crate) mod permits;
@@ -16,20 +17,23 @@ mod socket;
 pub(crate) mod tunnel;
 
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use node::budget::Account;
 use rtmp::{Carrier, Message};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio_rustls::TlsAcceptor;
 
+pub(crate) use self::charge::Charge;
 use self::outbox::Outbox;
 pub(crate) use self::pages::{PageFile, Pages};
-pub(crate) use self::shared::Shared;
+pub(crate) use self::shared::{Shared, WeakShared};
 use self::socket::Socket;
 use crate::limits::{OUTBOX_HIGH_WATER, READ_BUFFER, WRITE_SLICES};
-use crate::observe::metrics::Protocol;
+use crate::observe::metrics::{Protocol, Refused};
 use crate::observe::tally::Messages;
 use crate::transport::permits::Permit;
 use crate::transport::rtmfp::Flows;
@@ -43,11 +47,30 @@ pub(crate) struct Accepted {
     /// Set for RTMPS.
     pub(crate) tls: Option<TlsAcceptor>,
     /// Returned when the connection ends.
-    pub(crate) permit: Permit,
+    pub(crate) admitted: Admitted,
     /// It is the script of an application, which may do everything.
     pub(crate) is_ours: bool,
     /// Seed for the handshake and the session.
     pub(crate) seed: u64,
+}
+
+/// The right to be connected: a place among the connections, and memory.
+pub(crate) struct Admitted {
+    _permit: Permit,
+    pub(crate) charge: Arc<Charge>,
+}
+
+impl Admitted {
+    /// Charges a connection to `account`.
+    ///
+    /// # Errors
+    /// The process cannot afford it.
+    pub(crate) fn new(permit: Permit, account: Account, price: u64) -> Result<Self, Refused> {
+        Ok(Self {
+            _permit: permit,
+            charge: Charge::open(account, price).map_err(|_| Refused::Memory)?,
+        })
+    }
 }
 
 /// Where the bytes of an accepted connection come from.
@@ -77,18 +100,13 @@ pub(crate) enum Opened {
 
 /// The socket of an HTTP client.
 pub(crate) struct HttpSocket {
-    socket: Socket,
     /// The first byte, if it was read already.
-    first: Option<u8>,
-}
-
-/// What [`HttpSocket`] consists of.
-pub(crate) struct HttpParts {
-    /// Was read before the rest.
     pub(crate) first: Option<u8>,
     pub(crate) connection: Box<dyn Connection>,
-    /// The same socket, if its bytes are those of HTTP.
-    pub(crate) tcp: Option<Shared>,
+    /// The TCP socket under it.
+    pub(crate) tcp: Shared,
+    /// Whether the bytes of `tcp` are those of HTTP.
+    pub(crate) is_plain: bool,
 }
 
 /// A byte stream.
@@ -99,27 +117,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 impl HttpSocket {
     /// The client's protocol.
     pub(crate) const fn protocol(&self) -> Protocol {
-        match self.socket {
-            Socket::Tcp(_) => Protocol::Http,
-            Socket::Tls(_) => Protocol::Https,
-            Socket::Pipe(protocol, _) => protocol,
-        }
-    }
-
-    /// The first byte, if it was read already, and the connection.
-    pub(crate) fn into_parts(self) -> HttpParts {
-        let (connection, tcp) = match self.socket {
-            Socket::Tcp(tcp) => {
-                let tcp = Shared::new(tcp);
-                let connection: Box<dyn Connection> = Box::new(tcp.clone());
-                (connection, Some(tcp))
-            }
-            other @ (Socket::Tls(_) | Socket::Pipe(..)) => (other.into_connection(), None),
-        };
-        HttpParts {
-            first: self.first,
-            connection,
-            tcp,
+        match self.is_plain {
+            true => Protocol::Http,
+            false => Protocol::Https,
         }
     }
 }
@@ -144,9 +144,10 @@ impl Transport {
         seed: u64,
         timeout: Duration,
         spoken: Spoken,
+        charge: &Arc<Charge>,
     ) -> io::Result<Opened> {
         let (mut socket, is_tunnel) = match incoming {
-            Incoming::Tcp(socket) => (Socket::open(socket, tls, timeout).await?, false),
+            Incoming::Tcp(socket) => (Socket::open(socket, tls, timeout, charge).await?, false),
             Incoming::Pipe(protocol, pipe) => (Socket::Pipe(protocol, pipe), true),
         };
         let mut unparsed = BytesMut::new();
@@ -156,8 +157,7 @@ impl Transport {
             let (first, is_taken) = socket.first(timeout).await?;
             let taken = is_taken.then_some(first);
             if may_be_http && first.is_ascii_uppercase() {
-                let first = taken;
-                return Ok(Opened::Http(HttpSocket { socket, first }));
+                return socket.into_http(taken, charge).map(Opened::Http);
             }
             if spoken.rtmpe && ::rtmpe::VERSIONS.contains(&first) {
                 let opened = rtmpe::open(socket.into_connection(), is_taken);
@@ -327,6 +327,18 @@ impl Transport {
         }
     }
 
+    /// Whether its bytes pass through a pipe, which holds some of them.
+    pub(crate) const fn has_pipe(&self) -> bool {
+        matches!(self, Self::Bytes(stream) if matches!(stream.socket, Socket::Pipe(..)))
+    }
+
+    /// Lets the system drop what the client has not taken when the socket is closed, instead of keeping it for minutes.
+    pub(crate) fn discard_unsent(&self) {
+        if let Self::Bytes(stream) = self {
+            stream.socket.discard_unsent();
+        }
+    }
+
     /// A count that grows by what is queued, until something is written.
     pub(crate) fn offered(&self) -> u64 {
         match self {
@@ -447,7 +459,15 @@ mod tests {
             http: false,
             rtmpe: false,
         };
-        let opened = Transport::open(Incoming::Tcp(socket), None, 1, Duration::MAX, spoken);
+        let charge = Charge::free();
+        let opened = Transport::open(
+            Incoming::Tcp(socket),
+            None,
+            1,
+            Duration::MAX,
+            spoken,
+            &charge,
+        );
         let Ok(Opened::Rtmp(transport)) = opened.await else {
             panic!("the socket is not taken");
         };

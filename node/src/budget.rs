@@ -1,27 +1,41 @@
 //! The memory budget of a process: what a client causes is made only with a [`Permit`].
 //!
-//! [`budget::Accounts`] decides. This module shares it between threads, and returns the bytes of a permit when it is dropped.
+//! [`budget::Accounts`] decides. This module shares it between threads, measures the process, and returns the bytes of a permit
+//! when it is dropped.
 
 mod memory;
+mod report;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use budget::Accounts;
-pub use budget::{Figures, Need, Payer, Short};
+use budget::{Accounts, MEASURE_EVERY};
+pub use budget::{CHECK_EVERY, Figures, Need, Payer, Short, Uptake};
+use tokio::sync::watch;
 
 use self::memory::Limit;
-
-/// How often the used memory is measured.
-const MEASURE_EVERY: Duration = Duration::from_millis(250);
 
 /// Measurements between two searches for the limit, which an orchestrator can change.
 const MEASUREMENTS_PER_LIMIT: usize = 20;
 
 /// The budget. Clones are the same.
 #[derive(Clone)]
-pub struct Budget(Arc<Mutex<Accounts>>);
+pub struct Budget(Arc<Shared>);
+
+struct Shared {
+    state: Mutex<State>,
+    /// `limits.memory`, or zero.
+    configured: AtomicU64,
+    /// See [`Accounts::is_short`].
+    is_short: watch::Sender<bool>,
+}
+
+struct State {
+    accounts: Accounts,
+    /// What sets the limit.
+    source: &'static str,
+}
 
 /// The budget as one payer uses it.
 #[derive(Clone, Debug)]
@@ -38,36 +52,82 @@ pub struct Permit {
     bytes: u64,
 }
 
+/// The permit for something in a cache, while clients use it. The first of them pays, and the others share its permit.
+#[derive(Debug, Default)]
+pub struct SharedPermit(Mutex<Weak<Permit>>);
+
 impl Budget {
-    /// The budget of a process that may use `limit` bytes.
+    /// A budget for `limit` bytes that measures nothing.
     #[must_use]
     pub fn new(limit: u64) -> Self {
-        Self(Arc::new(Mutex::new(Accounts::new(limit))))
+        Self(Arc::new(Shared {
+            state: Mutex::new(State {
+                accounts: Accounts::new(limit),
+                source: "",
+            }),
+            configured: AtomicU64::new(0),
+            is_short: watch::Sender::new(false),
+        }))
     }
 
-    /// The budget of this process, which follows its limit and its use of memory. A `configured` limit other than zero replaces
-    /// that of the system. Must be called within a tokio runtime.
+    /// A budget that refuses nothing.
+    #[must_use]
+    pub fn unlimited() -> Self {
+        static UNLIMITED: LazyLock<Budget> = LazyLock::new(|| Budget::new(1 << 60));
+        UNLIMITED.clone()
+    }
+
+    /// The budget of this process, which all its nodes share. It follows the process's limit and its use of memory. A
+    /// `configured` limit other than zero replaces that of the system.
     #[must_use]
     pub fn of_process(configured: u64) -> Self {
-        let mut limit = Limit::find(configured);
-        tracing::debug!(bytes = limit.bytes, set_by = limit.source, "memory limit");
-        let budget = Self::new(limit.bytes);
-        let alive = Arc::downgrade(&budget.0);
-        crate::task::spawn(async move {
-            loop {
-                for _ in 0..MEASUREMENTS_PER_LIMIT {
-                    let used = limit.used();
-                    let Some(budget) = alive.upgrade().map(Self) else {
-                        return;
-                    };
-                    budget.accounts().measure(limit.bytes, used);
-                    drop(budget);
-                    tokio::time::sleep(MEASURE_EVERY).await;
-                }
-                limit = Limit::find(configured);
+        static PROCESS: OnceLock<Budget> = OnceLock::new();
+        let budget = PROCESS.get_or_init(|| {
+            let budget = Self::new(0);
+            let measured = budget.clone();
+            // A thread measures in time also when the runtimes are flooded.
+            let thread = std::thread::Builder::new().name("memory".to_owned());
+            if let Err(error) = thread.spawn(move || measured.keep_measuring()) {
+                tracing::warn!(%error, "cannot measure the memory of this process");
             }
+            budget
         });
-        budget
+        if configured > 0 {
+            budget.0.configured.store(configured, Ordering::Relaxed);
+        }
+        budget.measure(&budget.find_limit());
+        budget.clone()
+    }
+
+    fn keep_measuring(&self) {
+        loop {
+            std::thread::sleep(MEASURE_EVERY);
+            let limit = self.find_limit();
+            let configured = self.0.configured.load(Ordering::Relaxed);
+            for _ in 0..MEASUREMENTS_PER_LIMIT {
+                if configured != self.0.configured.load(Ordering::Relaxed) {
+                    break;
+                }
+                self.measure(&limit);
+                std::thread::sleep(MEASURE_EVERY);
+            }
+        }
+    }
+
+    fn find_limit(&self) -> Limit {
+        Limit::find(self.0.configured.load(Ordering::Relaxed))
+    }
+
+    fn measure(&self, limit: &Limit) {
+        let used = limit.used();
+        let mut state = self.state();
+        state.accounts.measure(limit.bytes, used);
+        state.source = limit.source;
+        let is_short = state.accounts.is_short();
+        drop(state);
+        self.0
+            .is_short
+            .send_if_modified(|was| std::mem::replace(was, is_short) != is_short);
     }
 
     /// The account of a payer.
@@ -77,8 +137,26 @@ impl Budget {
         Account { budget, payer }
     }
 
-    fn accounts(&self) -> MutexGuard<'_, Accounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The totals.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        self.state().accounts.figures()
+    }
+
+    /// The capacity of a cache: one `part` of the limit, and at most `max` bytes.
+    #[must_use]
+    pub fn cache(&self, part: u64, max: u64) -> u64 {
+        (self.figures().limit / part).min(max)
+    }
+
+    /// Resolves when some clients must make room. See [`Account::is_pressed`].
+    pub async fn until_short(&self) {
+        // This budget keeps the sender.
+        let _ = self.0.is_short.subscribe().wait_for(|it| *it).await;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,15 +172,137 @@ impl Account {
     /// # Errors
     /// The process cannot afford them.
     pub fn take(&self, bytes: u64, need: Need) -> Result<Permit, Short> {
-        self.budget.accounts().charge(self.payer, bytes, need)?;
+        self.budget
+            .state()
+            .accounts
+            .charge(self.payer, bytes, need)?;
         let account = self.clone();
         Ok(Permit { account, bytes })
+    }
+
+    /// A permit for nothing, which can grow.
+    pub fn empty(&self) -> Permit {
+        let account = self.clone();
+        Permit { account, bytes: 0 }
+    }
+
+    /// Who pays.
+    #[must_use]
+    pub const fn payer(&self) -> Payer {
+        self.payer
+    }
+
+    /// The account of another payer of the same budget.
+    #[must_use]
+    pub fn of(&self, payer: Payer) -> Self {
+        self.budget.account(payer)
+    }
+
+    /// See [`Accounts::is_pressed`].
+    #[must_use]
+    pub fn is_pressed(&self) -> bool {
+        self.budget.state().accounts.is_pressed(self.payer)
+    }
+}
+
+impl Permit {
+    /// The account that it is charged to.
+    #[must_use]
+    pub const fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// What it permits.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Makes it a permit for `bytes`.
+    ///
+    /// # Errors
+    /// The process cannot afford the growth. The permit stays as it was.
+    pub fn resize(&mut self, bytes: u64, need: Need) -> Result<(), Short> {
+        if bytes <= self.bytes {
+            self.force(bytes);
+            return Ok(());
+        }
+        let Account { budget, payer } = &self.account;
+        budget
+            .state()
+            .accounts
+            .charge(*payer, bytes - self.bytes, need)?;
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// Makes it a permit for `bytes` that are in use already, also beyond the limits.
+    pub fn force(&mut self, bytes: u64) {
+        if bytes != self.bytes {
+            self.move_to(self.account.payer, bytes);
+        }
+    }
+
+    /// Charges it to another payer, also beyond the limits.
+    pub fn transfer(&mut self, payer: Payer) {
+        self.move_to(payer, self.bytes);
+    }
+
+    fn move_to(&mut self, payer: Payer, bytes: u64) {
+        let mut state = self.account.budget.state();
+        state.accounts.refund(self.account.payer, self.bytes);
+        state.accounts.force(payer, bytes);
+        drop(state);
+        (self.account.payer, self.bytes) = (payer, bytes);
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let Account { budget, payer } = &self.account;
-        budget.accounts().refund(*payer, self.bytes);
+        if self.bytes > 0 {
+            let Account { budget, payer } = &self.account;
+            budget.state().accounts.refund(*payer, self.bytes);
+        }
+    }
+}
+
+impl SharedPermit {
+    /// The permit that another client has taken, or a new one for `bytes`.
+    ///
+    /// # Errors
+    /// The process cannot afford them.
+    pub fn take(&self, account: &Account, bytes: u64) -> Result<Arc<Permit>, Short> {
+        let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(permit) = shared.upgrade() {
+            return Ok(permit);
+        }
+        let permit = Arc::new(account.take(bytes, Need::Running)?);
+        *shared = Arc::downgrade(&permit);
+        Ok(permit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permits_return_their_bytes_to_the_payer_that_has_them_last() {
+        let budget = Budget::new(1600);
+        let account = budget.account(Payer::viewer([192, 0, 2, 1].into()));
+        let held = || (budget.figures().viewers, budget.figures().operator);
+        let mut permit = account.take(100, Need::New).unwrap();
+        assert!(permit.resize(700, Need::Running).is_err());
+        assert_eq!(held(), (100, 0));
+        permit.force(700);
+        permit.resize(600, Need::New).unwrap();
+        permit.transfer(Payer::Operator);
+        assert_eq!(held(), (0, 600));
+
+        let shared = SharedPermit::default();
+        let users = [(); 2].map(|()| shared.take(&account, 50).unwrap());
+        assert_eq!(held(), (50, 600));
+        drop((permit, users));
+        assert_eq!(held(), (0, 0));
     }
 }

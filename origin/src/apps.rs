@@ -40,6 +40,7 @@ use std::time::Duration;
 
 use fabric::v1::{self, AppState, AppsReport, InstanceState};
 use model::{AppInstance, AppName, InstanceName, VhostName};
+use node::budget::{Budget, Need, Payer};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tonic::Status;
@@ -60,6 +61,7 @@ use self::pipes::Pipes;
 use self::room::SharedRoom;
 use self::startup::Startup;
 use crate::config;
+use crate::limits::APP_PRICE;
 use crate::raft::{Leadership, MemberState, RaftHandle, Update};
 
 /// The applications of this origin. Clones are the same.
@@ -76,6 +78,7 @@ struct Inner {
     instances: Mutex<HashMap<AppInstance, Inbox>>,
     idle: IdleList<Inbox>,
     room: SharedRoom,
+    budget: Budget,
     journal: Journal,
     /// Takes the threads of instances.
     watch: UnboundedSender<Watched>,
@@ -155,12 +158,21 @@ async fn load_on_startup(apps: WeakApps) {
             };
             let mut instances = apps.instances();
             if !instances.contains_key(&at) && !*apps.0.is_ending.borrow() {
-                let (inbox, events) = Inbox::new(&apps.0.room);
+                let mut permit = apps.0.budget.account(Payer::Operator).empty();
+                permit.force(APP_PRICE);
+                let (inbox, events) = Inbox::new(&apps.0.room, permit);
                 instances.insert(at.clone(), inbox.clone());
                 node::task::spawn(apps.clone().begin(at, inbox, events));
             }
         }
     }
+}
+
+/// Who pays for the instance that this client starts.
+fn payer_of(entered: &v1::to_app::Entered) -> Payer {
+    let about = host::read(&entered.about);
+    let address = about.get("ip").and_then(|it| it.as_str()?.parse().ok());
+    address.map_or(Payer::Viewers, Payer::viewer)
 }
 
 impl Apps {
@@ -170,6 +182,7 @@ impl Apps {
         data: PathBuf,
         raft: RaftHandle,
         lead: watch::Receiver<Leadership>,
+        budget: Budget,
     ) -> Self {
         let objects = Objects::new(raft.clone());
         let (watch, begun) = unbounded_channel();
@@ -177,6 +190,7 @@ impl Apps {
             library: Library::start(&settings, data),
             idle: IdleList::new(settings.idle_instances),
             room: SharedRoom::default(),
+            budget,
             homes: Homes::new(raft.clone()),
             pipes: Pipes::default(),
             settings,
@@ -302,7 +316,15 @@ impl Apps {
             client.reject("The server runs as many applications as it may.");
             return None;
         }
-        let (inbox, receiver) = Inbox::new(&self.0.room);
+        let account = self.0.budget.account(payer_of(&entered));
+        let permit = match account.take(APP_PRICE, Need::New) {
+            Ok(permit) => permit,
+            Err(short) => {
+                client.reject(&short.to_string());
+                return None;
+            }
+        };
+        let (inbox, receiver) = Inbox::new(&self.0.room, permit);
         inbox.send_entered(&client, &entered);
         instances.insert(at.clone(), inbox.clone());
         drop(instances);

@@ -177,6 +177,9 @@ impl Origin {
             disk: Box::new(disk),
         };
         let origin = Self::compose(config, parts)?;
+        // An origin that shares its process with an edge leaves this to the edge.
+        node::budget::Budget::of_process(origin.config.limits.memory)
+            .report(&origin.metrics, &origin.problems);
         let drain = Drain::new();
         let health = Health::new(drain.clone());
         let probes = health.router().merge(origin.metrics.router());

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use model::StreamKey;
+use node::budget::Budget;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::film::{APP, Film, Unplayable, flv, mp4};
@@ -28,6 +29,12 @@ const QUIET: Duration = Duration::from_secs(2);
 
 /// Files that are indexed at a time: FLV files are read from the beginning to the end.
 const INDEXED: usize = 2;
+
+/// The indexes that are kept take at most one part in so many of the memory limit.
+const FILMS_PART: u64 = 8;
+
+/// With so few expected entries the cache has one shard, so it keeps an index as large as its whole capacity.
+const FILMS_EXPECTED: usize = 32;
 
 /// Bytes of an FLV file that are read at a time.
 const CHUNK: usize = 1 << 20;
@@ -82,7 +89,11 @@ impl Films {
         Self(Arc::new(Shelf {
             folder,
             apps,
-            films: Cache::with_weighter(1_000, FILMS_BYTES, Weight),
+            films: Cache::with_weighter(
+                FILMS_EXPECTED,
+                Budget::of_process(0).cache(FILMS_PART, FILMS_BYTES),
+                Weight,
+            ),
             indexing: Semaphore::new(INDEXED),
         }))
     }

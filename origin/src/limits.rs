@@ -98,10 +98,16 @@ pub const APP_SOCKETS: usize = 64;
 /// The same, including closed ones that still send what was queued.
 pub const APP_SOCKETS_CLOSING: usize = 4 * APP_SOCKETS;
 
+/// Bytes that the budget charges for an instance of a script. An idle one takes 0.5 MB.
+pub const APP_PRICE: u64 = 576 << 10;
+
 /// The configurable limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
+    /// The memory that the process may use; 0 is the limit of its control group, or the machine's memory.
+    #[serde(with = "node::config::bytes")]
+    pub memory: u64,
     /// Concurrent links. An edge needs one; the rest is room for dead links that are not yet
     /// detected.
     pub links: usize,
@@ -136,6 +142,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            memory: 0,
             links: 256,
             streams: 10_000,
             publications_per_link: 10_000,

@@ -22,6 +22,7 @@ pub mod instances;
 pub mod jaeger;
 pub mod live;
 pub mod mediamtx;
+pub mod memory_cap;
 pub mod minio;
 pub mod netstream;
 pub mod numbered;

@@ -1,5 +1,6 @@
 //! Who may publish, play, read and write.
 
+mod budget;
 mod exhaustion;
 mod keys;
 mod matrix;

@@ -8,6 +8,7 @@ use access::gate::{Pending, ScriptAccess, Step};
 use amf::Value;
 use bytes::Bytes;
 use model::{AppInstance, StreamKey};
+use node::budget::{Need, Payer};
 
 use super::back_end::Allowance;
 use super::grant::{Held, Slot};
@@ -15,6 +16,7 @@ use super::{Caller, Cause, Connect, Gate, Grant, Play, Refusal, Request};
 use crate::cluster::apps::{Entering, Verdict, Visitor};
 use crate::observe::sessions::About;
 use crate::observe::trace::{Fault, RequestTrace, Source};
+use crate::prices;
 use crate::runtime::timer::sleep_until;
 
 /// How far a request has come. Most are decided at once, without a task.
@@ -167,7 +169,9 @@ impl Gate {
         self.verify_tokens(&mut caller);
         let now = self.now();
         let grants = self.machine().playable(&caller, streams, now);
-        grants.into_iter().map(Grant::plain).collect()
+        let account = self.budget().account(Payer::viewer(caller.peer().ip()));
+        let charged = |granted| Grant::charged(granted, account.empty());
+        grants.into_iter().map(charged).collect()
     }
 
     fn lacks_signing_key(&self, caller: &Caller) -> bool {
@@ -198,6 +202,18 @@ impl Gate {
     fn progress<A>(&self, step: Step<A>, held: &mut Held, trace: &RequestTrace) -> Progress<A> {
         let waits = match step {
             Step::Granted(grant) => {
+                if let Some((access::Verb::Play, _)) = grant.media() {
+                    let caller = grant.caller();
+                    let account = self.budget().account(Payer::viewer(caller.peer().ip()));
+                    match account.take(prices::PLAY + caller.bytes() as u64, Need::New) {
+                        Ok(permit) => held.permit = Some(permit),
+                        Err(short) => {
+                            let refusal =
+                                Refusal::new(Cause::Unavailable, "limit", short.to_string());
+                            return self.progress(Step::Refused(refusal), held, trace);
+                        }
+                    }
+                }
                 match grant.resource() {
                     Some(stream) if trace.is_on() => {
                         let has_key = self.machine().has_key_in(stream);

@@ -10,6 +10,7 @@ use access::{AtOnce, Refused, Verb};
 use api::live::PULL;
 use futures_util::future::OptionFuture;
 use model::StreamKey;
+use node::budget::{Account, Budget, Need, Payer, Permit, Short};
 use tokio::task::AbortHandle;
 
 use super::back_end::Allowance;
@@ -33,6 +34,8 @@ struct Inner<A> {
     granted: Mutex<gate::Grant<A>>,
     held: Mutex<Held>,
     trace: RequestTrace,
+    /// Pays for what the grant opens.
+    account: Account,
 }
 
 /// What the steps of the gate have taken for a grant.
@@ -45,6 +48,8 @@ pub(super) struct Held {
     task: Option<AbortOnDrop>,
     http_client: Option<HttpClient>,
     is_operator: bool,
+    /// The memory of a play.
+    pub(super) permit: Option<Permit>,
 }
 
 /// A slot of a quota. A stream that replaces another one shares its slot.
@@ -82,14 +87,28 @@ impl<A> Grant<A> {
         Self::with(granted, held, trace)
     }
 
-    /// A grant that holds nothing.
+    /// A grant that holds nothing but a permit.
+    pub(super) fn charged(granted: gate::Grant<A>, permit: Permit) -> Self {
+        let held = Held {
+            permit: Some(permit),
+            ..Held::default()
+        };
+        Self::with(granted, held, RequestTrace::default())
+    }
+
+    /// A grant that holds nothing. What it opens is not charged: the server's own jobs have permits of their own.
     pub(super) fn plain(granted: gate::Grant<A>) -> Self {
         Self::with(granted, Held::default(), RequestTrace::default())
     }
 
     fn with(granted: gate::Grant<A>, held: Held, trace: RequestTrace) -> Self {
+        let account = match &held.permit {
+            Some(permit) => permit.account().clone(),
+            None => Budget::unlimited().account(Payer::Operator),
+        };
         Self(
             Arc::new(Inner {
+                account,
                 stream: granted.resource().cloned(),
                 granted: Mutex::new(granted),
                 held: Mutex::new(held),
@@ -102,6 +121,11 @@ impl<A> Grant<A> {
     /// The trace of the request, to which its holders report.
     pub(crate) fn trace(&self) -> &RequestTrace {
         &self.0.trace
+    }
+
+    /// Whether both are clones of one grant.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// The client's address.
@@ -280,6 +304,21 @@ impl Grant<Play> {
         };
         let granted = gate::Grant::play_as_server(stream);
         Self::with(granted, held, RequestTrace::default())
+    }
+
+    /// The account that pays for what the grant opens.
+    pub(crate) fn account(&self) -> &Account {
+        &self.0.account
+    }
+
+    /// Charges `bytes` more for as long as the grant is kept.
+    ///
+    /// # Errors
+    /// The process cannot afford them.
+    pub(crate) fn charge(&self, bytes: u64) -> Result<(), Short> {
+        let mut held = lock(&self.0.held);
+        let permit = held.permit.get_or_insert_with(|| self.0.account.empty());
+        permit.resize(permit.bytes() + bytes, Need::New)
     }
 
     /// Whether it opens hidden sessions, too.

@@ -33,7 +33,12 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
     }
     load_exchanges(&config.groups)?;
     let rules = config.load_rules()?;
-    Gate::load(config.access_rules(), config.gate(), apps::channel().0)?;
+    Gate::load(
+        config.access_rules(),
+        config.gate(),
+        apps::channel().0,
+        node::budget::Budget::unlimited(),
+    )?;
     PlayerLibraries::load(config.http.player_libraries.as_deref())?;
     config.admin.tokens()?;
 

@@ -157,6 +157,7 @@ impl Parts {
                 seed,
                 (config.limits.connections, config.rtmfp.late_after),
                 permits.clone(),
+                gate.budget().clone(),
                 edge_metrics.clone(),
                 peers.clone(),
                 forwarding,

@@ -11,6 +11,8 @@ mod marks;
 
 use std::collections::HashMap;
 use std::fmt;
+use std::hash::Hash;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -19,15 +21,19 @@ use fabric::v1::PieceQuery;
 use fabric::v1::recordings_client::RecordingsClient;
 use model::{Epoch, StreamKey};
 use node::admin::{ApiCall, ApiReply};
+use node::budget::{Account, Budget, Short};
 use node::link::Address;
 use node::metrics::Timed;
 use node::resolve::Addresses;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
 use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::{CACHED_FOR, Grouping, Session};
 use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -36,11 +42,12 @@ use tracing::{debug, warn};
 pub(crate) use self::files::Exported;
 use self::files::Files;
 use self::kept::Pieces;
+pub(crate) use self::kept::{InUse, Loaded};
 use self::listing::Listing;
 use self::marks::KnownMarks;
 use super::channels::{Channels, Dialling};
 use super::operate::{self, CALL_TIMEOUT, Origin};
-use crate::limits::RECORDINGS_KNOWN;
+use crate::limits::{CacheSize, RECORDINGS_KNOWN, TIMELINES_CACHE};
 use crate::observe::trace::Fault;
 
 /// How long an origin may take to answer.
@@ -99,6 +106,8 @@ pub(crate) enum Missing {
     Origin,
     /// The object store fails.
     Store,
+    /// The process cannot afford it now.
+    Memory(Short),
 }
 
 impl Found {
@@ -111,6 +120,13 @@ impl Found {
         };
         let ((timeline, _), (newest, is_last)) = (of(&self.timeline), of(&self.newest));
         self.narrowed(timeline, newest, is_last)
+    }
+
+    /// Bytes of its timelines.
+    pub(crate) fn memory(&self) -> u64 {
+        let of = |timeline: &Timeline| size_of_val(timeline.entries()) as u64;
+        of(&self.newest)
+            + u64::from(!Arc::ptr_eq(&self.timeline, &self.newest)) * of(&self.timeline)
     }
 
     /// Without the hidden sessions.
@@ -154,6 +170,7 @@ impl From<Missing> for Fault {
                 "An origin that may have the recording does not answer.",
             ),
             Missing::Store => Self::new("unavailable", "The object store is unavailable."),
+            Missing::Memory(short) => short.into(),
         }
     }
 }
@@ -177,6 +194,9 @@ struct Shelves {
     /// Started with the first question.
     thread: OnceLock<Thread>,
     known: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Option<Known>>>>>,
+    /// Bytes by which the timelines in `known` have grown since it was last emptied, and how many they may have.
+    known_bytes: AtomicU64,
+    known_max: u64,
     pieces: Arc<Pieces>,
     files: Files,
     marks: KnownMarks,
@@ -205,15 +225,38 @@ impl Drop for Thread {
 #[derive(Clone)]
 pub(crate) struct Bytes;
 
+/// A cache whose size follows the memory limit. It has one shard, because a shard keeps nothing that is larger than its part.
+pub(crate) fn cache<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
+    budget: &Budget,
+    size: CacheSize,
+    weighter: W,
+) -> Cache<K, V, W> {
+    let options = quick_cache::OptionsBuilder::new()
+        .shards(1)
+        .estimated_items_capacity(256)
+        .weight_capacity(budget.cache(size.part, size.max))
+        .build();
+    let Ok(options) = options else {
+        unreachable!("both capacities are set");
+    };
+    Cache::with_options(options, weighter, Default::default(), Default::default())
+}
+
 impl Library {
     /// Recordings of the origins at these addresses.
-    pub(crate) fn new(dialling: Dialling, addresses: watch::Receiver<Addresses>) -> Self {
+    pub(crate) fn new(
+        dialling: Dialling,
+        addresses: watch::Receiver<Addresses>,
+        budget: &Budget,
+    ) -> Self {
         Self(Arc::new(Shelves {
             channels: Channels::new(dialling, addresses),
             thread: OnceLock::new(),
             known: Mutex::default(),
-            pieces: Arc::new(Pieces::new()),
-            files: Files::new(),
+            known_bytes: AtomicU64::new(0),
+            known_max: budget.cache(TIMELINES_CACHE.part, TIMELINES_CACHE.max),
+            pieces: Arc::new(Pieces::new(budget)),
+            files: Files::new(budget),
             marks: KnownMarks::new(),
         }))
     }
@@ -226,7 +269,11 @@ impl Library {
             tls: None,
             calls: node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0")),
         };
-        Self::new(dialling, watch::channel(Addresses::default()).1)
+        Self::new(
+            dialling,
+            watch::channel(Addresses::default()).1,
+            &Budget::unlimited(),
+        )
     }
 
     /// The recording of a stream; an empty one if there is none.
@@ -242,7 +289,10 @@ impl Library {
     async fn look_up(&self, key: &StreamKey, audience: Audience, follows: bool) -> Found {
         let known = {
             let mut known = lock(&self.0.known);
-            if known.len() >= RECORDINGS_KNOWN {
+            if known.len() >= RECORDINGS_KNOWN
+                || self.0.known_bytes.load(Ordering::Relaxed) > self.0.known_max
+            {
+                self.0.known_bytes.store(0, Ordering::Relaxed);
                 // Those that nobody asks about at this moment.
                 known.retain(|_, found| Arc::strong_count(found) > 1);
             }
@@ -261,7 +311,7 @@ impl Library {
         let mut before = known.as_ref().map(|known| known.listing.clone());
         let until = Instant::now() + PREPARING_PATIENCE;
         let listing = loop {
-            let asked = self.run({
+            let asked = self.ask({
                 let (library, key, before) = (self.clone(), key.clone(), before.take());
                 let is_whole = whole_at.is_none();
                 async move { library.ask_all(&key, before, is_whole, follows).await }
@@ -273,6 +323,13 @@ impl Library {
             tokio::time::sleep(PREPARING_AGAIN).await;
         };
         let (now, found) = (Instant::now(), listing.found_by(audience));
+        let had = known
+            .as_ref()
+            .map_or(0, |known| known.listing.found.memory());
+        self.0.known_bytes.fetch_add(
+            listing.found.memory().saturating_sub(had),
+            Ordering::Relaxed,
+        );
         *known = Some(Known {
             follows,
             at: now,
@@ -282,21 +339,26 @@ impl Library {
         found
     }
 
-    /// The content of a piece.
+    /// The content of a piece. `account` pays for it, unless another viewer uses it.
     pub(crate) async fn load(
         &self,
         key: &StreamKey,
         piece: &Piece,
-    ) -> Result<Arc<Content>, Missing> {
-        let load = async {
-            let (library, key, piece) = (self.clone(), key.clone(), *piece);
-            let loaded = self.run(async move {
-                let read = |file| Content::read(&piece, file);
-                library.fetch(&key, &piece, read).await
-            });
-            loaded.await.unwrap_or(Err(Missing::Origin)).map(Arc::new)
-        };
-        self.0.pieces.get_or_load((key.clone(), *piece), load).await
+        account: &Account,
+    ) -> Result<Loaded, Missing> {
+        let place = (key.clone(), *piece);
+        let reserved = self.0.pieces.reserve(&place, account)?;
+        if reserved.loaded().is_none() {
+            // The task keeps the permit if the viewer leaves: the origin goes on reading.
+            let (library, reserved) = (self.clone(), reserved.clone());
+            self.run(async move {
+                let (key, piece) = &place;
+                let fetch = library.fetch(key, piece, |file| Content::read(piece, file));
+                library.0.pieces.fill(place.clone(), &reserved, fetch).await;
+            })
+            .await;
+        }
+        reserved.loaded().unwrap_or(Err(Missing::Origin))
     }
 
     /// The content of a piece that was the newest one for a while: a longer one may have taken its place.
@@ -304,9 +366,10 @@ impl Library {
         &self,
         key: &StreamKey,
         piece: &Piece,
-    ) -> Result<Arc<Content>, Missing> {
-        let missing = match self.load(key, piece).await {
-            Ok(content) => return Ok(content),
+        account: &Account,
+    ) -> Result<Loaded, Missing> {
+        let missing = match self.load(key, piece, account).await {
+            found @ (Ok(_) | Err(Missing::Memory(_))) => return found,
             Err(missing) => missing,
         };
         let found = self.find_newest(key, Audience::Operator).await;
@@ -318,8 +381,9 @@ impl Library {
         };
         let mut pieces = found.newest.entries().iter().map(|entry| entry.piece);
         let longer = pieces.find(|other| other != piece && has_all(other));
-        let content = self.load(key, &longer.ok_or(missing)?).await?;
-        Ok(Arc::new(content.until(piece.next)))
+        let loaded = self.load(key, &longer.ok_or(missing)?, account).await?;
+        let content = Arc::new(loaded.until(piece.next));
+        Ok(Loaded { content, ..loaded })
     }
 
     /// Deletes a recording, by the admin API of an origin. `None` if the edge ends.
@@ -347,11 +411,25 @@ impl Library {
         self.0.pieces.forget(key);
     }
 
-    /// Runs something in the library's thread. `None` if it ends.
+    /// Runs something to its end in the library's thread. `None` if the thread ends.
     async fn run<T: Send + 'static>(
         &self,
         act: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
+        self.runtime()?.spawn(node::task::boxed(act)).await.ok()
+    }
+
+    /// As [`Self::run`], for as long as the caller waits. A viewer who leaves must not leave a question behind.
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut task = JoinSet::new();
+        task.spawn_on(node::task::boxed(question), self.runtime()?.handle());
+        task.join_next().await?.ok()
+    }
+
+    fn runtime(&self) -> Option<&Runtime> {
         let thread = self.0.thread.get_or_init(|| {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(1)
@@ -366,7 +444,7 @@ impl Library {
             }
             Thread(runtime.ok())
         });
-        thread.0.as_ref()?.spawn(node::task::boxed(act)).await.ok()
+        thread.0.as_ref()
     }
 
     /// The origins, in an order that depends on the stream.

@@ -8,6 +8,7 @@
 //! messages pass through the task. Frames go straight from a publisher's shard to a link, and from a link
 //! to the stream and its outputs.
 
+mod charges;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use model::{OriginId, RecordMode, StreamKey};
+use node::budget::{Account, Short};
 use node::link::PerAddress;
 use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace};
@@ -25,6 +27,8 @@ use relay::{LinkId, OnLink, Output, OutputId, PublicationId, Reach, ToPlacement,
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::charges::Charges;
+pub(crate) use self::charges::OutputCharge;
 use crate::cluster::jobs::{Demand, Directory};
 use crate::cluster::link::{self, LinkEvent, LinkHandle, LinkSetup, PublishEvent, Publishers};
 use crate::cluster::replica::{self, StreamEvent};
@@ -42,6 +46,7 @@ pub(crate) struct Handle {
     last_output: Arc<AtomicU64>,
     is_cut_off: Arc<AtomicBool>,
     jobs: Directory,
+    charges: Charges,
     /// Its subscriptions start pulls on demand, and keep them running.
     is_for_viewers: bool,
 }
@@ -79,6 +84,14 @@ impl Handle {
     /// The jobs that streams may have.
     pub(crate) const fn jobs(&self) -> &Directory {
         &self.jobs
+    }
+
+    /// Charges an output that viewers cause, before it subscribes.
+    ///
+    /// # Errors
+    /// The process cannot afford it.
+    pub(crate) fn charge(&self, key: &StreamKey, account: &Account) -> Result<OutputCharge, Short> {
+        self.charges.open(key, account)
     }
 
     /// Subscribes an output to a stream, until the subscription is dropped. The first event is
@@ -211,6 +224,7 @@ pub(crate) fn channel() -> (Handle, mpsc::UnboundedReceiver<Message>) {
             last_output,
             is_cut_off,
             jobs: Directory::default(),
+            charges: Charges::default(),
             is_for_viewers: true,
         },
         receiver,

@@ -3,12 +3,14 @@
 //! A stream is received once for all its readers.
 
 use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use flv::Tracks;
 use media::{Backlog, Read, View};
 use model::{Frame, MediaTime, StreamKey};
+use node::budget::Short;
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 use relay::limits::SOUND_WAIT;
@@ -21,7 +23,7 @@ use tokio::time::Instant;
 use super::frame_traces::Arrived;
 use super::run::Run;
 use crate::access::{Grant, Play};
-use crate::cluster::streams::{self, Subscription};
+use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::observe::trace::{Fault, RequestTrace, Spans};
 
 /// Where readers begin. Clones are the same.
@@ -92,6 +94,7 @@ struct Shared {
     changed: watch::Sender<()>,
     /// Sound arrived that waits for a picture.
     sound: Notify,
+    charge: OutputCharge,
 }
 
 struct State {
@@ -107,6 +110,8 @@ struct State {
     /// When the oldest sound arrived that waits for a picture.
     sound_since: Option<Instant>,
     traced: Arrived,
+    /// Set when the process could not afford the stream's media. The feed has ended for good then.
+    short: Option<Short>,
 }
 
 /// What a view reads next, and the view after it.
@@ -164,30 +169,59 @@ impl Readers {
             time_ms: PAST_MS,
             ..media::Limits::DEFAULT
         };
-        let feed = Feed::new(&self.streams, (key, Reach::Past), limits, None);
+        let feed = Feed::new(
+            &self.streams,
+            (key, Reach::Past),
+            limits,
+            None,
+            OutputCharge::free(),
+        );
         Reader::new(Arc::new(feed), View::from_tail(), grant)
     }
 
-    /// Begins to read a stream.
+    /// Begins to read a stream for a job, which has a permit of its own.
     pub(crate) fn join(&self, grant: &Grant<Play>) -> Reader {
-        let key = grant.stream().clone();
+        let Ok(reader) = self.join_with(grant, || Ok::<_, Infallible>(OutputCharge::free()));
+        reader
+    }
+
+    /// Begins to read a stream for a viewer.
+    ///
+    /// # Errors
+    /// The process cannot afford another stream.
+    pub(crate) fn watch(&self, grant: &Grant<Play>) -> Result<Reader, Short> {
+        self.join_with(grant, || {
+            self.streams.charge(grant.stream(), grant.account())
+        })
+    }
+
+    fn join_with<E>(
+        &self,
+        grant: &Grant<Play>,
+        charge: impl FnOnce() -> Result<OutputCharge, E>,
+    ) -> Result<Reader, E> {
+        let key = grant.stream();
         let mut feeds = lock(&self.feeds);
-        let known = feeds.get(&key).and_then(Weak::upgrade);
-        let feed = known.unwrap_or_else(|| {
-            // Only before the map grows, so that many new streams do not take quadratic time.
-            if feeds.len() == feeds.capacity() {
-                feeds.retain(|_, feed| feed.strong_count() > 0);
-                let room = feeds.len();
-                feeds.reserve(room);
+        let known = feeds.get(key).and_then(Weak::upgrade);
+        let feed = match known.filter(|it| lock(&it.shared.state).short.is_none()) {
+            Some(feed) => feed,
+            None => {
+                // Only before the map grows, so that many new streams do not take quadratic time.
+                if feeds.len() == feeds.capacity() {
+                    feeds.retain(|_, feed| feed.strong_count() > 0);
+                    let room = feeds.len();
+                    feeds.reserve(room);
+                }
+                let wanted = (key.clone(), Reach::Live);
+                let (limits, span) = (media::Limits::DEFAULT, grant.trace().place());
+                let feed = Arc::new(Feed::new(&self.streams, wanted, limits, span, charge()?));
+                feeds.insert(key.clone(), Arc::downgrade(&feed));
+                feed
             }
-            let wanted = (key.clone(), Reach::Live);
-            let (limits, span) = (media::Limits::DEFAULT, grant.trace().place());
-            let feed = Arc::new(Feed::new(&self.streams, wanted, limits, span));
-            feeds.insert(key, Arc::downgrade(&feed));
-            feed
-        });
+        };
         drop(feeds);
-        Reader::new(feed, View::join_within(self.join_ms), grant)
+        feed.shared.charge.join(grant.account());
+        Ok(Reader::new(feed, View::join_within(self.join_ms), grant))
     }
 }
 
@@ -269,6 +303,9 @@ impl Reader {
                 match found {
                     Found::Single(Next::Skipped) => self.trace.fail(Fault::SKIPPED),
                     Found::Single(Next::Unpublished) => {
+                        if let Some(short) = lock(&self.feed.shared.state).short {
+                            self.trace.close(short.into());
+                        }
                         self.trace.end_stream(self.feed.subscription.is_cut_off());
                     }
                     Found::Single(Next::Frame { ref frame, .. }) => {
@@ -397,6 +434,7 @@ impl Feed {
         wanted: (StreamKey, Reach),
         limits: media::Limits,
         span: Option<SpanPlace>,
+        charge: OutputCharge,
     ) -> Self {
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
@@ -407,10 +445,12 @@ impl Feed {
                 publish: None,
                 sound_since: None,
                 traced: Arrived::default(),
+                short: None,
             }),
             limits,
             changed: watch::Sender::default(),
             sound: Notify::new(),
+            charge,
         });
         let mut sound = JoinSet::new();
         sound.spawn(node::task::boxed(release_sound(shared.clone())));
@@ -442,6 +482,9 @@ impl Output<Spans> for Shared {
     /// stop the stream for all outputs.
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
         let mut state = lock(&self.state);
+        if state.short.is_some() {
+            return;
+        }
         state.bursts.clear();
         match event {
             Event::Attached {
@@ -462,8 +505,13 @@ impl Output<Spans> for Shared {
                 state.traced.note(&items, &traced);
                 if let Some(backlog) = &mut state.backlog {
                     items.iter().for_each(|it| it.add_to(backlog));
+                    state.short = self.charge.keep(backlog.bytes()).err();
                 }
-                if !items.iter().any(Item::is_video) {
+                if state.short.is_some() {
+                    state.backlog = Some(Backlog::new(self.limits));
+                    state.is_unpublished = true;
+                    state.ends += 1;
+                } else if !items.iter().any(Item::is_video) {
                     let is_first = state.sound_since.is_none();
                     state.sound_since.get_or_insert(arrived.into());
                     drop(state);

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use model::StreamKey;
 use node::admin::ApiReply;
-use recording::{Content, Format, Piece, Version};
+use recording::{Format, Piece, Version};
 
 use crate::access::{Delete, Grant, Play};
-use crate::cluster::library::{Audience, Exported, Found, Library, Missing};
+use crate::cluster::library::{Audience, Exported, Found, Library, Loaded, Missing};
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
 #[derive(Clone, Debug)]
@@ -47,13 +47,9 @@ impl Recordings {
     }
 
     /// See [`Library::load`].
-    pub(crate) async fn load(
-        &self,
-        grant: &Grant<Play>,
-        piece: &Piece,
-    ) -> Result<Arc<Content>, Missing> {
+    pub(crate) async fn load(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Loaded, Missing> {
         self.check(grant, piece).await?;
-        self.0.load(grant.stream(), piece).await
+        self.0.load(grant.stream(), piece, grant.account()).await
     }
 
     /// See [`Library::load_part`].
@@ -61,9 +57,11 @@ impl Recordings {
         &self,
         grant: &Grant<Play>,
         piece: &Piece,
-    ) -> Result<Arc<Content>, Missing> {
+    ) -> Result<Loaded, Missing> {
         self.check(grant, piece).await?;
-        self.0.load_part(grant.stream(), piece).await
+        self.0
+            .load_part(grant.stream(), piece, grant.account())
+            .await
     }
 
     /// See [`Library::export`].
@@ -73,7 +71,9 @@ impl Recordings {
         format: Format,
         found: &Found,
     ) -> Result<Arc<Exported>, Missing> {
-        self.0.export(grant.stream(), format, found).await
+        self.0
+            .export(grant.stream(), format, found, grant.account())
+            .await
     }
 
     /// See [`Library::export_earlier`].
@@ -84,7 +84,9 @@ impl Recordings {
         found: &Found,
     ) -> Result<Arc<Exported>, Missing> {
         let key = grant.stream();
-        self.0.export_earlier(key, (format, version), found).await
+        self.0
+            .export_earlier(key, (format, version), found, grant.account())
+            .await
     }
 
     /// See [`Library::delete`].

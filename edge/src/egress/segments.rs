@@ -4,11 +4,12 @@ mod whole;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::StreamKey;
+use node::budget::{Payer, Short};
 use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
@@ -18,10 +19,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use self::whole::Whole;
+use super::Full;
 use super::frame_traces::Packing;
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
-use crate::cluster::streams::{self, Subscription};
+use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::limits::ABSENT_STREAMS_MAX;
 use crate::observe::trace::{Fault, Spans};
 
@@ -30,8 +32,8 @@ use crate::observe::trace::{Fault, Spans};
 pub(crate) struct Lives {
     streams: streams::Handle,
     by_key: Arc<Mutex<HashMap<Key, Arc<Live>>>>,
-    /// The streams that were asked for last, the oldest first.
-    newest: Arc<Mutex<VecDeque<Named>>>,
+    /// The streams that each address has asked for last, the oldest first.
+    newest: Arc<Mutex<HashMap<Payer, VecDeque<Named>>>>,
 }
 
 /// A stream, and which of its tracks are packed.
@@ -43,7 +45,8 @@ type Named = (Key, Weak<Live>);
 pub(crate) struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
-    popular: Mutex<Popular<Whole>>,
+    /// A popular file stays in slices if the process cannot afford its copy.
+    popular: Mutex<Popular<Option<Arc<Whole>>>>,
     subscription: Subscription,
 }
 
@@ -59,6 +62,9 @@ struct Packed {
     /// Span context of the publish.
     publish: Mutex<Option<SpanPlace>>,
     traced: Mutex<Packing>,
+    charge: OutputCharge,
+    /// Set when the process could not afford the stream's segments.
+    short: OnceLock<Short>,
 }
 
 /// Where a request waits. Requests for a new part are woken first: a player has more time for the playlist, which only
@@ -116,18 +122,31 @@ impl Lives {
         self.streams.jobs()
     }
 
-    /// The stream with these tracks, which is received from now on; `None` if there are too many.
-    pub(crate) fn get(&self, grant: &Grant<Play>, selection: Selection) -> Option<Arc<Live>> {
-        let key = &(grant.stream().clone(), selection);
+    /// Whether the stream is received with these tracks.
+    pub(crate) fn has(&self, stream: &StreamKey, selection: Selection) -> bool {
+        lock(&self.by_key).contains_key(&(stream.clone(), selection))
+    }
+
+    /// The stream with these tracks, which is received from now on.
+    ///
+    /// # Errors
+    /// There is no room for another stream.
+    pub(crate) fn get(&self, grant: &Grant<Play>, selection: Selection) -> Result<Arc<Live>, Full> {
+        let (key, account) = (&(grant.stream().clone(), selection), grant.account());
         let mut by_key = lock(&self.by_key);
-        if let Some(live) = by_key.get(key) {
+        if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
             *lock(&live.asked) = Instant::now();
-            return Some(live.clone());
+            live.packed.charge.join(account);
+            return Ok(live.clone());
         }
+        self.give_up_oldest(&mut by_key, account.payer());
         if by_key.len() >= STREAMS_MAX {
-            return None;
+            return Err(Full::Streams);
         }
-        let packed = Arc::new(Packed::new(selection));
+        let packed = Arc::new(Packed::new(
+            selection,
+            self.streams.charge(&key.0, account)?,
+        ));
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
@@ -136,32 +155,52 @@ impl Lives {
             popular: Mutex::default(),
         });
         by_key.insert(key.clone(), live.clone());
-        self.give_up_oldest(&mut by_key, (key.clone(), Arc::downgrade(&live)));
+        let named = (key.clone(), Arc::downgrade(&live));
+        lock(&self.newest)
+            .entry(account.payer())
+            .or_default()
+            .push_back(named.clone());
         drop(by_key);
-        node::task::spawn(forget(self.clone(), key.clone(), Arc::downgrade(&live)));
-        Some(live)
+        let (lives, payer) = (self.clone(), account.payer());
+        node::task::spawn(async move {
+            forget(&lives, &named).await;
+            lives.unlist(payer, &named.1);
+        });
+        Ok(live)
     }
 
-    /// Notes a new stream, and gives up the oldest one if nobody publishes it.
-    fn give_up_oldest(&self, by_key: &mut HashMap<Key, Arc<Live>>, new: Named) {
+    /// Gives up the oldest streams of an address that nobody publishes. It may wait for as many as the table has free places, so
+    /// invented names never fill the table.
+    fn give_up_oldest(&self, by_key: &mut HashMap<Key, Arc<Live>>, payer: Payer) {
         let mut newest = lock(&self.newest);
-        newest.push_back(new);
-        if newest.len() > ABSENT_STREAMS_MAX
-            && let Some((key, oldest)) = newest.pop_front()
-            && let Some(oldest) = oldest.upgrade()
-            && !oldest.packed.is_known.load(Ordering::Relaxed)
+        let Some(own) = newest.get_mut(&payer) else {
+            return;
+        };
+        while own.len() >= ABSENT_STREAMS_MAX.min(STREAMS_MAX - by_key.len())
+            && let Some((key, oldest)) = own.pop_front()
         {
-            by_key.remove(&key);
-            oldest.packed.is_given_up.store(true, Ordering::Relaxed);
-            for queue in &oldest.packed.queues {
-                queue.send_modify(|_| {});
+            if let Some(oldest) = oldest.upgrade()
+                && !oldest.packed.is_known.load(Ordering::Relaxed)
+            {
+                by_key.remove(&key);
+                oldest.packed.give_up();
+            }
+        }
+    }
+
+    fn unlist(&self, payer: Payer, live: &Weak<Live>) {
+        let mut newest = lock(&self.newest);
+        if let Some(own) = newest.get_mut(&payer) {
+            own.retain(|(_, it)| !it.ptr_eq(live));
+            if own.is_empty() {
+                newest.remove(&payer);
             }
         }
     }
 }
 
 /// Unsubscribes from a stream without requests.
-async fn forget(lives: Lives, key: Key, live: Weak<Live>) {
+async fn forget(lives: &Lives, (key, live): &Named) {
     while let Some((asked, has_segments)) = live
         .upgrade()
         .map(|it| (*lock(&it.asked), it.has_segments()))
@@ -170,7 +209,7 @@ async fn forget(lives: Lives, key: Key, live: Weak<Live>) {
         tokio::time::sleep_until(asked + idle).await;
         let Some(live) = live.upgrade() else { return };
         let mut by_key = lock(&lives.by_key);
-        let is_listed = by_key.get(&key).is_some_and(|it| Arc::ptr_eq(it, &live));
+        let is_listed = by_key.get(key).is_some_and(|it| Arc::ptr_eq(it, &live));
         if !is_listed {
             return;
         }
@@ -179,7 +218,7 @@ async fn forget(lives: Lives, key: Key, live: Weak<Live>) {
         if is_awaited {
             *lock(&live.asked) = Instant::now();
         } else if *lock(&live.asked) == asked {
-            by_key.remove(&key);
+            by_key.remove(key);
             return;
         }
     }
@@ -188,6 +227,11 @@ async fn forget(lives: Lives, key: Key, live: Weak<Live>) {
 impl Live {
     fn has_segments(&self) -> bool {
         self.look(Packager::newest).is_some()
+    }
+
+    /// Why the stream was given up, if the process could not afford it.
+    pub(crate) fn short(&self) -> Option<Short> {
+        self.packed.short.get().copied()
     }
 
     /// Span context of the publish.
@@ -203,12 +247,14 @@ impl Live {
 
     /// Counts a request for a segment or a part. Returns it in one piece if many players ask for it.
     pub(crate) fn ask(&self, name: &str, slices: &[Bytes]) -> Option<Arc<Whole>> {
-        lock(&self.popular).ask(name, || Whole::keep(slices))
+        let account = self.packed.charge.account().of(Payer::Viewers);
+        let kept = lock(&self.popular).ask(name, || Whole::keep(slices, &account))?;
+        (*kept).clone()
     }
 
     /// A segment or a part that many players ask for.
     pub(crate) fn whole(&self, name: &str) -> Option<Arc<Whole>> {
-        lock(&self.popular).get(name)
+        (*lock(&self.popular).get(name)?).clone()
     }
 
     /// Looks at the segments.
@@ -228,7 +274,7 @@ impl Live {
 }
 
 impl Packed {
-    fn new(selection: Selection) -> Self {
+    fn new(selection: Selection, charge: OutputCharge) -> Self {
         let playlists = Waiting::default();
         Self {
             packager: Mutex::new(Packager::of(selection)),
@@ -237,6 +283,16 @@ impl Packed {
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
             traced: Mutex::default(),
+            charge,
+            short: OnceLock::new(),
+        }
+    }
+
+    /// Ends the wait of all requests.
+    fn give_up(&self) {
+        self.is_given_up.store(true, Ordering::Relaxed);
+        for queue in &self.queues {
+            queue.send_modify(|_| {});
         }
     }
 
@@ -278,6 +334,9 @@ impl Packed {
 impl Output<Spans> for Packed {
     /// Packs frames at once, which returns their credit.
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
+        if self.short.get().is_some() {
+            return;
+        }
         let has_publisher = match &event {
             Event::Attached { backlog, .. } => backlog.head().is_some(),
             Event::Published | Event::Media { .. } => true,
@@ -290,6 +349,7 @@ impl Output<Spans> for Packed {
             *lock(&self.publish) = *publish;
         }
         let mut packager = lock(&self.packager);
+        let before = packager.parts();
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
             Event::Media { items, traced, .. } => {
@@ -310,6 +370,14 @@ impl Output<Spans> for Packed {
             Event::Published | Event::Traced { .. } => {}
         }
         let parts = packager.parts();
+        if parts != before
+            && let Err(short) = self.charge.keep(packager.bytes())
+        {
+            self.short.get_or_init(|| short);
+            *packager = Packager::default();
+            drop(packager);
+            return self.give_up();
+        }
         drop(packager);
         self.announce(parts);
     }
@@ -327,7 +395,10 @@ mod tests {
 
     #[tokio::test]
     async fn playlists_are_woken_when_each_request_for_a_part_has_run_or_left() {
-        let (packed, is_there) = (Packed::new(Selection::default()), AtomicBool::new(false));
+        let (packed, is_there) = (
+            Packed::new(Selection::default(), OutputCharge::free()),
+            AtomicBool::new(false),
+        );
         let wait = |queue| {
             let look = |_: &Packager| is_there.load(Ordering::Relaxed).then_some(());
             let mut request = Box::pin(packed.wait(queue, IDLE, look));

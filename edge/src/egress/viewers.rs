@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::StreamKey;
+use node::budget::{Payer, Short};
 use node::moderation;
 use node::telemetry::SpanPlace;
 use relay::limits::SOUND_WAIT;
@@ -28,6 +29,7 @@ use tokio::time::Instant;
 pub(crate) use self::play::{Next, Play};
 pub(crate) use self::recorded::{Recorded, Step};
 pub(crate) use self::stream::WatchedStream;
+use super::Full;
 use crate::access::{self, Grant};
 use crate::cluster::streams;
 use crate::config::Coalesce;
@@ -54,6 +56,8 @@ pub(crate) enum SourceChange {
     Published,
     /// The publisher left, and no other followed in time.
     Unpublished,
+    /// The process cannot afford the stream's media. Its plays must end.
+    Unaffordable(Short),
 }
 
 /// An event of a stream that this shard watches.
@@ -129,20 +133,24 @@ impl Viewers {
     // ----- from clients
 
     /// A stream to play. Subscribes to it if no client of this shard watches it yet; `span` is the span
-    /// of the play. `None` if the shard watches as many streams as it may.
+    /// of the play.
+    ///
+    /// # Errors
+    /// There is no room for another stream.
     pub(crate) fn open(
         &self,
         grant: &Grant<access::Play>,
         span: Option<SpanPlace>,
-    ) -> Option<Rc<WatchedStream>> {
-        let key = grant.stream();
-        let mut by_key = self.by_key.borrow_mut();
-        if let Some(stream) = by_key.get(key) {
-            return Some(stream.clone());
+    ) -> Result<Rc<WatchedStream>, Full> {
+        let (key, account) = (grant.stream(), grant.account());
+        if let Some(stream) = self.by_key.borrow().get(key) {
+            stream.charge.join(account);
+            return Ok(stream.clone());
         }
-        if by_key.len() >= self.settings.streams_max {
-            return None;
+        if !self.has_room_for(account.payer()) {
+            return Err(Full::Streams);
         }
+        let charge = self.streams.charge(key, account)?;
         let watch = WatchId(self.last_watch.get() + 1);
         self.last_watch.set(watch.0);
         let output = ShardOutput {
@@ -150,10 +158,19 @@ impl Viewers {
             mailbox: self.mailbox.clone(),
         };
         let subscription = self.streams.subscribe(key.clone(), Arc::new(output), span);
-        let stream = Rc::new(WatchedStream::new(key.clone(), watch, subscription));
-        by_key.insert(key.clone(), stream.clone());
+        let stream = Rc::new(WatchedStream::new(key.clone(), watch, subscription, charge));
+        self.by_key.borrow_mut().insert(key.clone(), stream.clone());
         self.by_watch.borrow_mut().insert(watch, stream.clone());
-        Some(stream)
+        Ok(stream)
+    }
+
+    /// An address may wait for as many unpublished streams as the table has free places, so invented names never fill it.
+    fn has_room_for(&self, payer: Payer) -> bool {
+        let by_key = self.by_key.borrow();
+        let free = self.settings.streams_max.saturating_sub(by_key.len());
+        let is_awaited =
+            |it: &&Rc<WatchedStream>| it.charge.account().payer() == payer && !it.is_published();
+        free > 0 && (by_key.len() <= free || by_key.values().filter(is_awaited).count() <= free)
     }
 
     /// A client no longer plays a stream. After the last one, the shard unsubscribes.
@@ -188,6 +205,10 @@ impl Viewers {
             } => {
                 moderation::count(items.len());
                 stream.push(&items, ingest_micros);
+                if let Err(short) = stream.charge.keep(stream.bytes()) {
+                    let change = SourceChange::Unaffordable(short);
+                    return stream.visit(|viewer| viewer.handle_source(&stream, change));
+                }
                 if !traced.is_empty() {
                     stream.trace(traced, &self.settings.edge, self.settings.shard);
                 }

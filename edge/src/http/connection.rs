@@ -17,7 +17,7 @@ use node::task::Boxed;
 
 pub(crate) use self::bypass::{Bypass, Chunks, chunk};
 use super::Routes;
-use crate::transport::HttpParts;
+use crate::transport::{Charge, HttpSocket};
 
 /// The shard's side of an HTTP connection.
 pub(crate) struct Owner {
@@ -30,16 +30,19 @@ pub(crate) struct Owner {
 }
 
 /// Serves requests on a connection until it ends.
-pub(crate) async fn serve(parts: HttpParts, peer: SocketAddr, routes: Routes, owner: Owner) {
+pub(crate) async fn serve(socket: HttpSocket, peer: SocketAddr, routes: Routes, owner: Owner) {
     let router = routes.router.clone();
     let hooks = EdgeHooks {
         routes,
-        bypass: parts.tcp.map(|tcp| Bypass::new(tcp, owner.sent.clone())),
+        charge: socket.tcp.charge().clone(),
+        bypass: socket
+            .is_plain
+            .then(|| Bypass::new(socket.tcp, owner.sent.clone())),
         owner,
     };
     let connection = Connection {
-        io: Box::new(parts.connection),
-        first: parts.first,
+        io: Box::new(socket.connection),
+        first: socket.first,
         peer,
         hooks: Arc::new(hooks),
     };
@@ -48,6 +51,7 @@ pub(crate) async fn serve(parts: HttpParts, peer: SocketAddr, routes: Routes, ow
 
 struct EdgeHooks {
     routes: Routes,
+    charge: Arc<Charge>,
     bypass: Option<Bypass>,
     owner: Owner,
 }
@@ -58,10 +62,11 @@ impl Hooks for EdgeHooks {
             .bypass
             .as_ref()
             .filter(|_| request.version == Version::HTTP_11);
-        self.routes.shortcut(request, peer, bypass)
+        self.routes.shortcut(request, peer, bypass, &self.charge)
     }
 
     fn extend(&self, version: Version, extensions: &mut Extensions) {
+        extensions.insert(self.charge.clone());
         // Only a plain TCP socket has a bypass.
         if self.bypass.is_some() {
             extensions.insert(super::admin::Unencrypted);

@@ -20,14 +20,15 @@ use model::{Class, Kind, StreamKey, VhostName};
 use node::link::{ClientTls, Settings};
 use node::resolve::Addresses;
 use serde_json::{Value, json};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use self::cluster::{Live, Observer};
 pub use self::trials::Trials;
-use super::refusal::refuse;
+use super::charge::Price;
+use super::refusal::{refuse, short};
 use super::sender::{Sender, Senders};
-use crate::access::{Gate, Grant, Play};
-use crate::egress::reader::{Next, Readers};
+use crate::access::Gate;
+use crate::egress::reader::{Next, Reader, Readers};
 
 /// See the [module](self). Clones are the same.
 #[derive(Clone)]
@@ -38,13 +39,8 @@ struct Inner {
     observer: Observer,
     gate: Gate,
     readers: Readers,
-    /// For pictures that are being made.
-    places: Semaphore,
     trials: OnceLock<Trials>,
 }
-
-/// Pictures that are made at a time. Each waits for a key frame.
-const PICTURES_MAX: usize = 64;
 
 /// How long a picture may take. A stream with key frames has one at once.
 const PICTURE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,7 +62,6 @@ impl Console {
             observer: Observer::new(addresses, settings, tls),
             gate: gate.clone(),
             readers: readers.clone(),
-            places: Semaphore::new(PICTURES_MAX),
             trials: OnceLock::new(),
         }))
     }
@@ -143,11 +138,11 @@ impl Console {
         else {
             return refuse(StatusCode::FORBIDDEN, "you may not play this stream");
         };
-        let Ok(_place) = self.0.places.try_acquire() else {
-            let why = "too many pictures are being made";
-            return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+        let reader = match self.0.readers.watch(&grant) {
+            Ok(reader) => reader,
+            Err(why) => return short(why),
         };
-        let picture = tokio::time::timeout(PICTURE_TIMEOUT, self.newest(&grant)).await;
+        let picture = tokio::time::timeout(PICTURE_TIMEOUT, Self::newest(reader)).await;
         let Some(pieces) = picture.ok().flatten() else {
             return refuse(StatusCode::NOT_FOUND, "the stream has no picture now");
         };
@@ -155,13 +150,13 @@ impl Console {
             (header::CONTENT_TYPE, "video/mp4"),
             (header::CACHE_CONTROL, PICTURE_CACHED),
         ];
+        let price = Price::of(pieces.iter().map(|it| it.len() as u64).sum());
         let pieces = pieces.into_iter().map(Ok::<_, std::convert::Infallible>);
         let body = Body::from_stream(futures_util::stream::iter(pieces));
-        (headers, body).into_response()
+        price.on((headers, body).into_response())
     }
 
-    async fn newest(&self, grant: &Grant<Play>) -> Option<Vec<Bytes>> {
-        let mut reader = self.0.readers.join(grant);
+    async fn newest(mut reader: Reader) -> Option<Vec<Bytes>> {
         let mut configs = Vec::new();
         loop {
             let Next::Frame { frame, .. } = reader.next().await else {

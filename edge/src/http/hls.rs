@@ -15,13 +15,14 @@ use jobs::ladder::Folder;
 use model::{StreamKey, VhostName};
 use segment::{Packager, QUERY, Refusal, Request};
 
+use super::charge::Price;
 use super::connection::Bypass;
 use super::ladder;
 use super::playlist;
-use super::refusal::{absent, because, full, refuse};
+use super::refusal::{absent, because, full, refuse, short};
 use super::sender::Sender;
 use super::sharing::share;
-use super::visits::{Visits, Wanted};
+use super::visits::{Guest, Visits, Wanted};
 use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::egress::segments::{Live, Lives, Queue, Whole};
@@ -99,10 +100,12 @@ pub(super) async fn serve(
         Ok(guest) => guest,
         Err(refusal) => return *refusal,
     };
-    let Some(live) = ladder::open(lives, &guest.grant, folder) else {
-        let response = full("too many streams are watched over HTTP");
-        guest.report(&response, file, || None);
-        return share(response, &guest.grant, sender);
+    let live = match open(lives, &guest, folder).await {
+        Ok(live) => live,
+        Err(response) => {
+            guest.report(&response, file, || None);
+            return share(*response, &guest.grant, sender);
+        }
     };
     let _waiting = guest.grant.trace().on_leave(|| live.why_no_media());
     let asked = Asked {
@@ -123,6 +126,26 @@ pub(super) async fn serve(
         }
         Err(refusal) => sender.deny("play", &refusal),
     }
+}
+
+/// The stream of a folder, or the response that says why there is none.
+async fn open(lives: &Lives, guest: &Guest, folder: &Folder) -> Result<Arc<Live>, Box<Response>> {
+    let open = |folder: &Folder| {
+        ladder::open(lives, &guest.grant, folder).map_err(|why| Box::new(full(why.to_string())))
+    };
+    if let Some(track) = ladder::new_track(lives, &guest.grant, folder) {
+        let source = open(&Folder::default())?;
+        if !Box::pin(ladder::has_track(&source, track, TIMEOUT)).await {
+            return Err(Box::new(match source.short() {
+                Some(why) => short(why),
+                None if source.look(Packager::has_playlist) => {
+                    refuse(StatusCode::NOT_FOUND, "the stream has no such track")
+                }
+                None => absent(source.why_no_media()),
+            }));
+        }
+    }
+    open(folder)
 }
 
 /// The variant that a request is about.
@@ -150,9 +173,14 @@ async fn find(
         if let (Some(bypass), Some(pages), false) = (bypass, &whole.pages, sender.is_head) {
             bypass.expect(whole.bytes.clone(), pages.clone());
         }
-        media(Body::from(whole.bytes.clone()), file)
+        let response = media(Body::from(whole.bytes.clone()), file);
+        Price::of(0).with(whole).on(response)
     };
-    match answer(asked, query, file).await {
+    let found = answer(asked, query, file).await;
+    if let Some(why) = live.short() {
+        return short(why);
+    }
+    match found {
         Ok(Found::Packed(segment::Response::Playlist(template))) => {
             playlist::respond(template, segment::suffix(query), CHANGES, &sender.headers)
         }
@@ -166,7 +194,8 @@ async fn find(
                 response
                     .headers_mut()
                     .insert(header::CONTENT_LENGTH, len.into());
-                response
+                // The response keeps its slices after the packager has dropped them.
+                Price::of(len as u64).on(response)
             }
         },
         Ok(Found::Popular(whole)) => popular(whole),
@@ -225,7 +254,7 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<Found, Refu
             }
         }
         Request::LowLatency(_) if !is_source => {
-            source = ladder::open(lives, grant, &Folder::default());
+            source = ladder::open(lives, grant, &Folder::default()).ok();
             if let Some(source) = &source {
                 source
                     .wait(Queue::Playlists, LAST_PART_TIMEOUT, Packager::newest)

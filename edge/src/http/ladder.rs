@@ -5,24 +5,47 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use jobs::ladder::{Folder, Ladder};
+use model::Kind;
 use segment::Packager;
+use segment::aligner::Take;
 use segment::multivariant::{self, Description, Language};
 
 use crate::access::{Grant, Play};
+use crate::egress::Full;
 use crate::egress::segments::{Live, Lives, Queue};
 
 /// How long the multivariant playlist waits for a variant. Players read it once, so it must have all of them.
 const VARIANT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The stream of a folder, which is received from now on; `None` if there are too many.
-pub(super) fn open(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<Arc<Live>> {
+/// The stream of a folder, which is received from now on.
+pub(super) fn open(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Result<Arc<Live>, Full> {
     match &folder.rendition {
-        Some(name) => lives.get(
-            &grant.of_rendition(Some(grant.stream().rendition(name).ok()?)),
-            folder.selection,
-        ),
+        Some(name) => {
+            // The name of a rendition can be too long for a stream.
+            let rendition = grant.stream().rendition(name).map_err(|_| Full::Streams)?;
+            lives.get(&grant.of_rendition(Some(rendition)), folder.selection)
+        }
         None => lives.get(grant, folder.selection),
     }
+}
+
+/// The track that a folder names, unless that variant is packed already.
+pub(super) fn new_track(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<(Kind, u8)> {
+    let track = match (folder.selection.video, folder.selection.audio) {
+        (Take::Track(id), _) => (Kind::Video, id),
+        (_, Take::Track(id)) => (Kind::Audio, id),
+        _ => return None,
+    };
+    (!lives.has(grant.stream(), folder.selection)).then_some(track)
+}
+
+/// Whether the source has a track. Without this check, each invented track would be a packager with a subscription.
+pub(super) async fn has_track(source: &Live, (kind, id): (Kind, u8), timeout: Duration) -> bool {
+    let look = |packager: &Packager| {
+        let has = packager.inventory().of(kind).any(|it| it.id == id);
+        (has || packager.has_playlist()).then_some(has)
+    };
+    source.wait(Queue::Playlists, timeout, look).await == Some(true)
 }
 
 /// The ladder of the grant's stream, whose packager is `source`; `None` if it has one variant.
@@ -95,7 +118,7 @@ pub(super) async fn playlist(
 
 /// Measures a variant once it has a whole segment.
 async fn describe(lives: &Lives, grant: &Grant<Play>, folder: &Folder) -> Option<Description> {
-    let live = open(lives, grant, folder)?;
+    let live = open(lives, grant, folder).ok()?;
     let measured = |packager: &Packager| packager.has_playlist().then(|| packager.describe())?;
     let found = live.wait(Queue::Playlists, VARIANT_TIMEOUT, measured).await;
     found.or_else(|| live.look(Packager::describe))

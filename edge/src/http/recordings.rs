@@ -11,7 +11,7 @@ mod responses;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use model::{StreamKey, VhostName};
 use node::admin::plain_status;
+use node::budget::SharedPermit;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::sessions::Tickets;
@@ -28,17 +29,19 @@ use tracing::info;
 
 use self::download::Downloads;
 use self::responses::{missing, nothing, respond};
+use super::charge::Price;
 use super::playlist;
-use super::refusal::refuse;
+use super::refusal::{refuse, short};
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
 use super::visits::{self, Guest, Visits};
 use super::{Web, page};
 use crate::access::{Gate, Grant, Play, Progress, Request};
-use crate::cluster::library::{Found, Missing};
+use crate::cluster::library::{Found, Missing, cache};
 use crate::egress;
-use crate::limits::PLAYLISTS_BYTES;
+use crate::limits::PLAYLISTS_CACHE;
 use crate::observe::trace::{Failed, Fault, Source};
+use crate::prices;
 use segment::QUERY;
 
 /// Serves recordings.
@@ -51,15 +54,21 @@ struct Recordings {
     playlists: Cache<(StreamKey, bool), Template, TemplateBytes>,
 }
 
-/// A playlist without the query of a client, and the timeline that it was made of.
-type Template = (Weak<Timeline>, Bytes);
+/// A playlist without the query of a client.
+#[derive(Clone)]
+struct Template {
+    /// The timeline that it was made of.
+    of: Weak<Timeline>,
+    text: Bytes,
+    in_use: Arc<SharedPermit>,
+}
 
 #[derive(Clone)]
 struct TemplateBytes;
 
 impl Weighter<(StreamKey, bool), Template> for TemplateBytes {
-    fn weight(&self, _: &(StreamKey, bool), (_, text): &Template) -> u64 {
-        text.len() as u64
+    fn weight(&self, _: &(StreamKey, bool), template: &Template) -> u64 {
+        template.text.len() as u64
     }
 }
 
@@ -76,25 +85,12 @@ enum What {
 }
 
 pub(super) fn routes(web: &Web) -> Router<Senders> {
-    let options = quick_cache::OptionsBuilder::new()
-        .shards(1)
-        .estimated_items_capacity(256)
-        .weight_capacity(PLAYLISTS_BYTES)
-        .build();
-    let Ok(options) = options else {
-        unreachable!("both capacities are set");
-    };
     let recordings = Arc::new(Recordings {
         store: web.recordings.clone(),
         gate: web.gate.clone(),
         visits: web.visits.clone(),
         downloads: Downloads::new(web.recordings.clone()),
-        playlists: Cache::with_options(
-            options,
-            TemplateBytes,
-            Default::default(),
-            Default::default(),
-        ),
+        playlists: cache(web.gate.budget(), PLAYLISTS_CACHE, TemplateBytes),
     });
     let deleting = recordings.clone();
     let delete = async move |sender: Sender, Path(path): Path<String>| match parse_whole(&path) {
@@ -230,10 +226,14 @@ impl Recordings {
         let known = self
             .playlists
             .get(&key)
-            .filter(|(of, _)| of.ptr_eq(&timeline));
-        let (_, template) = known.unwrap_or_else(|| {
+            .filter(|known| known.of.ptr_eq(&timeline));
+        let template = known.unwrap_or_else(|| {
             let text = recording::playlist(&found.timeline, found.is_growing, QUERY);
-            let template = (timeline, Bytes::from(text));
+            let template = Template {
+                of: timeline,
+                text: text.into(),
+                in_use: Arc::default(),
+            };
             // The timeline of a session is made for each request.
             if sender.session().is_none() && !grant.is_operator() {
                 self.playlists.insert(key, template.clone());
@@ -246,7 +246,20 @@ impl Recordings {
             "max-age=60"
         };
         let suffix = segment::suffix(sender.query());
-        playlist::respond(template, suffix, cached, &sender.headers)
+        let permit = match template
+            .in_use
+            .take(grant.account(), template.text.len() as u64)
+        {
+            Ok(permit) => permit,
+            Err(why) => return short(why),
+        };
+        let response = playlist::respond(template.text, suffix, cached, &sender.headers);
+        let own = response
+            .body()
+            .size_hint()
+            .exact()
+            .unwrap_or(prices::STREAMED_RESPONSE);
+        Price::of(own).with(permit).on(response)
     }
 
     /// Deletes a recording, as an operator does.
@@ -306,11 +319,16 @@ impl Recordings {
             true => respond(kind, Body::from(whole.init)),
             false => {
                 let len: usize = whole.media.iter().map(Bytes::len).sum();
+                // A transport stream is a copy of the frames. A fragment of MP4 refers to them.
+                let own = match whole.is_transport {
+                    true => len as u64,
+                    false => whole.media.len() as u64 * prices::RECORDED_FRAME,
+                };
                 let media = whole.media.into_iter().map(Ok::<_, std::io::Error>);
                 let mut response = respond(kind, Body::from_stream(stream::iter(media)));
                 let headers = response.headers_mut();
                 headers.insert(header::CONTENT_LENGTH, len.into());
-                response
+                Price::of(own).with(content.permit).on(response)
             }
         }
     }

@@ -1,7 +1,10 @@
 //! Refusals of HTTP requests.
 
+use std::borrow::Cow;
+
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use node::budget::Short;
 
 use crate::access::{Cause, Refusal};
 use crate::cluster::streams::CUT_OFF;
@@ -29,9 +32,18 @@ pub(super) fn because(mut response: Response, fault: Fault) -> Response {
 }
 
 /// The response if the edge serves as many as it may.
-pub(super) fn full(why: &'static str) -> Response {
-    let response = refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+pub(super) fn full(why: impl Into<Cow<'static, str>>) -> Response {
+    let why = why.into();
+    let mut response = refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
+    response
+        .headers_mut()
+        .insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
     because(response, Fault::new("limit", why))
+}
+
+/// The response if the process cannot afford a request.
+pub(super) fn short(why: Short) -> Response {
+    full(why.to_string())
 }
 
 /// The response for a stream of which nothing has arrived, for this reason.

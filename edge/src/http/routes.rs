@@ -13,6 +13,7 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_
 use axum::extract::{Extension, Path};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -24,13 +25,16 @@ use node::task::Boxed;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use super::charge::{Exchange, Head, Price, charge};
 use super::connection::{Bypass, Chunks};
-use super::refusal::{absent, full, refuse};
+use super::refusal::{absent, full, refuse, short};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
 use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks};
 use crate::egress::Reader;
+use crate::prices;
+use crate::transport::Charge;
 
 /// A format of live streams.
 pub(super) struct Format {
@@ -74,6 +78,7 @@ impl Routes {
         request: &mut Parts,
         peer: SocketAddr,
         bypass: Option<&Bypass>,
+        connection: &Arc<Charge>,
     ) -> Option<Boxed<'static, Response>> {
         let path = request.uri.path().strip_prefix('/')?;
         if path.contains('%') || RESERVED.contains(&path.split_once('/')?.0) {
@@ -81,6 +86,17 @@ impl Routes {
         }
         let (key, folder, file) = hls::parse(path, self.streams.web.segments.jobs())?;
         let file_at = request.uri.path().len() - file.len();
+        let head = Head {
+            socket: peer,
+            version: request.version,
+            uri: &request.uri,
+            headers: &request.headers,
+            is_tunnel: false,
+        };
+        let exchange = match Exchange::begin(&self.streams.web.senders, &head, Some(connection)) {
+            Ok(exchange) => exchange,
+            Err(refusal) => return Some(Box::pin(std::future::ready(*refusal))),
+        };
         let (uri, headers) = (
             std::mem::take(&mut request.uri),
             std::mem::take(&mut request.headers),
@@ -93,7 +109,8 @@ impl Routes {
                 Err(refusal) => return *refusal,
             };
             let (parts, file) = ((&web.visits, &web.segments), &sender.path()[file_at..]);
-            hls::serve(parts, (&sender, bypass.as_ref()), key, (&folder, file)).await
+            exchange
+                .respond(hls::serve(parts, (&sender, bypass.as_ref()), key, (&folder, file)).await)
         }))
     }
 }
@@ -115,14 +132,19 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
         async move |sender: Sender,
                     Path(path): Path<String>,
                     bypass: Option<Extension<Bypass>>,
+                    connection: Option<Extension<Arc<Charge>>>,
                     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>| {
             let bypass = bypass.map(|Extension(bypass)| bypass);
-            routed.serve(sender, &path, bypass, upgrade.ok()).await
+            let connection = connection.map(|Extension(connection)| connection);
+            routed
+                .serve(sender, &path, bypass, upgrade.ok(), connection)
+                .await
         };
     let router = page::routes(web.console.as_ref(), &web.player_libraries)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
         .route("/{*path}", get(serve).options(preflight))
+        .route_layer(from_fn_with_state(web.senders.clone(), charge))
         .with_state(web.senders.clone());
     Routes { router, streams }
 }
@@ -141,6 +163,7 @@ impl Streams {
         path: &str,
         bypass: Option<Bypass>,
         upgrade: Option<WebSocketUpgrade>,
+        connection: Option<Arc<Charge>>,
     ) -> Response {
         let web = &self.web;
         if let Some((key, folder, file)) = hls::parse(path, web.segments.jobs()) {
@@ -163,7 +186,10 @@ impl Streams {
             }
             (None, Some(upgrade)) => {
                 let refusal = sender.refuse_cross_origin();
-                refusal.unwrap_or_else(|| web.tunnels.accept(upgrade, sender.peer))
+                refusal.unwrap_or_else(|| {
+                    web.tunnels
+                        .accept(upgrade, sender.peer, connection.as_deref())
+                })
             }
             // Browsers do not tell a page why its WebSocket was refused, so the JavaScript client asks here.
             (None, None) if path == "selvage/page" => {
@@ -209,7 +235,21 @@ impl Streams {
             return Ok(response);
         };
         let tracks = flv::Tracks::of_query(sender.query());
-        let mut reader = self.web.readers.join(&grant).with_tracks(tracks);
+        // A response that passes through hyper or a WebSocket fills their buffers.
+        let is_direct = bypass.is_some() && format.write.is_some() && upgrade.is_none();
+        let charged = grant.charge(if is_direct {
+            0
+        } else {
+            prices::STREAMED_RESPONSE
+        });
+        let mut reader = match charged.and_then(|()| self.web.readers.watch(&grant)) {
+            Ok(reader) => reader.with_tracks(tracks),
+            Err(why) => {
+                let response = short(why);
+                guest.report(&response, "", || None);
+                return Ok(response);
+            }
+        };
         let why_absent = || self.web.readers.why_absent(&grant);
         let _waiting = grant.trace().on_leave(why_absent);
         let begun = guest.unless_ended(tokio::time::timeout(FIRST_FRAME_TIMEOUT, reader.begin()));
@@ -259,7 +299,8 @@ impl Streams {
             (header::CONTENT_TYPE, format.content_type),
             (header::CACHE_CONTROL, "no-store"),
         ];
-        Ok(share((headers, body).into_response(), &grant, &sender))
+        let response = Price::of(0).on((headers, body).into_response());
+        Ok(share(response, &grant, &sender))
     }
 }
 

@@ -13,6 +13,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::Epoch;
+use node::budget::{Account, Budget, Payer};
 use node::health::ClientAddr;
 use tracing::info;
 
@@ -38,6 +39,7 @@ struct Inner {
     forwarded: Permits,
     /// How often the log says that an address was refused.
     logged: AddressRate,
+    budget: Budget,
 }
 
 /// The sender of a request. It counts against the limits of its address until it is dropped.
@@ -69,6 +71,7 @@ impl Senders {
         trusted_proxies: Vec<Network>,
         pages: Option<Vec<Page>>,
         limits: &Limits,
+        budget: Budget,
     ) -> Self {
         let permits = |factor: usize, per_second| {
             let per_address = limits.connections_per_address.saturating_mul(factor);
@@ -85,6 +88,7 @@ impl Senders {
             requests: permits(HTTP_REQUESTS_PER_CONNECTION, 0),
             forwarded: permits(1, limits.connections_per_second),
             logged: AddressRate::new(2),
+            budget,
         }))
     }
 
@@ -135,6 +139,16 @@ impl Senders {
             senders: self.clone(),
             request: Arc::new(request),
         })
+    }
+
+    /// The account of the client that has sent a request through this socket.
+    pub(super) fn account(&self, socket: SocketAddr, uri: &Uri, headers: &HeaderMap) -> Account {
+        let is_proxy = self.0.trusted_proxies.iter().any(|it| it.has(socket.ip()));
+        let located = is_proxy
+            .then(|| self.locate(socket, uri, headers).ok())
+            .flatten();
+        let address = located.map_or(socket.ip(), |(peer, _)| peer.ip());
+        self.0.budget.account(Payer::viewer(address))
     }
 
     /// The client at the other end of a socket, and whether a trusted proxy has named it.
@@ -410,6 +424,7 @@ mod tests {
             vec!["10.0.0.0/8".parse().unwrap()],
             pages,
             &Limits::default(),
+            Budget::unlimited(),
         );
         let mut request = axum::http::Request::get("/live/a.flv");
         for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {

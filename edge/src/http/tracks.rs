@@ -9,7 +9,7 @@ use model::{Class, Kind, StreamKey, VhostName};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use super::refusal::{absent, full};
+use super::refusal::{absent, full, short};
 use super::sender::Sender;
 use super::sharing::share;
 use super::visits::{Visits, Wanted};
@@ -45,8 +45,16 @@ pub(super) async fn serve(
         guest.report(&response, FILE, || None);
         return response;
     };
+    let reader = match readers.watch(&guest.grant) {
+        Ok(reader) => reader,
+        Err(why) => {
+            let response = short(why);
+            guest.report(&response, FILE, || None);
+            return response;
+        }
+    };
     let mut list = TrackList::default();
-    let read = tokio::time::timeout(TIMEOUT, read(readers.join(&guest.grant), &mut list));
+    let read = tokio::time::timeout(TIMEOUT, read(reader, &mut list));
     if let Err(refusal) = guest.unless_ended(read).await {
         return sender.deny("play", &refusal);
     }

@@ -69,16 +69,19 @@ pub(crate) enum Refused {
     Address,
     /// The PROXY header is missing or invalid, or its sender is not trusted.
     Header,
+    /// The budget has no memory for the connection.
+    Memory,
 }
 
 impl Refused {
-    const ALL: [Self; 3] = [Self::Total, Self::Address, Self::Header];
+    const ALL: [Self; 4] = [Self::Total, Self::Address, Self::Header, Self::Memory];
 
     const fn label(self) -> &'static str {
         match self {
             Self::Total => "total",
             Self::Address => "address",
             Self::Header => "proxy_header",
+            Self::Memory => "memory",
         }
     }
 }

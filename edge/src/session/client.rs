@@ -6,6 +6,7 @@
 mod access;
 mod admission;
 mod application;
+mod charging;
 mod figures;
 mod objects;
 mod pace;
@@ -42,9 +43,8 @@ use crate::observe::metrics::{Connected, Protocol};
 use crate::observe::tally::{Meter, Traffic};
 use crate::observe::trace::{Arrival, Fault};
 use crate::session::context::Context;
-use crate::transport::permits::Permit;
 use crate::transport::rtmfp::{FlowEvent, Flows, NewClient};
-use crate::transport::{Accepted, HttpSocket, Opened, Spoken, Transport};
+use crate::transport::{Accepted, Admitted, HttpSocket, Opened, Spoken, Transport};
 
 /// A client.
 pub(crate) struct Client {
@@ -67,7 +67,7 @@ pub(crate) struct Client {
     /// What it has sent and received.
     meter: Meter,
     state: RefCell<State>,
-    _permit: Permit,
+    admitted: Admitted,
     _connected: Connected,
 }
 
@@ -83,7 +83,7 @@ pub(crate) enum Newcomer {
 pub(crate) struct Visitor {
     pub(crate) socket: HttpSocket,
     pub(crate) peer: SocketAddr,
-    pub(crate) permit: Permit,
+    pub(crate) admitted: Admitted,
 }
 
 /// Longest TLS and RTMP handshake.
@@ -147,7 +147,7 @@ impl Client {
             socket,
             peer,
             tls,
-            permit,
+            admitted,
             is_ours,
             seed,
         } = accepted;
@@ -155,15 +155,27 @@ impl Client {
             http: context.settings.http.is_some(),
             rtmpe: context.settings.rtmpe,
         };
-        let opened = Transport::open(socket, tls, seed, HANDSHAKE_TIMEOUT, spoken).await?;
+        let opened = Transport::open(
+            socket,
+            tls,
+            seed,
+            HANDSHAKE_TIMEOUT,
+            spoken,
+            &admitted.charge,
+        )
+        .await?;
         Ok(match opened {
-            Opened::Rtmp(transport) => {
-                Newcomer::Client(Self::new(context, transport, (peer, is_ours), permit, seed))
-            }
+            Opened::Rtmp(transport) => Newcomer::Client(Self::new(
+                context,
+                transport,
+                (peer, is_ours),
+                admitted,
+                seed,
+            )),
             Opened::Http(socket) => Newcomer::Visitor(Visitor {
                 socket,
                 peer: peer.address,
-                permit,
+                admitted,
             }),
         })
     }
@@ -175,7 +187,7 @@ impl Client {
             context,
             transport,
             (Peer::direct(new.peer), false),
-            new.permit,
+            new.admitted,
             new.seed,
         )
     }
@@ -184,7 +196,7 @@ impl Client {
         context: &Rc<Context>,
         transport: Transport,
         (peer, is_ours): (Peer, bool),
-        permit: Permit,
+        admitted: Admitted,
         seed: u64,
     ) -> Rc<Self> {
         let number = context.draw_number();
@@ -203,7 +215,7 @@ impl Client {
             heard: Notify::new(),
             meter: Meter::default(),
             state: RefCell::new(State::new(transport, context, seed, Instant::now())),
-            _permit: permit,
+            admitted,
             _connected: context.edge_metrics.connected(protocol),
         })
     }
@@ -291,6 +303,7 @@ impl Client {
             state.settle(self, now);
         }
         state.pump_publishes(self, now);
+        state.charge(self);
     }
 
     fn handle_timeout(self: &Rc<Self>) {
@@ -310,6 +323,7 @@ impl Client {
             .is_some_and(|since| now >= since + WRITE_STALL)
         {
             state.close_traces(&Fault::STALLED);
+            state.transport.discard_unsent();
             state.end(Ending::Broken("the client receives nothing".into()));
         }
         if state.ended.is_some_and(|at| now >= at + CLOSE_TIMEOUT) {
@@ -496,6 +510,9 @@ impl Client {
             match state.transport.write(cx.as_deref_mut()) {
                 Ok(None) => {
                     state.stalled = None;
+                    if state.charged > 0 {
+                        state.charge(self);
+                    }
                     return;
                 }
                 Ok(Some(0)) => return state.end(Ending::Broken("closed by the client".into())),
@@ -506,6 +523,7 @@ impl Client {
                         writes: 1,
                         ..Traffic::default()
                     });
+                    state.taken += written as u64;
                     if !state.watch.is_empty() {
                         state.watch.written(written);
                     }
@@ -514,6 +532,7 @@ impl Client {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.is_blocked.set(true);
                     state.stalled.get_or_insert_with(Instant::now);
+                    state.charge(self);
                     return;
                 }
                 Err(error) => return state.end(Ending::Broken(error.to_string())),
@@ -538,6 +557,7 @@ impl Viewer for Client {
         let notice = match change {
             SourceChange::Published => Notice::Published,
             SourceChange::Unpublished => Notice::Unpublished,
+            SourceChange::Unaffordable(short) => return self.give_up_stream(stream, short),
         };
         // Frames from before the change are written before it.
         self.pump(None);

@@ -35,8 +35,8 @@ use crate::observe::trace::DeliverySpan;
 use crate::runtime::timer::sleep_until;
 use crate::session::client::{self, Client, ClientsReport, Newcomer, Visitor};
 use crate::session::context::{self, Context};
-use crate::transport::Accepted;
 use crate::transport::rtmfp::{self as listener, Clients, Listener, NewClient};
+use crate::transport::{Accepted, Shared, WeakShared};
 
 /// What all shards of an edge are given.
 #[derive(Clone)]
@@ -85,6 +85,7 @@ pub(crate) fn start(
             local.spawn_local(async move { listener.run(socket, &clients).await });
         }
         local.spawn_local(shard.clone().follow_access());
+        local.spawn_local(shard.clone().make_room());
         local.block_on(&runtime, shard.run(events));
         drop(local);
         drop(alive);
@@ -98,6 +99,8 @@ struct Shard {
     clients: RefCell<HashMap<u64, Rc<Client>>>,
     /// The RTMFP clients among them.
     by_session: RefCell<HashMap<SessionId, Rc<Client>>>,
+    /// The sockets of HTTP clients, also those that have become WebSockets, and some that are closed.
+    http_sockets: RefCell<Vec<WeakShared>>,
     listener: Option<Rc<Listener>>,
     /// Notified when a client has disconnected.
     left: Notify,
@@ -144,6 +147,7 @@ impl Shard {
             context: Rc::new(context),
             clients: RefCell::default(),
             by_session: RefCell::default(),
+            http_sockets: RefCell::default(),
             listener,
             left: Notify::new(),
             http_leaving: Drain::new(),
@@ -185,6 +189,26 @@ impl Shard {
                 // Media goes on between two signatures.
                 tokio::task::yield_now().await;
             }
+        }
+    }
+
+    /// Closes the clients that do not read, whenever memory is short.
+    async fn make_room(self: Rc<Self>) {
+        loop {
+            self.context.settings.gate.budget().until_short().await;
+            let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
+            for client in clients {
+                client.make_room();
+            }
+            self.http_sockets.borrow_mut().retain(|socket| {
+                let Some(socket) = socket.upgrade() else {
+                    return false;
+                };
+                let why = socket.make_room();
+                why.inspect(|why| tracing::debug!(why, "closing an HTTP connection"))
+                    .is_none()
+            });
+            tokio::time::sleep(node::budget::CHECK_EVERY).await;
         }
     }
 
@@ -308,11 +332,12 @@ impl Shard {
         let Visitor {
             socket,
             peer,
-            permit,
+            admitted,
         } = visitor;
+        self.add_http(&socket.tcp);
         let metrics = &self.context.edge_metrics;
         let protocol = socket.protocol();
-        let held = (permit, metrics.connected(protocol));
+        let held = (admitted, metrics.connected(protocol));
         let closed = self.closed.notified();
         if self.context.is_closing.get() {
             return;
@@ -323,9 +348,20 @@ impl Shard {
             _held: Box::new(held),
         };
         tokio::select! {
-            () = connection::serve(socket.into_parts(), peer, routes, owner) => {}
+            () = connection::serve(socket, peer, routes, owner) => {}
             () = closed => {}
         }
+    }
+
+    fn add_http(&self, socket: &Shared) {
+        let mut sockets = self.http_sockets.borrow_mut();
+        // Only before the list grows, so that many new connections do not take quadratic time.
+        if sockets.len() == sockets.capacity() {
+            sockets.retain(|it| it.upgrade().is_some());
+            let room = sockets.len();
+            sockets.reserve(room);
+        }
+        sockets.push(socket.downgrade());
     }
 
     fn add(&self, client: &Rc<Client>) {

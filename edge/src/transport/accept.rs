@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Peer;
+use node::budget::{Budget, Payer};
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -14,14 +16,20 @@ use tracing::{debug, warn};
 use crate::limits::PROXY_HEADERS_MAX;
 use crate::observe::metrics::{EdgeMetrics, Refused};
 use crate::observe::trace::RequestTrace;
+use crate::prices;
 use crate::runtime::ids::next_seed;
 use crate::transport::permits::{Permit, Permits};
 use crate::transport::proxy::{self, Source};
 use crate::transport::tunnel::Entering;
-use crate::transport::{Accepted, Incoming};
+use crate::transport::{Accepted, Admitted, Charge, Incoming};
 
 /// Pause after a failed accept. If descriptors have run out, trying again at once would only spin.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// A socket holds one part in so many of the memory limit as unsent bytes, and at least [`UNSENT_MIN`]. By default it holds up to
+/// 4 MiB for a client that does not read, and a control group counts them.
+const UNSENT_PART: u64 = 8192;
+const UNSENT_MIN: u32 = 64 << 10;
 
 /// A thread that serves connections.
 pub(crate) trait Worker: Send + Sync {
@@ -36,6 +44,7 @@ pub(crate) struct Acceptor {
     /// Set for RTMPS. It uses the current certificate for every client.
     pub(crate) tls: Option<TlsAcceptor>,
     pub(crate) permits: Permits,
+    pub(crate) budget: Budget,
     pub(crate) shards: Vec<Arc<dyn Worker>>,
     pub(crate) seed: u64,
     pub(crate) metrics: EdgeMetrics,
@@ -49,6 +58,11 @@ type Proxied = (TcpStream, SocketAddr, Result<Source, proxy::Error>);
 impl Acceptor {
     /// Accepts connections until the future is dropped.
     pub(crate) async fn run(mut self, listener: TcpListener) {
+        let unsent = u32::try_from(self.budget.figures().limit / UNSENT_PART).unwrap_or(u32::MAX);
+        // Accepted sockets inherit the option.
+        if let Err(error) = SockRef::from(&listener).set_tcp_notsent_lowat(unsent.max(UNSENT_MIN)) {
+            warn!(%error, "cannot limit the unsent bytes of sockets");
+        }
         let mut headers: JoinSet<Proxied> = JoinSet::new();
         let missing = node::rate::Counter::new("connections without a valid PROXY header");
         let full = node::rate::Counter::new(
@@ -101,35 +115,39 @@ impl Acceptor {
         pending >= PROXY_HEADERS_MAX || self.permits.is_full_with(pending)
     }
 
-    /// Accepts a client that comes through a tunnel. Returns false if there are too many clients.
-    pub(crate) fn accept_tunnel(&mut self, entering: Entering) -> bool {
+    /// Accepts a client that comes through a tunnel. Returns its charge, or `None` if there is no room for it.
+    pub(crate) fn accept_tunnel(&mut self, entering: Entering) -> Option<Arc<Charge>> {
         let Entering {
             peer,
             protocol,
             pipe,
             is_ours,
         } = entering;
-        let permit = match is_ours {
-            true => self.permits.take_own(),
-            false => self.permits.take(peer.ip()),
+        let (permit, payer) = match is_ours {
+            true => (self.permits.take_own(), Payer::Operator),
+            false => (self.permits.take(peer.ip()), Payer::viewer(peer.ip())),
         };
-        match permit {
-            Ok(permit) => {
-                let pipe = Incoming::Pipe(protocol, pipe);
-                self.hand_over(pipe, (peer, is_ours), permit);
-            }
-            Err(refused) => {
-                self.refuse(peer.address, refused);
-                return false;
-            }
-        }
-        true
+        let admitted = permit.and_then(|permit| self.admit(permit, payer, prices::TUNNEL));
+        let admitted = admitted
+            .inspect_err(|refused| self.refuse(peer.address, *refused))
+            .ok()?;
+        let charge = admitted.charge.clone();
+        self.hand_over(Incoming::Pipe(protocol, pipe), (peer, is_ours), admitted);
+        Some(charge)
     }
 
     /// Accepts a client. Returns false if there are too many clients.
     fn accept(&mut self, socket: TcpStream, peer: SocketAddr) -> bool {
-        let permit = match self.permits.take_with_socket(peer.ip()) {
-            Ok(permit) => permit,
+        let price = match self.tls {
+            Some(_) => prices::ENCRYPTED_CONNECTION,
+            None => prices::CONNECTION,
+        };
+        let admitted = self.permits.take_with_socket(peer.ip()).and_then(|permit| {
+            let payer = permit.payer();
+            self.admit(permit, payer, price)
+        });
+        let admitted = match admitted {
+            Ok(admitted) => admitted,
             Err(refused) => {
                 self.refuse(peer, refused);
                 return refused != Refused::Total;
@@ -137,11 +155,15 @@ impl Acceptor {
         };
         match detach(socket) {
             Ok(socket) => {
-                self.hand_over(Incoming::Tcp(socket), (Peer::direct(peer), false), permit);
+                self.hand_over(Incoming::Tcp(socket), (Peer::direct(peer), false), admitted);
             }
             Err(error) => debug!(%peer, %error, "connection lost before it was accepted"),
         }
         true
+    }
+
+    fn admit(&self, permit: Permit, payer: Payer, price: u64) -> Result<Admitted, Refused> {
+        Admitted::new(permit, self.budget.account(payer), price)
     }
 
     fn refuse(&self, peer: SocketAddr, refused: Refused) {
@@ -151,7 +173,7 @@ impl Acceptor {
     }
 
     /// Sends a client to the shard with the fewest clients.
-    fn hand_over(&mut self, socket: Incoming, (peer, is_ours): (Peer, bool), permit: Permit) {
+    fn hand_over(&mut self, socket: Incoming, (peer, is_ours): (Peer, bool), admitted: Admitted) {
         let Some(shard) = self.shards.iter().min_by_key(|shard| shard.clients()) else {
             return;
         };
@@ -160,7 +182,7 @@ impl Acceptor {
             socket,
             peer,
             tls: self.tls.clone(),
-            permit,
+            admitted,
             is_ours,
             seed: self.seed,
         });

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use access::Network;
+use node::budget::Payer;
 use tokio::sync::Notify;
 
 use crate::observe::metrics::Refused;
@@ -151,6 +152,16 @@ impl Permits {
     /// Permits held.
     pub(crate) fn held(&self) -> usize {
         self.shared.held().total
+    }
+}
+
+impl Permit {
+    /// Who pays for the connection's memory. A trusted proxy carries many viewers.
+    pub(crate) fn payer(&self) -> Payer {
+        match self.address.is_unspecified() {
+            true => Payer::Viewers,
+            false => Payer::viewer(self.address),
+        }
     }
 }
 

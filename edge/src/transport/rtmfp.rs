@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use access::Peer;
 use group::GroupId;
+use node::budget::{Budget, Payer};
 use node::moderation;
 use rtmfp::crypto::identity::{Discriminator, Fingerprint, Identity};
 use rtmfp::crypto::{Entropy as _, Group};
@@ -40,11 +41,13 @@ use crate::cluster::peers::{self, Hello, Introduce, Membership, PeerLocation, To
 use crate::limits::{FLOW_QUEUE, FORWARDED_DATAGRAMS_MAX};
 use crate::observe::metrics::{EdgeMetrics, Handshakes, Protocol, ShardMetrics};
 use crate::observe::trace::RequestTrace;
+use crate::prices;
 use crate::runtime::ids::next_seed;
 use crate::runtime::mailbox::Shards;
 use crate::runtime::random::SystemRandom;
 use crate::runtime::timer::sleep_until;
-use crate::transport::permits::{Permit, Permits};
+use crate::transport::Admitted;
+use crate::transport::permits::Permits;
 
 /// What the listeners of an edge share.
 #[derive(Clone)]
@@ -59,6 +62,7 @@ pub(crate) struct Shared {
     /// `rtmfp.late_after`.
     late_after: Duration,
     permits: Permits,
+    budget: Budget,
     metrics: EdgeMetrics,
     peers: peers::Handle,
     forwarding: Arc<Forwarding>,
@@ -73,6 +77,7 @@ impl Shared {
         seed: u64,
         (sessions_max, late_after): (usize, Duration),
         permits: Permits,
+        budget: Budget,
         metrics: EdgeMetrics,
         peers: peers::Handle,
         forwarding: Forwarding,
@@ -89,6 +94,7 @@ impl Shared {
             sessions_max,
             late_after,
             permits,
+            budget,
             metrics,
             peers,
             forwarding: Arc::new(forwarding),
@@ -144,7 +150,7 @@ pub(crate) struct NewClient {
     /// Its address.
     pub(crate) peer: SocketAddr,
     /// Returned when it disconnects.
-    pub(crate) permit: Permit,
+    pub(crate) admitted: Admitted,
     /// Seed of its RTMP session.
     pub(crate) seed: u64,
 }
@@ -177,6 +183,7 @@ pub(crate) struct Listener {
     /// `rtmfp.late_after`.
     late_after: Duration,
     permits: Permits,
+    budget: Budget,
     edge_metrics: EdgeMetrics,
     metrics: Rc<ShardMetrics>,
     peers: peers::Handle,
@@ -221,6 +228,7 @@ impl Listener {
             sessions: Cell::default(),
             late_after: shared.late_after,
             permits: shared.permits,
+            budget: shared.budget,
             edge_metrics: shared.metrics,
             metrics,
             peers: shared.peers,
@@ -366,8 +374,10 @@ impl Listener {
         clients: &impl Clients,
     ) {
         let (accepted, refused) = self.sessions.get();
-        let permit = match self.permits.take(peer.ip()) {
-            Ok(permit) if clients.is_accepting() => permit,
+        let account = self.budget.account(Payer::viewer(peer.ip()));
+        let admit = |permit| Admitted::new(permit, account, prices::ENCRYPTED_CONNECTION);
+        let admitted = match self.permits.take(peer.ip()).and_then(admit) {
+            Ok(admitted) if clients.is_accepting() => admitted,
             other => {
                 self.sessions.set((accepted, refused + 1));
                 let limit = other.err();
@@ -388,7 +398,7 @@ impl Listener {
         clients.accept(NewClient {
             flows: Flows::new(self.clone(), session, id),
             peer,
-            permit,
+            admitted,
             seed,
         });
     }

@@ -13,8 +13,8 @@ use super::Connection;
 use crate::limits::WRITE_STALL;
 use crate::runtime::random::SystemRandom;
 
-/// Bytes that wait in the pipe, in each direction: as much as one write takes.
-const PIPE: usize = 256 * 1024;
+/// Bytes that wait in the pipe, in each direction.
+const PIPE: usize = 64 * 1024;
 
 /// Bytes that are read at a time.
 const READ: usize = 16 * 1024;

@@ -3,7 +3,8 @@
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::Charge;
 use super::pages::{Pages, send_head};
 use super::socket::write_now;
 
@@ -18,22 +20,72 @@ use super::socket::write_now;
 #[derive(Clone)]
 pub(crate) struct Shared(Arc<Inner>);
 
+/// Finds the socket for as long as it is open.
+pub(crate) struct WeakShared(Weak<Inner>);
+
+impl WeakShared {
+    pub(crate) fn upgrade(&self) -> Option<Shared> {
+        self.0.upgrade().map(Shared)
+    }
+}
+
+/// Makes the closing of a socket a reset, which frees its buffers at once.
+pub(super) fn discard_unsent(tcp: &TcpStream) {
+    let _ = SockRef::from(tcp).set_linger(Some(std::time::Duration::ZERO));
+}
+
 struct Inner {
     tcp: TcpStream,
+    charge: Arc<Charge>,
+    /// Bytes that the socket has taken.
+    taken: AtomicU64,
+    /// Whether the socket has refused the last write.
+    is_blocked: AtomicBool,
     /// See [`Shared::expect`].
     expected: Mutex<Option<(Bytes, Pages)>>,
 }
 
 impl Shared {
-    pub(super) fn new(tcp: TcpStream) -> Self {
+    pub(super) fn new(tcp: TcpStream, charge: Arc<Charge>) -> Self {
         Self(Arc::new(Inner {
             tcp,
+            charge,
+            taken: AtomicU64::new(0),
+            is_blocked: AtomicBool::new(false),
             expected: Mutex::default(),
         }))
     }
 
     pub(crate) fn tcp(&self) -> &TcpStream {
         &self.0.tcp
+    }
+
+    pub(crate) fn charge(&self) -> &Arc<Charge> {
+        &self.0.charge
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakShared {
+        WeakShared(Arc::downgrade(&self.0))
+    }
+
+    /// Records how many bytes the socket has taken of a write; `None` if it was full.
+    pub(crate) fn note_write(&self, taken: Option<usize>) {
+        self.0.is_blocked.store(taken.is_none(), Ordering::Relaxed);
+        self.0
+            .taken
+            .fetch_add(taken.unwrap_or(0) as u64, Ordering::Relaxed);
+    }
+
+    /// Makes all reads and writes fail if the connection [must be closed](Charge::must_close). Returns why.
+    pub(crate) fn make_room(&self) -> Option<&'static str> {
+        let (taken, is_blocked) = (&self.0.taken, &self.0.is_blocked);
+        let why = self.0.charge.must_close(
+            taken.load(Ordering::Relaxed),
+            is_blocked.load(Ordering::Relaxed),
+        )?;
+        discard_unsent(self.tcp());
+        let _ = SockRef::from(self.tcp()).shutdown(std::net::Shutdown::Both);
+        Some(why)
     }
 
     /// These bytes will be written soon, and `pages` has a copy of them. Hyper knows nothing of `sendfile`, so writes recognize
@@ -88,7 +140,8 @@ impl AsyncRead for Shared {
         loop {
             ready!(self.tcp().poll_read_ready(cx))?;
             if let Some(read) = super::socket::read_ready(self.tcp(), into) {
-                return Poll::Ready(read.map(drop));
+                let charged = self.0.charge.note_read(read?);
+                return Poll::Ready(charged.map_err(io::Error::other));
             }
         }
     }
@@ -109,10 +162,13 @@ impl AsyncWrite for Shared {
         from: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.tcp().poll_write_ready(cx))?;
+            if self.tcp().poll_write_ready(cx)?.is_pending() {
+                self.note_write(None);
+                return Poll::Pending;
+            }
             match self.write(from) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                done => return Poll::Ready(done),
+                done => return Poll::Ready(done.inspect(|taken| self.note_write(Some(*taken)))),
             }
         }
     }
@@ -144,7 +200,7 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap())
             .await
             .unwrap();
-        let mut socket = Shared::new(listener.accept().await.unwrap().0);
+        let mut socket = Shared::new(listener.accept().await.unwrap().0, Charge::free());
         let (mut file, bytes) = (PageFile::default(), Bytes::from(b"memory".to_vec()));
         socket.expect(bytes.clone(), file.append(b"PAGES!").unwrap());
         socket.write_all(b"memory ").await.unwrap();

@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -12,8 +13,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::Connection;
 use super::pages::Pages;
+use super::shared::discard_unsent;
+use super::{Charge, Connection, HttpSocket, Shared};
 use crate::observe::metrics::Protocol;
 
 /// Longest read from TLS: one record.
@@ -24,7 +26,7 @@ pub(super) enum Socket {
     /// RTMP.
     Tcp(TcpStream),
     /// RTMPS.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<Shared>>),
     /// RTMP through a tunnel.
     Pipe(Protocol, DuplexStream),
 }
@@ -35,14 +37,18 @@ impl Socket {
         socket: std::net::TcpStream,
         tls: Option<TlsAcceptor>,
         timeout: Duration,
+        charge: &Arc<Charge>,
     ) -> io::Result<Self> {
         let socket = TcpStream::from_std(socket)?;
         let Some(acceptor) = tls else {
             return Ok(Self::Tcp(socket));
         };
-        let stream = tokio::time::timeout(timeout, acceptor.accept(socket))
-            .await
-            .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        let stream = tokio::time::timeout(
+            timeout,
+            acceptor.accept(Shared::new(socket, charge.clone())),
+        )
+        .await
+        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         Ok(Self::Tls(Box::new(stream)))
     }
 
@@ -68,6 +74,38 @@ impl Socket {
             Self::Tcp(tcp) => Box::new(tcp),
             Self::Tls(tls) => tls,
             Self::Pipe(_, pipe) => Box::new(pipe),
+        }
+    }
+
+    /// The socket of a client that speaks HTTP. `first` is a byte that was read already.
+    pub(super) fn into_http(
+        self,
+        first: Option<u8>,
+        charge: &Arc<Charge>,
+    ) -> io::Result<HttpSocket> {
+        let is_plain = matches!(self, Self::Tcp(_));
+        let (tcp, connection): (_, Box<dyn Connection>) = match self {
+            Self::Tcp(tcp) => {
+                let tcp = Shared::new(tcp, charge.clone());
+                (tcp.clone(), Box::new(tcp))
+            }
+            Self::Tls(tls) => (tls.get_ref().0.clone(), tls),
+            Self::Pipe(..) => return Err(io::Error::other("a tunnel does not carry HTTP")),
+        };
+        Ok(HttpSocket {
+            first,
+            connection,
+            tcp,
+            is_plain,
+        })
+    }
+
+    /// See [`Transport::discard_unsent`](super::Transport::discard_unsent).
+    pub(super) fn discard_unsent(&self) {
+        match self {
+            Self::Tcp(tcp) => discard_unsent(tcp),
+            Self::Tls(tls) => discard_unsent(tls.get_ref().0.tcp()),
+            Self::Pipe(..) => {}
         }
     }
 

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use self::passage::Passage;
 use self::post::Session;
+use super::Charge;
 use crate::cluster::link::LinkSetup;
 use crate::observe::metrics::Protocol;
 
@@ -32,8 +33,15 @@ struct Inner {
     passage: Passage,
 }
 
-/// Takes a client in. Returns whether there is room for it.
-type Entrance = Box<dyn Fn(Entering) -> bool + Send + Sync>;
+/// Takes a client in. Returns its charge, or `None` if there is no room for it.
+type Entrance = Box<dyn Fn(Entering) -> Option<Arc<Charge>> + Send + Sync>;
+
+/// Our end of a client's pipe.
+struct End {
+    pipe: DuplexStream,
+    /// The pipe holds bytes until this end is dropped, too.
+    charge: Arc<Charge>,
+}
 
 /// A client that comes through a tunnel.
 pub(crate) struct Entering {
@@ -44,8 +52,8 @@ pub(crate) struct Entering {
     pub(crate) is_ours: bool,
 }
 
-/// Bytes that wait in a pipe, in each direction: as much as one write takes.
-const PIPE: usize = 256 * 1024;
+/// Bytes that wait in a pipe, in each direction. The price of a tunnel includes them.
+const PIPE: usize = 64 * 1024;
 
 impl Tunnels {
     pub(crate) fn new() -> Self {
@@ -57,7 +65,10 @@ impl Tunnels {
     }
 
     /// Clients are passed on to `entrance` from now on.
-    pub(crate) fn connect(&self, entrance: impl Fn(Entering) -> bool + Send + Sync + 'static) {
+    pub(crate) fn connect(
+        &self,
+        entrance: impl Fn(Entering) -> Option<Arc<Charge>> + Send + Sync + 'static,
+    ) {
         let _ = self.0.entrance.set(Box::new(entrance));
     }
 
@@ -72,17 +83,17 @@ impl Tunnels {
     }
 
     /// Begins a client's connection; `None` if there is no room for it.
-    fn enter(&self, peer: Peer, protocol: Protocol) -> Option<DuplexStream> {
+    fn enter(&self, peer: Peer, protocol: Protocol) -> Option<End> {
         self.begin(peer, protocol, false)
     }
 
     /// Begins the connection of a script.
     pub(crate) fn enter_ours(&self) -> Option<DuplexStream> {
         let nowhere = Peer::direct((Ipv4Addr::LOCALHOST, 0).into());
-        self.begin(nowhere, Protocol::Rtmp, true)
+        Some(self.begin(nowhere, Protocol::Rtmp, true)?.pipe)
     }
 
-    fn begin(&self, peer: Peer, protocol: Protocol, is_ours: bool) -> Option<DuplexStream> {
+    fn begin(&self, peer: Peer, protocol: Protocol, is_ours: bool) -> Option<End> {
         let (pipe, ours) = tokio::io::duplex(PIPE);
         let entering = Entering {
             peer,
@@ -91,6 +102,7 @@ impl Tunnels {
             is_ours,
         };
         let entrance = self.0.entrance.get()?;
-        entrance(entering).then_some(ours)
+        let charge = entrance(entering)?;
+        Some(End { pipe: ours, charge })
     }
 }

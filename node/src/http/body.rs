@@ -105,8 +105,8 @@ impl ResponseBody {
         }
         let slice = match self.rest.len() > HTTP2_SEND_BUFFER {
             true => self.rest.split_to(HTTP2_SEND_BUFFER),
-            // The last slice may stay queued after the request has ended. A copy does not keep the whole frame alive.
-            false => Bytes::copy_from_slice(&std::mem::take(&mut self.rest)),
+            // The last slice may stay queued after the request has ended. It is no copy, so that it keeps the frame's permit.
+            false => std::mem::take(&mut self.rest),
         };
         Poll::Ready(Some(Ok(Frame::data(slice))))
     }

@@ -109,6 +109,7 @@ impl Origin {
             config.folder().join("apps"),
             raft.clone(),
             lead.clone(),
+            node::budget::Budget::of_process(config.limits.memory),
         );
         metrics::of_apps(&metrics, apps.clone());
         let witnesses = Witnesses::default();

@@ -4,28 +4,33 @@
 //! their rules. An address may hold a multiple of what is still free of the viewers' half. So one busy address, such as a school
 //! or a node of a CDN, gets most of it, while many busy addresses get less each and always leave some for the next one.
 //!
-//! Prices are estimates, so the measured memory counts, too: viewers get nothing that would take it above a mark.
+//! Prices are estimates, so the measured memory counts, too: viewers get nothing that would take it above a mark. While charges are
+//! refused, clients that do not read are closed ([`Uptake`]).
 //!
 //! ```
 //! use selvage_budget::{Accounts, Need, Payer, Short};
 //!
-//! let mut accounts = Accounts::new(600);
+//! let mut accounts = Accounts::new(1600);
 //! let (school, home) = (Payer::viewer([192, 0, 2, 1].into()), Payer::viewer([192, 0, 2, 2].into()));
-//! assert_eq!(accounts.charge(school, 200, Need::New), Ok(()));
+//! assert_eq!(accounts.charge(school, 460, Need::New), Ok(()));
 //! assert_eq!(accounts.charge(school, 10, Need::New), Err(Short::Address));
 //! assert_eq!(accounts.charge(school, 10, Need::Running), Ok(()));
 //! assert_eq!(accounts.charge(home, 10, Need::New), Ok(()));
-//! assert_eq!(accounts.charge(Payer::Operator, 300, Need::New), Ok(()));
+//! assert_eq!(accounts.charge(Payer::Operator, 700, Need::New), Ok(()));
+//! assert!(accounts.is_pressed(school) && !accounts.is_pressed(home));
 //! ```
 
 #[cfg(test)]
 mod tests;
+mod uptake;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
+pub use self::uptake::{CHECK_EVERY, Uptake};
+
 /// Who is charged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Payer {
     /// The clients at one address. [`Payer::viewer`] makes it.
     Address(IpAddr),
@@ -33,6 +38,9 @@ pub enum Payer {
     Viewers,
     /// Publishers, operators, scripts, and jobs that run whether or not anybody watches. They use the reserve.
     Operator,
+    /// Connections from an address that cannot pay for them. They get a small part of the reserve for a moment, because one may be
+    /// a publisher's, and the others are to be told why they are refused.
+    Newcomer(IpAddr),
 }
 
 impl Payer {
@@ -43,6 +51,16 @@ impl Payer {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address @ IpAddr::V4(_) => address,
         })
+    }
+
+    /// The payer for a new connection that this one cannot pay for.
+    #[must_use]
+    pub const fn as_newcomer(self) -> Self {
+        match self {
+            Self::Address(address) | Self::Newcomer(address) => Self::Newcomer(address),
+            Self::Viewers => Self::Newcomer(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
+            Self::Operator => Self::Operator,
+        }
     }
 }
 
@@ -56,7 +74,15 @@ pub enum Need {
 }
 
 impl Need {
-    /// An address may hold this many times what is free of the viewers' half.
+    /// Viewers may fill this many eighths of their half.
+    const fn eighths(self) -> u64 {
+        match self {
+            Self::New => 7,
+            Self::Running => 8,
+        }
+    }
+
+    /// An address may hold this many times what is free of that.
     const fn share(self) -> u64 {
         match self {
             Self::New => 2,
@@ -67,7 +93,7 @@ impl Need {
     /// Viewers may take the measured memory up to this percentage of the limit.
     const fn mark(self) -> u64 {
         match self {
-            Self::New => 80,
+            Self::New => 84,
             Self::Running => 88,
         }
     }
@@ -76,8 +102,21 @@ impl Need {
 /// Operators may take the measured memory up to this percentage of the limit.
 const OPERATOR_MARK: u64 = 95;
 
+/// An address may hold this many times what is left below the [mark](Need::mark). So a busy address is refused while the measured
+/// memory still has room for the others.
+const MEASURED_SHARE: u64 = 2;
+
+/// Newcomers together may hold one part in so many of the limit.
+const NEWCOMERS_PART: u64 = 16;
+
+/// A refusal keeps clients under pressure for this many measurements: long enough for [`Uptake`] to judge them.
+const PRESSED_MEASUREMENTS: u64 = 16;
+
+/// How often [`Accounts::measure`] must be called.
+pub const MEASURE_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+
 /// Why a charge is refused. The texts are meant for clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Short {
     /// The payer has its share.
     #[error("This address uses as much of the server's memory as it may. Try again later.")]
@@ -103,37 +142,59 @@ pub struct Figures {
     pub viewers: u64,
     /// What [`Payer::Operator`] holds.
     pub operator: u64,
+    /// What all of [`Payer::Newcomer`] hold.
+    pub newcomers: u64,
+    /// How many charges were refused, ever.
+    pub refusals: u64,
+}
+
+impl Figures {
+    const fn charged(&self) -> u64 {
+        self.viewers + self.operator + self.newcomers
+    }
+
+    const fn total_of(&mut self, payer: Payer) -> &mut u64 {
+        match payer {
+            Payer::Address(_) | Payer::Viewers => &mut self.viewers,
+            Payer::Operator => &mut self.operator,
+            Payer::Newcomer(_) => &mut self.newcomers,
+        }
+    }
 }
 
 /// What each payer holds.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Accounts {
     figures: Figures,
-    /// `viewers + operator` at the last measurement. Later charges are not in the measurement yet.
+    /// All charges at the last measurement. Later ones are not in the measurement yet.
     charged_when_measured: u64,
-    /// Has no entry with zero, and none for [`Payer::Operator`].
+    /// Has no entry with zero.
     held: BTreeMap<Payer, u64>,
+    measurements: u64,
+    /// The measurement until which the clients of a payer are under pressure. [`Payer::Viewers`] stands for all.
+    pressed: BTreeMap<Payer, u64>,
 }
 
 impl Accounts {
     /// The accounts of a process that may use `limit` bytes.
     #[must_use]
     pub fn new(limit: u64) -> Self {
-        let mut accounts = Self {
-            figures: Figures::default(),
-            charged_when_measured: 0,
-            held: BTreeMap::new(),
-        };
+        let mut accounts = Self::default();
         accounts.measure(limit, 0);
         accounts
     }
 
     /// Takes a measurement. The limit of a container can change while it runs.
-    pub const fn measure(&mut self, limit: u64, used: u64) {
+    pub fn measure(&mut self, limit: u64, used: u64) {
         self.figures.limit = limit;
         self.figures.for_viewers = limit / 2;
         self.figures.measured = used;
-        self.charged_when_measured = self.figures.viewers + self.figures.operator;
+        self.charged_when_measured = self.figures.charged();
+        self.measurements += 1;
+        self.pressed.retain(|_, until| *until > self.measurements);
+        if used > limit / 100 * Need::New.mark() {
+            self.press(Payer::Viewers);
+        }
     }
 
     /// Whether [`Self::charge`] would succeed.
@@ -141,31 +202,39 @@ impl Accounts {
     /// # Errors
     /// The limit that the charge would exceed.
     pub fn check(&self, payer: Payer, bytes: u64, need: Need) -> Result<(), Short> {
-        let Figures {
-            limit,
-            measured,
-            for_viewers,
-            viewers,
-            operator,
-        } = self.figures;
-        let unmeasured = (viewers + operator).saturating_sub(self.charged_when_measured);
-        let mark = match payer {
-            Payer::Operator => OPERATOR_MARK,
-            Payer::Address(_) | Payer::Viewers => need.mark(),
-        };
-        if (measured + unmeasured).saturating_add(bytes) > limit / 100 * mark {
-            return Err(Short::Memory);
-        }
-        if payer == Payer::Operator {
-            return Ok(());
-        }
-        let free = for_viewers.checked_sub(viewers.saturating_add(bytes));
-        let free = free.ok_or(Short::Viewers)?;
-        let held = self.held(payer) + bytes;
-        match held <= free.saturating_mul(need.share()) {
-            true => Ok(()),
-            false if payer != Payer::Viewers && held > for_viewers / 4 => Err(Short::Address),
-            false => Err(Short::Viewers),
+        let figures = &self.figures;
+        let unmeasured = figures.charged().saturating_sub(self.charged_when_measured);
+        let used = (figures.measured + unmeasured).saturating_add(bytes);
+        let below = |mark| (figures.limit / 100 * mark).checked_sub(used);
+        let held = self.held(payer);
+        match payer {
+            Payer::Operator => below(OPERATOR_MARK).map(drop).ok_or(Short::Memory),
+            Payer::Newcomer(_) => {
+                below(OPERATOR_MARK).ok_or(Short::Memory)?;
+                let free = (figures.limit / NEWCOMERS_PART).checked_sub(figures.newcomers + bytes);
+                // An address that holds nothing gets the last bytes.
+                free.filter(|free| held <= *free)
+                    .map(drop)
+                    .ok_or(Short::Viewers)
+            }
+            Payer::Address(_) | Payer::Viewers => {
+                let (wanted, room) = (
+                    held.saturating_add(bytes),
+                    below(need.mark()).ok_or(Short::Memory)?,
+                );
+                let pool = figures.for_viewers / 8 * need.eighths();
+                let free = pool.saturating_sub(figures.viewers + bytes);
+                let short = match (
+                    wanted <= room * MEASURED_SHARE,
+                    wanted <= free * need.share(),
+                ) {
+                    (true, true) => return Ok(()),
+                    (false, _) => Short::Memory,
+                    (true, false) => Short::Viewers,
+                };
+                let is_large = payer != Payer::Viewers && held > figures.for_viewers / 4;
+                Err(if is_large { Short::Address } else { short })
+            }
         }
     }
 
@@ -174,27 +243,34 @@ impl Accounts {
     /// # Errors
     /// The limit that the charge would exceed. Nothing is charged then.
     pub fn charge(&mut self, payer: Payer, bytes: u64, need: Need) -> Result<(), Short> {
-        self.check(payer, bytes, need)?;
-        self.force(payer, bytes);
-        Ok(())
+        let checked = self.check(payer, bytes, need);
+        match checked {
+            Ok(()) => self.force(payer, bytes),
+            Err(short) => {
+                self.figures.refusals += 1;
+                match (short, payer) {
+                    (Short::Address, _) => self.press(payer),
+                    // The refusal of its address has come before.
+                    (_, Payer::Newcomer(_)) => {}
+                    (Short::Viewers | Short::Memory, _) => self.press(Payer::Viewers),
+                }
+            }
+        }
+        checked
     }
 
     /// Charges memory that is already in use, also beyond the limits.
     pub fn force(&mut self, payer: Payer, bytes: u64) {
-        if payer == Payer::Operator {
-            self.figures.operator += bytes;
-        } else if bytes > 0 {
-            self.figures.viewers += bytes;
+        if bytes > 0 {
+            *self.figures.total_of(payer) += bytes;
             *self.held.entry(payer).or_default() += bytes;
         }
     }
 
     /// Returns bytes that were charged to `payer`.
     pub fn refund(&mut self, payer: Payer, bytes: u64) {
-        if payer == Payer::Operator {
-            self.figures.operator -= bytes;
-        } else if let Some(held) = self.held.get_mut(&payer) {
-            self.figures.viewers -= bytes;
+        if let Some(held) = self.held.get_mut(&payer) {
+            *self.figures.total_of(payer) -= bytes;
             *held -= bytes;
             if *held == 0 {
                 self.held.remove(&payer);
@@ -202,13 +278,29 @@ impl Accounts {
         }
     }
 
+    fn press(&mut self, payer: Payer) {
+        self.pressed
+            .insert(payer, self.measurements + PRESSED_MEASUREMENTS);
+    }
+
+    /// Whether clients of this payer that do not read must make room: a charge was refused a moment ago, to this payer or for want of
+    /// memory that all share.
+    #[must_use]
+    pub fn is_pressed(&self, payer: Payer) -> bool {
+        let has = |payer| self.pressed.contains_key(&payer);
+        payer != Payer::Operator && (has(payer) || has(Payer::Viewers))
+    }
+
+    /// Whether any client must make room.
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        !self.pressed.is_empty() || self.figures.newcomers > 0
+    }
+
     /// What a payer holds.
     #[must_use]
     pub fn held(&self, payer: Payer) -> u64 {
-        match payer {
-            Payer::Operator => self.figures.operator,
-            Payer::Address(_) | Payer::Viewers => self.held.get(&payer).copied().unwrap_or(0),
-        }
+        self.held.get(&payer).copied().unwrap_or(0)
     }
 
     /// The address that holds most, and its bytes.
@@ -216,7 +308,7 @@ impl Accounts {
     pub fn largest(&self) -> Option<(IpAddr, u64)> {
         let addresses = self.held.iter().filter_map(|(payer, held)| match payer {
             Payer::Address(address) => Some((*address, *held)),
-            Payer::Viewers | Payer::Operator => None,
+            Payer::Viewers | Payer::Operator | Payer::Newcomer(_) => None,
         });
         addresses.max_by_key(|(_, held)| *held)
     }

@@ -19,25 +19,29 @@ fn fill(accounts: &mut Accounts, payer: Payer, step: u64, need: Need) -> Short {
 
 #[test]
 fn one_address_gets_most_of_the_viewers_half_and_leaves_room_for_another() {
-    let mut accounts = Accounts::new(600 * MB);
+    let mut accounts = Accounts::new(720 * MB);
     assert_eq!(
         fill(&mut accounts, address(1), MB, Need::New),
         Short::Address
     );
-    assert_eq!(accounts.held(address(1)), 200 * MB);
+    assert_eq!(accounts.held(address(1)), 210 * MB);
     fill(&mut accounts, address(1), MB, Need::Running);
-    assert_eq!(accounts.held(address(1)), 240 * MB);
-    assert_eq!(accounts.check(address(2), 40 * MB, Need::New), Ok(()));
-    assert_eq!(accounts.largest(), Some(([0, 0, 0, 1].into(), 240 * MB)));
+    assert_eq!(accounts.held(address(1)), 288 * MB);
+    assert_eq!(accounts.check(address(2), 16 * MB, Need::New), Ok(()));
+    assert_eq!(accounts.largest(), Some(([0, 0, 0, 1].into(), 288 * MB)));
 }
 
 #[test]
 fn a_thousand_busy_addresses_leave_room_for_a_small_viewer_and_the_whole_reserve() {
     let mut accounts = Accounts::new(512 * MB);
-    let ask = |accounts: &mut Accounts, n| accounts.charge(address(n), 16_384, Need::Running);
+    let ask = |accounts: &mut Accounts, n| accounts.charge(address(n), 16_384, Need::New);
     while (0..1000).filter(|n| ask(&mut accounts, *n).is_ok()).count() > 0 {}
     assert!(accounts.figures().viewers < 256 * MB);
     assert_eq!(accounts.check(address(1000), 32_768, Need::New), Ok(()));
+    assert_eq!(
+        accounts.check(address(1000), 16 * MB, Need::Running),
+        Ok(())
+    );
     assert_eq!(accounts.check(Payer::Operator, 200 * MB, Need::New), Ok(()));
 }
 
@@ -53,24 +57,60 @@ fn measured_memory_stops_new_viewers_then_running_ones_then_operators() {
         ];
         asked.map(|(payer, need)| accounts.check(payer, MB, need).is_ok())
     };
-    assert_eq!(allowed(790), [true, true, true]);
-    assert_eq!(allowed(800), [false, true, true]);
+    assert_eq!(allowed(830), [true, true, true]);
+    assert_eq!(allowed(840), [false, true, true]);
     assert_eq!(allowed(880), [false, false, true]);
     assert_eq!(allowed(950), [false, false, false]);
 }
 
 #[test]
-fn charges_count_as_used_until_the_next_measurement_includes_them() {
+fn a_busy_address_leaves_measured_memory_for_others_also_between_measurements() {
     let mut accounts = Accounts::new(1000 * MB);
-    accounts.measure(1000 * MB, 700 * MB);
+    accounts.measure(1000 * MB, 690 * MB);
     assert_eq!(
         fill(&mut accounts, address(1), MB, Need::New),
         Short::Memory
     );
     assert_eq!(accounts.held(address(1)), 100 * MB);
-    accounts.measure(1000 * MB, 750 * MB);
+    assert_eq!(accounts.check(address(2), 30 * MB, Need::New), Ok(()));
+    // The process has taken less than was charged.
+    accounts.measure(1000 * MB, 760 * MB);
     fill(&mut accounts, address(1), MB, Need::New);
-    assert_eq!(accounts.held(address(1)), 150 * MB);
+    assert_eq!(accounts.held(address(1)), 120 * MB);
+}
+
+#[test]
+fn a_refusal_presses_its_address_or_all_viewers_for_some_seconds() {
+    let mut accounts = Accounts::new(512 * MB);
+    let pressed = |accounts: &Accounts| {
+        [address(1), address(2), Payer::Operator].map(|it| accounts.is_pressed(it))
+    };
+    fill(&mut accounts, address(1), MB, Need::Running);
+    assert_eq!(pressed(&accounts), [true, false, false]);
+    assert_eq!(
+        fill(&mut accounts, address(2), MB, Need::Running),
+        Short::Viewers
+    );
+    for _ in 0..PRESSED_MEASUREMENTS {
+        assert_eq!(pressed(&accounts), [true, true, false]);
+        accounts.measure(512 * MB, 0);
+    }
+    assert!(!accounts.is_short());
+    accounts.measure(512 * MB, 450 * MB);
+    assert_eq!(pressed(&accounts), [true, true, false]);
+}
+
+#[test]
+fn newcomers_have_a_part_of_the_reserve_that_no_address_takes_alone() {
+    let mut accounts = Accounts::new(512 * MB);
+    fill(&mut accounts, address(1), 1024, Need::Running);
+    for number in 1..8 {
+        let newcomer = address(number).as_newcomer();
+        fill(&mut accounts, newcomer, 32_768, Need::New);
+        assert!((1..=17 * MB).contains(&accounts.held(newcomer)));
+    }
+    assert!(accounts.figures().newcomers <= 32 * MB);
+    assert!(!accounts.is_pressed(address(2)));
 }
 
 #[test]
@@ -109,7 +149,7 @@ proptest! {
         for (payer, bytes) in charged {
             accounts.refund(payer, bytes);
         }
-        prop_assert_eq!(accounts.figures(), Accounts::new(1000).figures());
+        prop_assert_eq!(accounts.figures().charged(), 0);
         prop_assert!(accounts.held.is_empty());
     }
 }

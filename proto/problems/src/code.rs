@@ -99,6 +99,7 @@ codes! {
     SecondCluster "second_cluster" Critical "Start the missing origins. Give an origin with a wrong Raft log an empty folder, and start it with --join.",
     OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
     NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, and the network between them.",
+    MemoryShort "memory_short" Warning "Give the node more memory, or add edges. If one address holds most of it and is no proxy or school of yours, ban it.",
     ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
     CertificateExpiring "certificate_expiring" Warning "Renew the certificate. The node reads the new file by itself.",
     CertificateInvalid "certificate_invalid" Critical "Replace the certificate. The node reads the new file by itself.",

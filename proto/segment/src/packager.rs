@@ -246,6 +246,12 @@ impl Packager {
         self.newest().is_some() && self.listed().0.next().is_some()
     }
 
+    /// Bytes of the finished segments that it keeps.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.segments.iter().map(Segment::bytes).sum()
+    }
+
     /// Changes with every finished part: a request finds nothing new while this stays the same.
     #[must_use]
     pub const fn parts(&self) -> u64 {

@@ -199,7 +199,11 @@ impl Raw {
         Ok(raw)
     }
 
-    fn shake_hands(mut socket: TcpStream) -> io::Result<Self> {
+    /// Makes the handshake on a connected socket.
+    ///
+    /// # Errors
+    /// The connection breaks.
+    pub fn shake_hands(mut socket: TcpStream) -> io::Result<Self> {
         let mut hello = vec![0_u8; 1537];
         hello[0] = 3;
         hello[9..]

@@ -1,6 +1,6 @@
 //! Every route against every mechanism of access. Each mechanism is one test, which tries all routes.
 
-mod routes;
+pub(super) mod routes;
 
 use std::collections::BTreeSet;
 use std::path::Path;

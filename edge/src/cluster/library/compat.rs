@@ -66,7 +66,7 @@ impl Library {
             .ok_or_else(incomplete)?
             .map_err(|missing| match missing {
                 Missing::Gone => Error::NotFound("no origin has this part".into()),
-                Missing::Origin | Missing::Store => incomplete(),
+                Missing::Origin | Missing::Store | Missing::Memory(_) => incomplete(),
             })
     }
 }

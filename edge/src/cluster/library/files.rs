@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::StreamKey;
+use node::budget::{Account, Budget, Need, Permit, SharedPermit, Short};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use recording::{Content, EntityTag, Entry, Export, Exporter, Format, Plan, Version};
+use recording::{EntityTag, Entry, Export, Exporter, Format, Plan, Version};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::{Bytes, Found, Library, Missing};
-use crate::limits::{FILES_BYTES, FILES_INDEXED, INDEXED_MS_MAX};
+use super::{Bytes, Found, Library, Loaded, Missing, cache};
+use crate::limits::{FILES_CACHE, FILES_INDEXED, GROWING_CACHE, INDEXED_MS_MAX};
+use crate::prices;
 
 /// For how long files are served that lack a segment. Its origin may return, or its file may be repaired.
 const INCOMPLETE_FOR: Duration = Duration::from_secs(30);
@@ -25,6 +27,19 @@ pub(crate) struct Exported {
     /// Segments that could not be read, and the worst reason.
     pub(crate) lost: Option<(usize, Missing)>,
     made: Instant,
+    in_use: SharedPermit,
+}
+
+impl Exported {
+    /// The permit that a response needs to keep it.
+    pub(crate) fn permit(&self, account: &Account) -> Result<Arc<Permit>, Short> {
+        self.in_use.take(account, self.memory())
+    }
+
+    fn memory(&self) -> u64 {
+        let files = self.export.files.iter().map(recording::File::memory);
+        (files.sum::<usize>() + 1_024) as u64
+    }
 }
 
 /// The indexes that are kept for further requests.
@@ -50,8 +65,7 @@ struct Planned {
 
 impl Weighter<(StreamKey, Format, Version), Arc<Exported>> for Bytes {
     fn weight(&self, _: &(StreamKey, Format, Version), exported: &Arc<Exported>) -> u64 {
-        let files = exported.export.files.iter().map(recording::File::memory);
-        (files.sum::<usize>() + 1_024) as u64
+        exported.memory()
     }
 }
 
@@ -68,11 +82,11 @@ impl Weighter<(StreamKey, Format), Arc<Planned>> for Bytes {
 }
 
 impl Files {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(budget: &Budget) -> Self {
         Self {
-            exported: Cache::with_weighter(100, FILES_BYTES, Bytes),
-            growing: Cache::with_weighter(100, FILES_BYTES, Bytes),
-            plans: Cache::with_weighter(100, FILES_BYTES, Bytes),
+            exported: cache(budget, FILES_CACHE, Bytes),
+            growing: cache(budget, GROWING_CACHE, Bytes),
+            plans: cache(budget, GROWING_CACHE, Bytes),
             indexing: Semaphore::new(FILES_INDEXED),
             rebuilding: Semaphore::new(1),
         }
@@ -86,6 +100,7 @@ impl Library {
         key: &StreamKey,
         format: Format,
         found: &Found,
+        account: &Account,
     ) -> Result<Arc<Exported>, Missing> {
         let entries = found.newest.entries();
         let is_long = found.newest.duration_ms() > INDEXED_MS_MAX;
@@ -94,7 +109,7 @@ impl Library {
         all.remove_if(&place, |it| {
             it.lost.is_some() && it.made.elapsed() > INCOMPLETE_FOR
         });
-        let make = self.make(key, (format, version), entries, found);
+        let make = self.make(key, (format, version), entries, found, account);
         all.get_or_insert_async(&place, make).await
     }
 
@@ -104,6 +119,7 @@ impl Library {
         key: &StreamKey,
         (format, version): (Format, Version),
         found: &Found,
+        account: &Account,
     ) -> Result<Arc<Exported>, Missing> {
         let make = async {
             let entries = version.entries(found.newest.entries());
@@ -113,7 +129,8 @@ impl Library {
                 return Err(Missing::Gone);
             }
             let _turn = self.0.files.rebuilding.acquire().await;
-            self.make(key, (format, version), &entries, found).await
+            self.make(key, (format, version), &entries, found, account)
+                .await
         };
         let (place, all) = ((key.clone(), format, version), &self.0.files.exported);
         all.get_or_insert_async(&place, make).await
@@ -135,10 +152,21 @@ impl Library {
         (format, version): (Format, Version),
         entries: &[Entry],
         found: &Found,
+        account: &Account,
     ) -> Result<Arc<Exported>, Missing> {
         let _turn = self.0.files.indexing.acquire().await;
+        let hour = if version.is_planned {
+            prices::PLANNED_HOUR
+        } else {
+            prices::INDEXED_HOUR
+        };
+        let ms: u64 = entries.iter().map(|it| it.piece.duration_ms).sum();
+        let _permit = account
+            .take(ms.saturating_mul(hour) / 3_600_000, Need::Running)
+            .map_err(Missing::Memory)?;
         let mut reader = Reader {
             library: self,
+            account,
             key,
             lost: None,
         };
@@ -158,6 +186,7 @@ impl Library {
             export,
             lost: reader.lost,
             made: Instant::now(),
+            in_use: SharedPermit::default(),
         }))
     }
 }
@@ -165,6 +194,7 @@ impl Library {
 /// Reads the segments of a recording for its files.
 struct Reader<'a> {
     library: &'a Library,
+    account: &'a Account,
     key: &'a StreamKey,
     lost: Option<(usize, Missing)>,
 }
@@ -235,16 +265,20 @@ impl Reader<'_> {
     }
 
     /// The content of a segment. `None` if it is lost.
-    async fn read(&mut self, entry: &Entry) -> Result<Option<Arc<Content>>, Missing> {
-        match self.library.load_part(self.key, &entry.piece).await {
+    async fn read(&mut self, entry: &Entry) -> Result<Option<Loaded>, Missing> {
+        match self
+            .library
+            .load_part(self.key, &entry.piece, self.account)
+            .await
+        {
             Ok(content) => Ok(Some(content)),
             Err(why @ (Missing::Gone | Missing::Origin)) => {
                 let (count, worst) = self.lost.unwrap_or((0, why));
                 self.lost = Some((count + 1, worst.max(why)));
                 Ok(None)
             }
-            // The store has it: the file must not have a gap instead.
-            Err(Missing::Store) => Err(Missing::Store),
+            // The segment exists, so the file must not have a gap instead.
+            Err(why @ (Missing::Store | Missing::Memory(_))) => Err(why),
         }
     }
 }

@@ -74,7 +74,7 @@ impl Library {
             known.as_ref().and_then(|it| it.reports.clone()),
             Instant::now(),
         );
-        let answers = self.run({
+        let answers = self.ask({
             let (library, key, before) = (self.clone(), key.clone(), before.clone());
             let wants_all = ticket.is_some();
             async move { library.ask_marks(&key, before.as_deref(), wants_all).await }

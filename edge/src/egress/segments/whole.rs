@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use node::budget::{Account, Need, Permit};
 use tokio::time::Instant;
 
 use super::lock;
@@ -18,6 +19,7 @@ pub(crate) struct Whole {
     /// `None` if the file is small, or the system has no such files.
     pub(crate) pages: Option<Pages>,
     _file: Option<Arc<Mutex<PageFile>>>,
+    _permit: Permit,
 }
 
 /// How long a file stays whole. Most players have asked for it by then.
@@ -33,9 +35,13 @@ const PAGES_MIN: usize = 32 * 1024;
 static OPEN: Mutex<Option<(Weak<Mutex<PageFile>>, Instant)>> = Mutex::new(None);
 
 impl Whole {
-    /// Joins the slices of a file, and keeps the result for [`KEPT`].
-    pub(super) fn keep(slices: &[Bytes]) -> Arc<Self> {
-        let whole = Arc::new(Self::new(slices.concat().into()));
+    /// Joins the slices of a file if the process can afford it, and keeps the result for [`KEPT`].
+    pub(super) fn keep(slices: &[Bytes], account: &Account) -> Arc<Option<Arc<Self>>> {
+        let len: usize = slices.iter().map(Bytes::len).sum();
+        // The pages are a second copy.
+        let permit = account.take(2 * len as u64, Need::Running).ok();
+        let whole =
+            Arc::new(permit.map(|permit| Arc::new(Self::new(slices.concat().into(), permit))));
         let kept = whole.clone();
         node::task::spawn(async move {
             tokio::time::sleep(KEPT).await;
@@ -44,7 +50,7 @@ impl Whole {
         whole
     }
 
-    fn new(bytes: Bytes) -> Self {
+    fn new(bytes: Bytes, permit: Permit) -> Self {
         let file = (bytes.len() >= PAGES_MIN).then(|| {
             let mut open = lock(&OPEN);
             let recent = open
@@ -65,6 +71,7 @@ impl Whole {
             bytes,
             pages,
             _file: file,
+            _permit: permit,
         }
     }
 }

@@ -628,7 +628,12 @@ mod tests {
         let (streams, _requests) = crate::cluster::streams::channel();
         let subscription = streams.subscribe(key.clone(), std::sync::Arc::new(Ignored), None);
         let grant = Grant::play_as_server(key.clone());
-        let stream = Rc::new(WatchedStream::new(key, WatchId(1), subscription));
+        let stream = Rc::new(WatchedStream::new(
+            key,
+            WatchId(1),
+            subscription,
+            crate::cluster::streams::OutputCharge::free(),
+        ));
         let window = PlayWindow {
             start: PlayStart::Live,
             seconds: None,

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use flv::Tracks;
@@ -13,7 +14,7 @@ use rtmp::{Message, StreamId};
 use super::image::{message_kind, shown_at};
 use super::stream::WatchedStream;
 use crate::access::{Grant, Play};
-use crate::cluster::library::Found;
+use crate::cluster::library::{Found, InUse, Loaded};
 use crate::transport::Transport;
 
 /// A play of recordings, one after the other.
@@ -22,6 +23,8 @@ pub(crate) struct Recorded {
     id: StreamId,
     grant: Grant<Play>,
     player: Player,
+    /// The permit for the segment that `player` reads.
+    segment: Option<Arc<InUse>>,
     /// Those that follow.
     queue: VecDeque<Queued>,
     /// The client's time at the first frame of this recording, until that is sent. A play begins at 0, wherever it begins
@@ -105,6 +108,7 @@ impl Recorded {
             live: None,
             reached: None,
             player,
+            segment: None,
             queue: VecDeque::new(),
             begins: Some(MediaTime(0)),
             shift: 0,
@@ -121,7 +125,7 @@ impl Recorded {
     }
 
     /// The grant of the recording that is played now.
-    pub(super) const fn grant(&self) -> &Grant<Play> {
+    pub(crate) const fn grant(&self) -> &Grant<Play> {
         &self.grant
     }
 
@@ -273,10 +277,12 @@ impl Recorded {
         &mut self,
         key: &StreamKey,
         piece: &Piece,
-        content: Option<std::sync::Arc<recording::Content>>,
+        loaded: Option<Loaded>,
     ) {
         if self.grant.stream() == key {
             self.is_asking = false;
+            let (content, permit) = loaded.map(|it| (it.content, it.permit)).unzip();
+            self.segment = permit.or(self.segment.take());
             self.player.handle_content(piece, content);
         }
     }
@@ -374,6 +380,7 @@ impl Recorded {
             Next::Frame(..) => Step::Written,
             Next::Load(piece) => {
                 self.is_asking = true;
+                self.segment = None;
                 Step::Load(self.grant.clone(), piece)
             }
             Next::Grow => {

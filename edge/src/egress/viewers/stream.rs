@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::image::{Burst, Images};
 use super::{Viewer, WatchId};
-use crate::cluster::streams::Subscription;
+use crate::cluster::streams::{OutputCharge, Subscription};
 use crate::limits::TRACED_VIEWERS_MAX;
 use crate::observe::trace::Arrival;
 use crate::transport::PageFile;
@@ -24,6 +24,7 @@ pub(crate) struct WatchedStream {
     key: StreamKey,
     watch: WatchId,
     _subscription: Subscription,
+    pub(super) charge: OutputCharge,
     /// Before the stream has sent its backlog, a cursor must not read: it would join an empty one.
     is_attached: Cell<bool>,
     /// Whether a publisher is known.
@@ -67,11 +68,17 @@ impl Store {
 }
 
 impl WatchedStream {
-    pub(super) fn new(key: StreamKey, watch: WatchId, subscription: Subscription) -> Self {
+    pub(super) fn new(
+        key: StreamKey,
+        watch: WatchId,
+        subscription: Subscription,
+        charge: OutputCharge,
+    ) -> Self {
         Self {
             key,
             watch,
             _subscription: subscription,
+            charge,
             is_attached: Cell::new(false),
             has_publisher: Cell::new(false),
             flush_at: Cell::new(None),
@@ -332,7 +339,12 @@ mod tests {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (streams, _requests) = crate::cluster::streams::channel();
         let subscription = streams.subscribe(key.clone(), Arc::new(Ignored), None);
-        let stream = Rc::new(WatchedStream::new(key, WatchId(1), subscription));
+        let stream = Rc::new(WatchedStream::new(
+            key,
+            WatchId(1),
+            subscription,
+            OutputCharge::free(),
+        ));
         let viewers: Vec<_> = [false, true, true, false, true, false, true]
             .into_iter()
             .map(|leaves| {

@@ -118,9 +118,11 @@ impl Bypass {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(taken) => {
                     self.sent.inc_by(taken as u64);
+                    self.socket.note_write(Some(taken));
                     rest = &rest[taken..];
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.socket.note_write(None);
                     timeout(WRITE_STALL, self.socket.tcp().writable()).await??;
                 }
                 Err(error) => return Err(error),

@@ -16,20 +16,24 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use model::{Epoch, StreamKey, url};
+use node::budget::CHECK_EVERY;
 use quick_cache::sync::Cache;
 use recording::sessions::{Clip, content_disposition, file_name, parse_time};
-use recording::{EntityTag, File, Format, Reel};
+use recording::{EntityTag, File, Format, Piece, Reel};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::conditions::{self, Validator, Wanted, cut, wanted};
 use super::responses::{missing, nothing, respond, set};
 use crate::access::{Grant, Play};
-use crate::cluster::library::{Exported, Found, Missing};
+use crate::cluster::library::{Exported, Found, Loaded, Missing};
 use crate::egress;
-use crate::http::refusal::refuse;
+use crate::http::charge::{Price, keeping};
+use crate::http::refusal::{refuse, short};
 use crate::http::sender::Sender;
 use crate::http::visits::Guest;
-use crate::limits::FILES_BEGUN;
+use crate::limits::{FILES_BEGUN, WRITE_STALL};
+use crate::prices;
 
 /// Names what a file lacks.
 const OMITTED: HeaderName = HeaderName::from_static("selvage-omitted");
@@ -135,7 +139,11 @@ impl Downloads {
             }
         };
         let index = download.choose(&exported)?;
-        let mut response = self.send(&download, guest, &exported, index);
+        let permit = exported.permit(download.grant.account()).map_err(short)?;
+        let response = self.send(&download, guest, &exported, index).await;
+        let mut response = Price::of(prices::STREAMED_RESPONSE)
+            .with(permit)
+            .on(response);
         if response.status().is_success() {
             // Browsers ignore the attribute `download` of a link to another web origin.
             let is_saved = url::pairs(sender.query()).any(|(name, _)| name == "download");
@@ -244,7 +252,7 @@ impl Downloads {
     }
 
     /// The response with the file that has this index.
-    fn send(
+    async fn send(
         &self,
         download: &Download<'_>,
         guest: &Arc<Guest>,
@@ -292,6 +300,21 @@ impl Downloads {
                 return response;
             }
         };
+        // A refusal is possible only before the head of the response.
+        let mut first = None;
+        if let Some(reel) = reels(&exported.export.files[index], &range)
+            .first()
+            .filter(|_| !sender.is_head)
+        {
+            match self
+                .store
+                .load_part(download.grant, &reel.entry.piece)
+                .await
+            {
+                Err(Missing::Memory(why)) => return short(why),
+                loaded => first = Some(loaded),
+            }
+        }
         for client in download.clients() {
             // A look at the headers does not replace a download that may be resumed.
             if range.start == 0 && !sender.is_head || self.begun.get(&client).is_none() {
@@ -302,7 +325,12 @@ impl Downloads {
         set(&mut response, header::CONTENT_LENGTH, &length);
         let held = (guest.clone(), sender.request());
         // A body that is shorter than its `Content-Length` ends the connection, so the client notices.
-        let parts = self.parts(download.grant.clone(), (exported.clone(), index), range);
+        let parts = self.parts(
+            download.grant.clone(),
+            (exported.clone(), index),
+            range,
+            first,
+        );
         let parts = parts.take_until(guest.ended()).inspect(move |part| {
             held.0
                 .grant
@@ -314,25 +342,29 @@ impl Downloads {
         response
     }
 
-    /// The bytes of a file in this range.
+    /// The bytes of a file in this range. `first` is the first segment of the range, if that is loaded.
     fn parts(
         &self,
         grant: Grant<Play>,
         (exported, index): (Arc<Exported>, usize),
         range: Range<u64>,
+        mut first: Option<Result<Loaded, Missing>>,
     ) -> impl Stream<Item = Result<Bytes, io::Error>> + Send + use<> {
         let file = &exported.export.files[index];
         let head = cut(vec![file.head.clone()], 0, &range);
         let (store, count) = (self.store.clone(), reels(file, &range).len());
         let bodies = stream::iter(0..count).then(move |nth| {
             let (store, grant) = (store.clone(), grant.clone());
-            let (exported, range) = (exported.clone(), range.clone());
+            let (exported, range, first) = (exported.clone(), range.clone(), first.take());
             async move {
                 let file = &exported.export.files[index];
                 let reel = &reels(file, &range)[nth];
                 let (stream, piece) = (grant.stream(), &reel.entry.piece);
                 // After an error, the client cannot take what it has for the whole file.
-                let loaded = store.load_part(&grant, piece).await;
+                let loaded = match first {
+                    Some(loaded) => loaded,
+                    None => load_patiently(&store, &grant, piece).await,
+                };
                 let Ok(content) = loaded.inspect_err(|why| grant.trace().fail((*why).into())) else {
                     return vec![Err(io::Error::other("a segment was lost"))];
                 };
@@ -343,12 +375,32 @@ impl Downloads {
                 if body.unforeseen > 0 {
                     warn!(%stream, %piece, frames = body.unforeseen, "the MP4 file lacks frames of an unannounced track: use `selvage record export`");
                 }
-                let parts = cut(body.parts, file.head.len() as u64 + reel.at, &range);
+                let mut parts = cut(body.parts, file.head.len() as u64 + reel.at, &range);
+                if let Some(last) = parts.pop() {
+                    parts.push(keeping(last, content.permit));
+                }
                 parts.into_iter().map(Ok).collect()
             }
         });
         let head = stream::iter(head.into_iter().map(Ok));
         head.chain(bodies.flat_map(stream::iter))
+    }
+}
+
+/// Loads a segment of a download that has begun. It waits for memory, as it would for a slow origin.
+async fn load_patiently(
+    store: &egress::Recordings,
+    grant: &Grant<Play>,
+    piece: &Piece,
+) -> Result<Loaded, Missing> {
+    let until = Instant::now() + WRITE_STALL;
+    loop {
+        match store.load_part(grant, piece).await {
+            Err(Missing::Memory(_)) if Instant::now() < until => {
+                tokio::time::sleep(CHECK_EVERY).await;
+            }
+            loaded => return loaded,
+        }
     }
 }
 

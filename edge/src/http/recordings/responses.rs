@@ -5,7 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 
 use crate::cluster::library::{Found, Missing};
-use crate::http::refusal::{because, refuse};
+use crate::http::refusal::{because, refuse, short};
 
 /// Why there is nothing to play.
 pub(super) fn nothing(found: &Found) -> Response {
@@ -24,6 +24,7 @@ pub(super) fn missing(missing: Missing, gone: &str) -> Response {
         Missing::Gone => refuse(StatusCode::NOT_FOUND, gone),
         Missing::Origin => unavailable("an origin that may have it does not answer: try again"),
         Missing::Store => unavailable("the object store is unavailable: try again"),
+        Missing::Memory(why) => short(why),
     };
     because(response, missing.into())
 }

@@ -77,8 +77,15 @@ impl From<Refused> for Fault {
                 "The address has too many connections: see limits.connections_per_address."
             }
             Refused::Header => "The connection has no valid PROXY header.",
+            Refused::Memory => "The edge has no memory for the connection: see limits.memory.",
         };
         Self::new("limit", why)
+    }
+}
+
+impl From<node::budget::Short> for Fault {
+    fn from(short: node::budget::Short) -> Self {
+        Self::new("limit", short.to_string())
     }
 }
 

@@ -70,6 +70,11 @@ impl Objects {
         self.uses.keys()
     }
 
+    /// How many objects the client uses or has asked for.
+    pub(super) fn count(&self) -> usize {
+        self.uses.len() + self.opening.len()
+    }
+
     pub(super) fn new(session: SessionId) -> Self {
         Self {
             at: None,

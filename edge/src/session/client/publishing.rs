@@ -101,6 +101,7 @@ impl State {
             record,
             ..Options::default()
         };
+        own.admitted.charge.set_publisher();
         let publish = Publish {
             ingest: Ingest::open(&own.context.settings.ingest, id, grant, options, now),
             request,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use amf::Value;
 use model::StreamKey;
+use node::budget::Short;
 use recording::{Piece, Wanted};
 use rtmp::StreamId;
 use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
@@ -19,6 +20,8 @@ use crate::cluster::library::{Found, Missing};
 use crate::cluster::streams::CUT_OFF;
 use crate::egress::viewers::{Recorded, Step};
 use crate::observe::trace::Fault;
+use crate::prices;
+use crate::transport::Transport;
 
 /// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
 /// published are much faster.
@@ -56,12 +59,16 @@ impl Client {
             let content = loop {
                 let loaded = recordings.load(&grant, &piece).await;
                 // A segment that is gone may have been replaced by a longer one.
-                if let Err(missing @ (Missing::Origin | Missing::Store)) = loaded {
+                if let Err(missing @ (Missing::Origin | Missing::Store | Missing::Memory(_))) =
+                    loaded
+                {
                     grant.trace().fail(missing.into());
                 }
                 match loaded {
                     // The player waits, as it does for a slow network.
-                    Err(Missing::Store) if client.strong_count() > 0 => {
+                    Err(Missing::Store | Missing::Memory(_))
+                        if client.upgrade().is_some_and(|it| it.plays(id, &grant)) =>
+                    {
                         tokio::time::sleep(GROW_EVERY).await;
                     }
                     loaded => break loaded.ok(),
@@ -76,6 +83,12 @@ impl Client {
                 }
             });
         });
+    }
+
+    /// Whether a message stream still plays the recording of this grant.
+    fn plays(&self, id: StreamId, grant: &Grant<Play>) -> bool {
+        let state = self.state.borrow();
+        matches!(state.streams.get(&id), Some(Role::Recorded(play)) if play.grant().is(grant))
     }
 
     /// The client has played everything that was recorded, and the recording goes on.
@@ -115,6 +128,9 @@ impl State {
             if state.searching.remove(&request).is_none() {
                 // The client has withdrawn it.
                 return;
+            }
+            if let Err(short) = state.charge_recording(&grant, &found) {
+                return state.refuse_play(own, request, &grant, short.into(), now);
             }
             let is_nothing = found.newest.entries().is_empty();
             let may_be_live = found.unplayable.is_none() || found.is_live;
@@ -222,8 +238,20 @@ impl State {
         });
     }
 
-    /// A client that waits for a live stream is told why the film of this name cannot be played.
-    fn give_up(&mut self, own: &Rc<Client>, id: StreamId, why: &str, now: Instant) {
+    /// Charges the play of a recording, apart from the segment that it reads.
+    fn charge_recording(&self, grant: &Grant<Play>, found: &Found) -> Result<(), Short> {
+        grant.charge(
+            found.memory()
+                + match self.transport {
+                    _ if found.newest.entries().is_empty() => 0,
+                    Transport::Bytes(_) => prices::RECORDED_PLAY,
+                    Transport::Flows(_) => prices::RECORDED_FLOWS,
+                },
+        )
+    }
+
+    /// Ends a play of a live stream, and tells the client why.
+    pub(super) fn give_up(&mut self, own: &Rc<Client>, id: StreamId, why: &str, now: Instant) {
         if self.ending.is_some() {
             return;
         }
@@ -244,6 +272,10 @@ impl State {
     ) {
         if self.ending.is_some() {
             return;
+        }
+        if let Err(short) = self.charge_recording(&grant, &found) {
+            grant.trace().close(short.into());
+            return self.give_up(own, id, &short.to_string(), now);
         }
         debug!(client = own.number, stream = %grant.stream(), "not published: playing its recording");
         grant.trace().set_recorded(true);

@@ -16,6 +16,7 @@ use super::Client;
 use super::spans::CONTEXT;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
+use crate::egress::Full;
 use crate::egress::viewers::{Play, WatchedStream};
 use crate::observe::trace::Fault;
 use crate::transport::Transport;
@@ -235,17 +236,9 @@ impl State {
             self.drop_role(own, old);
         }
         let key = grant.stream();
-        let Some(stream) = own.context.viewers.open(&grant, grant.trace().place()) else {
-            grant.trace().close(Fault::new("limit", FULL));
-            info!(
-                client = own.number,
-                peer = %own.peer,
-                stream = %key,
-                "play refused: limits.streams is reached"
-            );
-            let description = FULL.to_owned();
-            self.reply(request, Reply::Refuse(Refusal::Failed { description }), now);
-            return;
+        let stream = match own.context.viewers.open(&grant, grant.trace().place()) {
+            Ok(stream) => stream,
+            Err(full) => return self.refuse_play(own, request, &grant, full, now),
         };
         debug!(client = own.number, stream = %key, "playing");
         self.reply(request, Reply::Accept, now);
@@ -256,6 +249,24 @@ impl State {
         let play = Play::new(id, (stream, grant), (window, self.tracks), join_age);
         self.waiting.add(&play, now);
         self.streams.insert(id, Role::Playing(Box::new(play)));
+    }
+
+    /// The client may play, but there is no room for it.
+    pub(super) fn refuse_play(
+        &mut self,
+        own: &Client,
+        request: RequestId,
+        grant: &Grant<access::Play>,
+        full: Full,
+        now: Instant,
+    ) {
+        grant.trace().close(full.into());
+        if self.limits_logged < LIMITS_LOGGED && full == Full::Streams {
+            self.limits_logged += 1;
+            info!(client = own.number, peer = %own.peer, stream = %grant.stream(), "play refused: limits.streams is reached");
+        }
+        let description = full.to_string();
+        self.reply(request, Reply::Refuse(Refusal::Failed { description }), now);
     }
 
     /// Whether one of the client's message streams plays `stream`, or will.

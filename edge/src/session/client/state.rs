@@ -45,6 +45,10 @@ pub(super) struct State {
     pub(super) early: usize,
     /// Bytes that count against the shard's budget for clients who may not publish.
     pub(super) held: usize,
+    /// Bytes that the budget charges beyond the price of the connection.
+    pub(super) charged: u64,
+    /// Bytes that its socket has taken.
+    pub(super) taken: u64,
     /// Requests for recordings that are being looked for.
     pub(super) searching: BTreeMap<RequestId, StreamId>,
     /// Spans of the client's requests.
@@ -99,6 +103,8 @@ impl State {
             grants: Grants::default(),
             early: 0,
             held: 0,
+            charged: 0,
+            taken: 0,
             searching: BTreeMap::new(),
             spans: Spans::new(context.settings.trace_clients),
             waiting: Waiting::default(),

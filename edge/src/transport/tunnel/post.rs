@@ -25,11 +25,13 @@ use tokio::time::Instant;
 use super::Tunnels;
 use super::passage::Serve;
 use crate::observe::metrics::Protocol;
+use crate::transport::Charge;
 
 /// A session of a client, which may use a new connection for each request.
 pub(super) struct Session {
     pipe: tokio::sync::Mutex<Pipe>,
     asked: Mutex<Instant>,
+    _charge: Arc<Charge>,
 }
 
 struct Pipe {
@@ -117,10 +119,12 @@ impl Tunnels {
             return None;
         }
         let name = format!("{}{}", self.0.passage.edge(), node::admin::new_key().ok()?);
-        let (read, write) = tokio::io::split(self.enter(client, Protocol::Rtmpt)?);
+        let end = self.enter(client, Protocol::Rtmpt)?;
+        let (read, write) = tokio::io::split(end.pipe);
         let session = Arc::new(Session {
             pipe: tokio::sync::Mutex::new(Pipe::new(read, write)),
             asked: Mutex::new(Instant::now()),
+            _charge: end.charge,
         });
         lock(&self.0.sessions).insert(name.clone(), session);
         node::task::spawn(forget(self.clone(), name.clone()));

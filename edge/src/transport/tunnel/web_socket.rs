@@ -8,11 +8,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::Tunnels;
+use super::{End, Tunnels};
 use crate::limits::WRITE_STALL;
 use crate::observe::metrics::Protocol;
+use crate::transport::Charge;
 
 /// Names of the protocol that clients may ask for.
 const PROTOCOLS: [&str; 2] = ["rtmp", "binary"];
@@ -30,27 +31,36 @@ const READ: usize = 64 * 1024;
 const READ_BUFFER: usize = 16 * 1024;
 
 impl Tunnels {
-    /// Accepts a WebSocket.
-    pub(crate) fn accept(&self, upgrade: WebSocketUpgrade, client: Peer) -> Response {
-        let Some(pipe) = self.enter(client, Protocol::WebSocket) else {
+    /// Accepts a WebSocket on the connection with this charge.
+    pub(crate) fn accept(
+        &self,
+        upgrade: WebSocketUpgrade,
+        client: Peer,
+        connection: Option<&Charge>,
+    ) -> Response {
+        let Some(end) = self.enter(client, Protocol::WebSocket) else {
             let why = "there are too many connections\n";
             return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
         };
+        if let Some(connection) = connection {
+            connection.set_tunnelled(end.charge.clone());
+        }
         upgrade
             .protocols(PROTOCOLS)
             .read_buffer_size(READ_BUFFER)
             .max_frame_size(MESSAGE_MAX)
             .max_message_size(MESSAGE_MAX)
-            .on_upgrade(|socket| carry(socket, pipe))
+            .on_upgrade(|socket| carry(socket, end))
     }
 }
 
 /// Passes bytes on in both directions, until one side ends.
-async fn carry(socket: WebSocket, pipe: DuplexStream) {
+async fn carry(socket: WebSocket, End { pipe, charge }: End) {
     let (mut read, mut write) = tokio::io::split(pipe);
     let (mut to_client, mut from_client) = socket.split();
     let up = async {
         while let Some(Ok(message)) = from_client.next().await {
+            charge.end_message();
             match message {
                 Message::Binary(bytes) => {
                     if write.write_all(&bytes).await.is_err() {

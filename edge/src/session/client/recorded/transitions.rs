@@ -69,6 +69,9 @@ impl State {
                 // The client has withdrawn it.
                 return;
             }
+            if let Err(short) = state.charge_recording(&grant, &found) {
+                return state.refuse_play(own, request, &grant, short.into(), now);
+            }
             let reply = match state.streams.get_mut(&id) {
                 Some(Role::Recorded(play)) if !found.timeline.entries().is_empty() => {
                     grant.trace().start_playing(|| None);
@@ -111,7 +114,7 @@ impl State {
         let live = match play.live() {
             Some(live) => live.clone(),
             None => {
-                let Some(live) = own.context.viewers.open(grant, None) else {
+                let Ok(live) = own.context.viewers.open(grant, None) else {
                     return false;
                 };
                 if !self.is_playing(&live) {

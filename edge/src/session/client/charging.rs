@@ -1,0 +1,94 @@
+//! Charges what a client's session holds, and closes the client if the process cannot afford it.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use node::budget::Short;
+
+use super::Client;
+use super::state::{Ending, Role, State};
+use crate::egress::viewers::WatchedStream;
+use crate::limits::OUTBOX_HIGH_WATER;
+use crate::observe::trace::Fault;
+use crate::prices;
+use crate::transport::Transport;
+
+/// Charges change in steps of this many bytes, so an ordinary client never takes the budget's lock.
+const STEP: u64 = 16 << 10;
+
+impl State {
+    /// Brings the charge up to date.
+    pub(super) fn charge(&mut self, own: &Client) {
+        let entries = (self.streams.len() + self.objects.count()) as u64 * prices::ENTRY;
+        let bytes = (entries + self.unread()) / STEP * STEP;
+        if std::mem::replace(&mut self.charged, bytes) != bytes
+            && let Err(short) = own.admitted.charge.hold(bytes)
+        {
+            self.shed(short.into());
+        }
+    }
+
+    /// Bytes that only this client holds because it does not read. Live media is shared with other viewers.
+    fn unread(&self) -> u64 {
+        if !self.is_blocked() {
+            return 0;
+        }
+        let is_recorded = |role| matches!(role, &Role::Recorded(_));
+        let queued = match self.streams.values().any(is_recorded) {
+            true => self.transport.queued(),
+            false => self.transport.queued_responses(),
+        };
+        queued as u64 + u64::from(self.transport.has_pipe()) * prices::FULL_PIPE
+    }
+
+    fn is_blocked(&self) -> bool {
+        match &self.transport {
+            Transport::Bytes(_) => self.stalled.is_some(),
+            Transport::Flows(flows) => flows.queued() >= OUTBOX_HIGH_WATER,
+        }
+    }
+
+    /// Closes the connection at once. A status would only wait behind what the client does not read.
+    fn shed(&mut self, fault: Fault) {
+        self.close_traces(&fault);
+        self.transport.discard_unsent();
+        self.end(Ending::Broken(fault.text.into_owned()));
+    }
+}
+
+impl Client {
+    /// Closes the client if it [must make room](crate::transport::Charge::must_close).
+    pub(crate) fn make_room(self: &Rc<Self>) {
+        let mut state = self.state.borrow_mut();
+        state.charge(self);
+        let taken = match &state.transport {
+            Transport::Bytes(_) => state.taken,
+            Transport::Flows(flows) => flows.sent().saturating_sub(flows.queued() as u64),
+        };
+        if let Some(why) = self.admitted.charge.must_close(taken, state.is_blocked()) {
+            match state.is_blocked() {
+                true => state.shed(Fault::new("limit", why)),
+                false => state.expel(self, Fault::new("limit", why), Instant::now()),
+            }
+        }
+        if state.ending.is_some() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Ends the client's plays of a stream whose media the process cannot afford.
+    pub(super) fn give_up_stream(self: &Rc<Self>, stream: &WatchedStream, short: Short) {
+        self.update(|state, now| {
+            let plays = state.streams.iter().filter_map(|(id, role)| match role {
+                Role::Playing(play) if play.reads(stream) => {
+                    play.trace().close(short.into());
+                    Some(*id)
+                }
+                Role::Playing(_) | Role::Recorded(_) | Role::Publishing(_) => None,
+            });
+            for id in plays.collect::<Vec<_>>() {
+                state.give_up(self, id, &short.to_string(), now);
+            }
+        });
+    }
+}
