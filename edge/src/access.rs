@@ -8,6 +8,7 @@ mod grant;
 mod key_set;
 mod loading;
 mod places;
+mod rooms;
 mod token_keys;
 mod tokens;
 
@@ -31,6 +32,7 @@ use self::back_end::BackEnd;
 pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;
 pub(crate) use self::places::Places;
+pub(crate) use self::rooms::{Introduction, Rooms};
 use self::tokens::Tokens;
 use crate::cluster::apps::Apps;
 use crate::config::Access;
@@ -196,6 +198,12 @@ impl Gate {
         let now = self.now();
         self.machine()
             .ban(network, now.uptime.saturating_add(time), now);
+    }
+
+    /// Whether `access.refuse` or a ban refuses an address.
+    pub(crate) fn refuses(&self, address: IpAddr) -> bool {
+        let now = self.now();
+        self.machine().refuses(address, now)
     }
 
     /// Ends the grants of the clients in a network. Returns the addresses of the HTTP clients among them.

@@ -1,5 +1,6 @@
 //! Takes a request through the steps of the gate, and begins its trace.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use access::AtOnce;
@@ -12,8 +13,8 @@ use node::budget::{Need, Payer};
 
 use super::back_end::Allowance;
 use super::grant::{Held, Slot};
-use super::{Caller, Cause, Connect, Gate, Grant, Play, Refusal, Request};
-use crate::cluster::apps::{Entering, Verdict, Visitor};
+use super::{Caller, Cause, Connect, Gate, Grant, Introduction, Play, Refusal, Request, Rooms};
+use crate::cluster::apps::{Verdict, Visitor};
 use crate::observe::sessions::About;
 use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::prices;
@@ -52,6 +53,8 @@ pub(crate) struct Details {
     pub(crate) uri: String,
     /// A slot that the client has for the stream that this one replaces.
     pub(crate) slot: Option<Slot>,
+    /// The instances that the client visits for its other streams.
+    pub(crate) rooms: Rooms,
 }
 
 /// How long a script may take to accept or reject a client that it cannot call.
@@ -123,10 +126,10 @@ impl Gate {
                     pending
                 }
                 Waits::Script(mut pending) => {
-                    let answer = self.ask_script(stream_of(&pending)?.at, &details).await;
+                    let answer = self.ask_script(instance_of(&pending)?, &details).await;
                     trace.note_step("gate.script", since);
                     pending.handle_script(answer.map(|(access, visitor)| {
-                        held.visitor = Some(visitor);
+                        held.visitors.push(visitor);
                         access
                     }));
                     pending
@@ -270,38 +273,15 @@ impl Gate {
         }
     }
 
-    /// Presents a client that has no connection to the application.
+    /// Presents a client to an instance that it is not connected to.
     async fn ask_script(
         &self,
         at: AppInstance,
         details: &Details,
-    ) -> Result<(ScriptAccess, Visitor), Refusal> {
-        let question = &details.question;
-        let about = Value::object([
-            (
-                "id",
-                Value::from(format!(
-                    "{:016x}",
-                    u64::from_be_bytes(client::random_bytes())
-                )),
-            ),
-            ("ip", question.address.to_string().into()),
-            ("agent", question.flash_ver.as_str().into()),
-            ("referrer", question.page_url.as_str().into()),
-            ("pageUrl", question.page_url.as_str().into()),
-            ("uri", details.uri.as_str().into()),
-            ("protocol", question.protocol.into()),
-            (
-                "protocolVersion",
-                format!("{}-1.0", question.protocol).into(),
-            ),
-            ("secure", details.uri.starts_with("https:").into()),
-        ]);
-        let mut visitor = self.0.apps.visit(Entering {
-            at: at.clone(),
-            about: amf::amf0::write_all(&[about]).unwrap_or_default(),
-            args: Bytes::new(),
-        });
+    ) -> Result<(ScriptAccess, Arc<Visitor>), Refusal> {
+        let visitor = details
+            .rooms
+            .visit(&self.0.apps, &at, || details.introduce())?;
         match tokio::time::timeout(SCRIPT_TIMEOUT, visitor.verdict()).await {
             Ok(Verdict::Accepted(folders)) => {
                 let (read, write) = (folders.read, folders.write);
@@ -362,6 +342,36 @@ impl Undecided<Connect> {
             since: SystemTime::now(),
         })
     }
+}
+
+impl Details {
+    /// Describes a client that has not connected to a script.
+    fn introduce(&self) -> Introduction {
+        let question = &self.question;
+        let id = format!("{:016x}", u64::from_be_bytes(client::random_bytes()));
+        let version = format!("{}-1.0", question.protocol);
+        let about = Value::object([
+            ("id", Value::from(id)),
+            ("ip", question.address.to_string().into()),
+            ("agent", question.flash_ver.as_str().into()),
+            ("referrer", question.page_url.as_str().into()),
+            ("pageUrl", question.page_url.as_str().into()),
+            ("uri", self.uri.as_str().into()),
+            ("protocol", question.protocol.into()),
+            ("protocolVersion", version.into()),
+            ("secure", self.uri.starts_with("https:").into()),
+        ]);
+        Introduction {
+            about: amf::amf0::write_all(&[about]).unwrap_or_default(),
+            args: Bytes::new(),
+        }
+    }
+}
+
+fn instance_of<A>(pending: &Pending<A>) -> Result<AppInstance, Refusal> {
+    let why = "No script decides about this request.";
+    let instance = pending.instance().cloned();
+    instance.ok_or_else(|| Refusal::new(Cause::Denied, "not_allowed", why))
 }
 
 fn stream_of<A>(pending: &Pending<A>) -> Result<StreamKey, Refusal> {

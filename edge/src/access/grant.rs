@@ -8,7 +8,9 @@ use std::time::Instant;
 use access::gate::{self, Disclosure, Redaction, Sharing};
 use access::{AtOnce, Refused, Verb};
 use api::live::PULL;
+use futures_util::StreamExt as _;
 use futures_util::future::OptionFuture;
+use futures_util::stream::FuturesUnordered;
 use model::StreamKey;
 use node::budget::{Account, Budget, Need, Payer, Permit, Short};
 use tokio::task::AbortHandle;
@@ -43,7 +45,7 @@ struct Inner<A> {
 pub(super) struct Held {
     pub(super) allowance: Option<Allowance>,
     pub(super) slot: Option<Slot>,
-    pub(super) visitor: Option<Visitor>,
+    pub(super) visitors: Vec<Arc<Visitor>>,
     /// Watches the conditions.
     task: Option<AbortOnDrop>,
     http_client: Option<HttpClient>,
@@ -148,15 +150,15 @@ impl<A> Grant<A> {
     {
         let mut held = lock(&self.0.held);
         let check = held.allowance.as_ref().and_then(Allowance::check);
-        let (slot, visitor) = (held.slot.clone(), held.visitor.take());
-        (check.is_some() || slot.is_some() || visitor.is_some()).then_some(async move {
+        let (slot, visitors) = (held.slot.clone(), std::mem::take(&mut held.visitors));
+        (check.is_some() || slot.is_some() || !visitors.is_empty()).then_some(async move {
             let refused = OptionFuture::from(check.map(|check| check.refused(media_time)));
             let displaced = OptionFuture::from(slot.map(|slot| slot.displaced(is_alive)));
-            let dismissed = OptionFuture::from(visitor.map(Visitor::dismissed));
+            let mut dismissed: FuturesUnordered<_> = visitors.into_iter().map(Visitor::dismissed).collect();
             tokio::select! {
                 Some(why) = refused => Refusal::new(Cause::Denied, "webhook_denied", why),
                 Some(why) = displaced => Refusal::new(Cause::Quota, "quota", why),
-                Some(why) = dismissed => Refusal::new(Cause::Denied, why.code(), why.description),
+                Some(why) = dismissed.next() => Refusal::new(Cause::Denied, why.code(), why.description),
             }
         })
     }
@@ -335,6 +337,17 @@ impl Grant<Play> {
     pub(crate) fn of_rendition(&self, rendition: Option<StreamKey>) -> Self {
         let own = rendition.filter(|it| it.source() == *self.named());
         Self(self.0.clone(), own.map(Arc::new))
+    }
+
+    /// See [`gate::Grant::is_unconditional`].
+    pub(crate) fn is_unconditional(&self) -> bool {
+        lock(&self.0.granted).is_unconditional()
+    }
+
+    /// See [`gate::Gate::valid_credentials`].
+    pub(crate) fn valid_credentials(&self, gate: &Gate) -> access::issued::Hash {
+        let (granted, now) = (lock(&self.0.granted), gate.now());
+        gate.machine().valid_credentials(&granted, now)
     }
 
     /// Who else may have a response.

@@ -28,7 +28,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{AppName, StreamKey};
+use model::{AppInstance, AppName, StreamKey};
 
 use self::bans::Bans;
 pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
@@ -141,8 +141,7 @@ impl Gate {
         streams: impl IntoIterator<Item = &'a StreamKey>,
         now: Now,
     ) -> Vec<Grant<Play>> {
-        let address = caller.peer.ip();
-        if self.policy.refuses(address) || self.bans.refuses(address, now.uptime) {
+        if self.refuses(caller.peer.ip(), now) {
             return Vec::new();
         }
         let caller = match self.policy.is_open(crate::Verb::Play) {
@@ -151,11 +150,12 @@ impl Gate {
         };
         let grant = |key: &StreamKey| {
             let asked = Request::play(caller.clone(), key.clone()).asked;
-            if self.scripts.is_none() || self.needs_script(&asked.caller, &key.at.app) {
+            self.scripts.as_ref()?;
+            let mut terms = self.by_rules(&asked, now).ok()?;
+            check_scripts(&asked, &[], &mut terms).ok()?;
+            if self.unasked(&asked, &[], &terms) != Ok(None) {
                 return None;
             }
-            let mut terms = self.by_rules(&asked, now).ok()?;
-            check_script(&asked, &mut terms).ok()?;
             let kicks = self.bans.kicks();
             Some(Grant::new(Granted {
                 asked,
@@ -199,6 +199,12 @@ impl Gate {
     /// Refuses new requests from a network until then.
     pub fn ban(&mut self, network: Network, until: Duration, now: Now) {
         self.bans.ban(network, until, now.uptime);
+    }
+
+    /// Whether `access.refuse` or a ban refuses an address.
+    #[must_use]
+    pub fn refuses(&self, address: IpAddr, now: Now) -> bool {
+        self.policy.refuses(address) || self.bans.refuses(address, now.uptime)
     }
 
     /// Ends the grants that clients in a network have now.
@@ -268,7 +274,7 @@ impl Gate {
 
     fn check_bans(&self, case: &Case, now: Now) -> Result<(), Refusal> {
         let address = case.asked.caller.peer.ip();
-        if self.policy.refuses(address) || self.bans.refuses(address, now.uptime) {
+        if self.refuses(address, now) {
             return Err(Refusal::banned());
         }
         match self.bans.has_kicked(address, case.kicks) {
@@ -353,31 +359,56 @@ impl Gate {
         Err(Refusal::new(Cause::Unavailable, "origin_unreachable", why))
     }
 
-    /// Whether the script of the application has yet to answer.
+    /// Whether the script of an instance has yet to answer.
     fn awaits_script(&self, case: &mut Case, terms: &mut grant::Terms) -> Result<bool, Refusal> {
-        let (caller, wanted) = (&mut case.asked.caller, &case.asked.wanted);
-        let is_needed = match wanted {
-            Wanted::Connect(connecting) => self.needs_script(caller, &connecting.at.app),
-            Wanted::Publish(key) | Wanted::Play(key) => {
-                !caller.is_server && self.needs_script(caller, &key.at.app)
-            }
-            Wanted::Delete(_) => false,
-        };
-        if is_needed {
-            match case.script.take() {
-                None => return Ok(true),
-                Some(answer) => caller.script = Some(answer?),
+        if let Some(access) = case.script.take().transpose()? {
+            match case.asked.wanted {
+                Wanted::Connect(_) => case.asked.caller.script = Some(access),
+                Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {
+                    case.accepted.push(access);
+                }
             }
         }
-        check_script(&case.asked, terms).map(|()| false)
+        // First, so that a client which one instance refuses does not start another one.
+        check_scripts(&case.asked, &case.accepted, terms)?;
+        case.asking = self.unasked(&case.asked, &case.accepted, terms)?;
+        Ok(case.asking.is_some())
     }
 
-    fn needs_script(&self, caller: &Caller, app: &AppName) -> bool {
+    /// The next instance that must accept the client: the one that it connects to, or an [owner](script::owners) of the
+    /// stream. If a key or the webhook has renamed the stream, the owners of both names are asked.
+    fn unasked(
+        &self,
+        asked: &Asked,
+        accepted: &[ScriptAccess],
+        terms: &grant::Terms,
+    ) -> Result<Option<AppInstance>, Refusal> {
+        let caller = &asked.caller;
+        let mut instances = Vec::new();
+        match &asked.wanted {
+            Wanted::Connect(connecting) if self.is_scripted_for(caller, &connecting.at.app) => {
+                instances.push(connecting.at.clone());
+            }
+            Wanted::Publish(named) | Wanted::Play(named) if !caller.is_server => {
+                for stream in std::iter::once(named).chain(&terms.stream) {
+                    if self.is_scripted_for(caller, &stream.at.app) {
+                        instances.extend(script::owners(stream)?);
+                    }
+                }
+            }
+            Wanted::Connect(_) | Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {}
+        }
+        let answers = || caller.script.iter().chain(accepted);
+        let mut instances = instances.into_iter();
+        Ok(instances.find(|at| answers().all(|answer| answer.at != *at)))
+    }
+
+    /// Whether an application has a script that decides about this client.
+    fn is_scripted_for(&self, caller: &Caller, app: &AppName) -> bool {
         let has_script = self.scripts.iter().any(|all| all.contains(app.as_str()));
-        let has_answered = caller.script.as_ref().is_some_and(|it| it.at.app == *app);
         let mut open = self.policy.http_without_script.iter();
         let is_open = caller.is_http && open.any(|name| name == "*" || name == app.as_str());
-        has_script && !has_answered && !is_open && !caller.skips_scripts
+        has_script && !is_open && !caller.skips_scripts
     }
 
     fn review_granted(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
@@ -416,16 +447,23 @@ impl Gate {
     }
 }
 
-/// Compares a stream with the folders of a script that has accepted the client.
-fn check_script(asked: &Asked, terms: &mut grant::Terms) -> Result<(), Refusal> {
+/// Compares a stream with the folders of each instance that has accepted the client.
+fn check_scripts(
+    asked: &Asked,
+    accepted: &[ScriptAccess],
+    terms: &mut grant::Terms,
+) -> Result<(), Refusal> {
     let caller = &asked.caller;
-    let Some(script) = caller.script.as_ref().filter(|_| !caller.is_server) else {
+    if caller.is_server {
         return Ok(());
-    };
-    terms.sharing = terms.sharing.max(Sharing::Private);
-    match (&asked.wanted, &terms.stream) {
-        (Wanted::Publish(_), Some(stream)) => script.may_publish(stream),
-        (Wanted::Play(_), Some(stream)) => script.may_play(stream),
-        _ => Ok(()),
     }
+    for script in caller.script.iter().chain(accepted) {
+        terms.sharing = terms.sharing.max(Sharing::Private);
+        match (&asked.wanted, &terms.stream) {
+            (Wanted::Publish(_), Some(stream)) => script.may_publish(stream)?,
+            (Wanted::Play(_), Some(stream)) => script.may_play(stream)?,
+            _ => {}
+        }
+    }
+    Ok(())
 }

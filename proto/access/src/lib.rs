@@ -42,6 +42,7 @@ mod pattern;
 mod peer;
 mod policy;
 mod rates;
+pub mod spelling;
 mod token;
 
 pub use deletion::Deletion;

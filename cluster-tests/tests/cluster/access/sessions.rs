@@ -128,7 +128,6 @@ fn a_player_of_a_recording_keeps_its_slot_between_requests() {
 
 #[test]
 fn the_default_instance_can_keep_its_clients_out_of_rooms() {
-    // As in docs/applications.md.
     let stage = Stage::start(
         "application.onConnect = function (client) {
              if (/\\/_definst_$/.test(application.name) && client.uri.indexOf('guest') > 0)

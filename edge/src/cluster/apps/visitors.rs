@@ -1,5 +1,5 @@
-//! Clients without a connection to their application, such as HTTP viewers. Its script accepts, rejects and disconnects
-//! them, but cannot call them.
+//! Clients that use a stream of an instance without a connection to it: HTTP viewers, and clients of other instances. The
+//! script accepts, rejects and disconnects them, but cannot call them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -62,6 +62,16 @@ impl Visitors {
     pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
         let verdict = match event.wish {
             Wish::Accept(folders) => Verdict::Accepted(folders),
+            // The new folders apply to the visitor's next stream.
+            Wish::Grant(folders) => {
+                let verdicts = self.verdicts();
+                verdicts.get(&event.client)?.send_modify(|verdict| {
+                    if let Some(Verdict::Accepted(before)) = verdict {
+                        *before = folders;
+                    }
+                });
+                return None;
+            }
             Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => {
                 Verdict::Dismissed(dismissal)
             }
@@ -69,7 +79,8 @@ impl Visitors {
                 request: request @ 1..,
                 ..
             } => {
-                let why = "This client cannot be called: it has no RTMP connection.";
+                let why =
+                    "This client cannot be called: it has no RTMP connection to this instance.";
                 return Some(Request::Event(to_app::Event::Answer(Answer {
                     request,
                     result: false,
@@ -77,7 +88,6 @@ impl Visitors {
                 })));
             }
             Wish::Call { .. }
-            | Wish::Grant(_)
             | Wish::OmitBandwidthDone
             | Wish::Limit(_)
             | Wish::Answer { .. }
@@ -100,23 +110,28 @@ impl Visitors {
 
 impl Visitor {
     /// Waits until the script has accepted or rejected the visitor.
-    pub(crate) async fn verdict(&mut self) -> Verdict {
-        loop {
-            if let Some(verdict) = self.verdict.borrow_and_update().clone() {
-                return verdict;
-            }
-            // The sender lives as long as this.
-            let _ = self.verdict.changed().await;
-        }
+    pub(crate) async fn verdict(&self) -> Verdict {
+        self.until(Some).await
     }
 
     /// Resolves when the script has disconnected the visitor, with the reason.
-    pub(crate) async fn dismissed(mut self) -> Dismissal {
+    pub(crate) async fn dismissed(self: Arc<Self>) -> Dismissal {
+        let dismissal = |verdict| match verdict {
+            Verdict::Dismissed(why) => Some(why),
+            Verdict::Accepted(_) => None,
+        };
+        self.until(dismissal).await
+    }
+
+    async fn until<T>(&self, pick: impl Fn(Verdict) -> Option<T>) -> T {
+        let mut verdicts = self.verdict.clone();
         loop {
-            if let Verdict::Dismissed(why) = self.verdict().await {
-                return why;
+            let verdict = verdicts.borrow_and_update().clone();
+            if let Some(picked) = verdict.and_then(&pick) {
+                return picked;
             }
-            let _ = self.verdict.changed().await;
+            // The sender lives as long as the visitor.
+            let _ = verdicts.changed().await;
         }
     }
 }

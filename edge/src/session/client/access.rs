@@ -21,7 +21,8 @@ use super::requests::LIMITS_LOGGED;
 use super::state::State;
 use super::{Client, admission};
 use crate::access::{
-    AtScript, Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Watch,
+    AtScript, Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Rooms,
+    Watch,
 };
 use crate::observe::trace::{Fault, RequestTrace, Source};
 use crate::transport::Transport;
@@ -41,6 +42,8 @@ pub(super) struct Grants {
     asking: BTreeMap<StreamId, RequestId>,
     /// Requests at the gate, also those that the client has withdrawn.
     undecided: usize,
+    /// The other instances whose streams the client uses; `None` until the gate needs them.
+    pub(super) rooms: Option<Rooms>,
 }
 
 /// Whom an operator disconnects.
@@ -404,9 +407,10 @@ impl State {
         });
     }
 
-    fn details(&self, own: &Client, asked: Asked) -> Details {
+    fn details(&mut self, own: &Client, asked: Asked) -> Details {
         let connected = self.grants.question.as_deref().cloned();
         let connected = connected.unwrap_or_else(|| Question::new(asked.verb, own.peer.ip()));
+        let rooms = self.grants.rooms.get_or_insert_default().clone();
         let mut replaced = self
             .grants
             .watched
@@ -415,6 +419,7 @@ impl State {
         Details {
             uri: connected.tc_url.clone(),
             slot: replaced.find_map(|(_, watch)| watch.slot()),
+            rooms,
             question: Question {
                 verb: asked.verb,
                 query: asked.query,

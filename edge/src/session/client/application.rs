@@ -16,7 +16,7 @@ use tracing::info;
 
 use super::Client;
 use super::state::State;
-use crate::access::AtScript;
+use crate::access::{AtScript, Introduction, Rooms};
 use crate::cluster::apps::{Dismissal, Entering, Folders, Request, Wish};
 use crate::observe::metrics::Protocol;
 use crate::observe::trace::Fault;
@@ -174,11 +174,13 @@ impl State {
         pending: AtScript,
     ) {
         let about = own.describe(self.session.client_id(), &connect, &self.transport);
+        let (about, args) = (write(&[about]), write(&connect.args));
         let entering = Entering {
             at: connect.at.clone(),
-            about: write(&[about]),
-            args: write(&connect.args),
+            about: about.clone(),
+            args: args.clone(),
         };
+        self.grants.rooms = Some(Rooms::of_connection(Introduction { about, args }));
         self.session.offer_commands();
         let enter = Request::Enter(Box::new(entering));
         own.context.apps.send(own.number, enter);

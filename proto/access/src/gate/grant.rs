@@ -205,6 +205,13 @@ impl Grant<Play> {
         Self::for_server(stream, Wanted::Play)
     }
 
+    /// Whether every client may play the stream, whatever it presents.
+    #[must_use]
+    pub fn is_unconditional(&self) -> bool {
+        let terms = &self.granted.terms;
+        terms.basis == Basis::Open && terms.sharing == Sharing::Public
+    }
+
     /// Who else may have a response.
     #[must_use]
     pub fn sharing(&self) -> Sharing {

@@ -3,11 +3,11 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use model::StreamKey;
+use model::{AppInstance, StreamKey};
 
 use super::grant::{Granted, Terms};
 use super::guesses::Turn;
-use super::request::{Asked, Wanted};
+use super::request::Asked;
 use super::{Caller, Cause, Grant, Refusal, ScriptAccess};
 use crate::{AtOnce, Verb};
 
@@ -22,7 +22,7 @@ pub enum Step<A> {
     Wait(Pending<A>, Duration),
     /// Ask the authorization webhook, and call [`Pending::handle_webhook`].
     Webhook(Pending<A>),
-    /// Present the client to the script of the application, and call [`Pending::handle_script`].
+    /// Present the client to the script of [`Pending::instance`], and call [`Pending::handle_script`].
     Script(Pending<A>),
     /// Take a slot of this quota, and call [`Pending::handle_slot`].
     Slot(Pending<A>, AtOnce),
@@ -43,7 +43,12 @@ pub(super) struct Case {
     /// `None` until it has passed the rate limits.
     pub(super) turn: Option<Turn>,
     pub(super) webhook: Option<Result<StreamKey, Refusal>>,
+    /// The instance whose script is asked.
+    pub(super) asking: Option<AppInstance>,
+    /// Its answer, until the gate has read it.
     pub(super) script: Option<Result<ScriptAccess, Refusal>>,
+    /// The answers of the instances that have accepted the client for this request.
+    pub(super) accepted: Vec<ScriptAccess>,
     pub(super) slot: Option<Result<AtOnce, Refusal>>,
 }
 
@@ -64,7 +69,9 @@ impl Case {
             deadline,
             turn: None,
             webhook: None,
+            asking: None,
             script: None,
+            accepted: Vec::new(),
             slot: None,
         }
     }
@@ -108,23 +115,20 @@ impl<A> Pending<A> {
         self.case.webhook = Some(answer);
     }
 
-    /// Records what the script lets the client use, or its refusal. The script of another application has no say.
+    /// The instance that must accept the client, after [`Step::Script`].
+    #[must_use]
+    pub fn instance(&self) -> Option<&AppInstance> {
+        self.case.asking.as_ref()
+    }
+
+    /// Records what the script lets the client use, or its refusal. Only [`Self::instance`] has a say.
     pub fn handle_script(&mut self, answer: Result<ScriptAccess, Refusal>) {
-        let app = match &self.case.asked.wanted {
-            Wanted::Connect(connecting) => &connecting.at.app,
-            Wanted::Publish(key) | Wanted::Play(key) | Wanted::Delete(key) => &key.at.app,
-        };
-        let foreign = || {
-            Refusal::new(
-                Cause::Denied,
-                "script_denied",
-                "The script of another application has answered.",
-            )
-        };
-        let own = |access: ScriptAccess| {
-            (access.at.app == *app)
-                .then_some(access)
-                .ok_or_else(foreign)
+        let own = |access: ScriptAccess| match self.instance() == Some(&access.at) {
+            true => Ok(access),
+            false => {
+                let why = "The script of another instance has answered.";
+                Err(Refusal::new(Cause::Denied, "script_denied", why))
+            }
         };
         self.case.script = Some(answer.and_then(own));
     }

@@ -39,7 +39,9 @@ impl Refusal {
         Self { cause, code, text }
     }
 
-    pub(super) fn banned() -> Self {
+    /// The address is refused.
+    #[must_use]
+    pub fn banned() -> Self {
         Self::new(
             Cause::Banned,
             "banned",

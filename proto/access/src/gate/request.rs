@@ -157,6 +157,13 @@ impl Caller {
         }
     }
 
+    /// Whether rules, keys and tokens read this parameter of a query, such as `key=a`.
+    #[must_use]
+    pub fn reads(parameter: &str) -> bool {
+        let mut values = url::values(parameter, "key").chain(url::values(parameter, "token"));
+        values.next().is_some()
+    }
+
     /// Adds a text that may be a key, such as an argument of `connect`.
     pub fn present_key(&mut self, key: &str) {
         self.present_other(key);
@@ -287,13 +294,23 @@ impl Request<Delete> {
     /// A request to delete the recording of a stream.
     #[must_use]
     pub fn delete(caller: Caller, stream: StreamKey) -> Self {
-        let stream = canonical(&caller, stream);
+        // Another spelling must not delete the recording of the canonical name.
+        let stream = decoded(&caller, stream);
         Self::new(caller, Wanted::Delete(stream))
     }
 }
 
-/// The one name that rules are compared with, and that is opened. Paths of HTTP are decoded already.
+/// The one name that rules, the webhook and scripts decide about, and that is opened.
 fn canonical(caller: &Caller, stream: StreamKey) -> StreamKey {
+    let stream = decoded(caller, stream);
+    match caller.is_server {
+        true => stream,
+        false => crate::spelling::canonical(stream),
+    }
+}
+
+/// Paths of HTTP are decoded already.
+fn decoded(caller: &Caller, stream: StreamKey) -> StreamKey {
     let stream = stream.canonical();
     match !caller.is_http && stream.at.app.as_str() == VOD {
         true => stream.decoded().unwrap_or(stream),

@@ -1,5 +1,6 @@
 //! The step of the gate that compares a request with rules, keys and tokens.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::{InstanceName, StreamKey};
@@ -7,8 +8,8 @@ use model::{InstanceName, StreamKey};
 use super::grant::{Basis, Terms};
 use super::guesses::Turn;
 use super::request::{Asked, Wanted};
-use super::{Caller, Cause, Connecting, Gate, Knowledge, Now, Refusal, Sharing};
-use crate::issued::Presented;
+use super::{Caller, Cause, Connecting, Gate, Grant, Knowledge, Now, Refusal, Sharing};
+use crate::issued::{Hash, Presented, hash};
 use crate::login::{self, Login, login};
 use crate::{Client, Key, Refused, Rule, Verb};
 
@@ -216,6 +217,18 @@ impl Gate {
         let found = self.issued.find(secret)?;
         let is_suspended = self.bans.is_suspended(&found.key.name, now.uptime);
         (self.knowledge == Knowledge::Confirmed && !is_suspended).then_some(found)
+    }
+
+    /// A digest of the valid keys, tokens and logins that the client of a grant has presented. A client cannot change it
+    /// by adding texts of its own.
+    #[must_use]
+    pub fn valid_credentials<A>(&self, grant: &Grant<A>, now: Now) -> Hash {
+        let client = self.client(grant.caller(), now);
+        let keys = client.keys.iter().copied().filter(|key| self.is_key(key));
+        let tokens = client.tokens.iter().filter(|token| token.fault.is_none());
+        let tokens = tokens.map(|token| token.id.as_str());
+        let valid: BTreeSet<_> = keys.chain(tokens).chain(client.user).collect();
+        hash(&format!("{valid:?}"))
     }
 
     // ----- guesses

@@ -1,6 +1,6 @@
 //! What the script of an application lets a client use: `Client.readAccess` and `Client.writeAccess`.
 
-use model::{AppInstance, StreamKey};
+use model::{AppInstance, InstanceName, StreamKey};
 
 use super::{Cause, Refusal};
 use crate::Verb;
@@ -27,19 +27,14 @@ impl ScriptAccess {
         self.check(&self.write, stream, why)
     }
 
-    /// Clients split a path into instance and name at different places, so a folder may begin below the instance or
-    /// below the application.
+    /// Clients split a path into instance and name at different places, so a folder may begin below the instance, below
+    /// an instance above it, or below the application.
     fn check(&self, list: &str, stream: &StreamKey, why: &str) -> Result<(), Refusal> {
-        let (whole, path) = (stream.to_string(), stream.path());
-        let names = [
-            whole.strip_prefix(&format!("{}/", self.at)),
-            path.strip_prefix(&format!("{}/", self.at.app)),
-        ];
+        let (path, own) = (stream.path(), format!("{}/", self.at));
+        let bases = own.match_indices('/').map(|(slash, _)| &own[..=slash]);
+        let mut names = bases.filter_map(|base| path.strip_prefix(base));
         let is_allowed = match stream.at.app == self.at.app {
-            true => names
-                .iter()
-                .flatten()
-                .any(|name| is_in_folders(name, folders(list))),
+            true => names.any(|name| is_in_folders(name, folders(list))),
             // A stream key or the webhook has named a stream in another application.
             false => folders(list).next().is_some(),
         };
@@ -70,6 +65,37 @@ impl ScriptAccess {
         }
         both
     }
+}
+
+/// Instances that are asked about one stream. Each of them may have to be started.
+const OWNERS_MAX: usize = 8;
+
+/// The instances that a stream belongs to, from the outermost.
+///
+/// A path does not say where the instance ends: `chat/a/b/x` is the stream `b/x` of `chat/a`, and the stream `x` of
+/// `chat/a/b`. Either may be private, so both are owners. The default instance owns only streams without a folder, since
+/// many applications reject its clients.
+pub(super) fn owners(stream: &StreamKey) -> Result<Vec<AppInstance>, Refusal> {
+    let path = stream.path();
+    let below = path.split_once('/').map_or("", |(_, below)| below);
+    let folders = below.match_indices('/').map(|(slash, _)| &below[..slash]);
+    let mut instances: Vec<_> = folders
+        .filter_map(|it| InstanceName::new(it).ok())
+        .collect();
+    if instances.len() > OWNERS_MAX {
+        let why = format!(
+            "In an application with a script, a stream's name has at most {OWNERS_MAX} folders."
+        );
+        return Err(Refusal::new(Cause::Denied, "limit", why));
+    }
+    if instances.is_empty() {
+        instances.push(InstanceName::default_instance());
+    }
+    let owner = |instance| AppInstance {
+        instance,
+        ..stream.at.clone()
+    };
+    Ok(instances.into_iter().map(owner).collect())
 }
 
 /// Whether a name is one of these folders, or below one. An empty text is no folder.
@@ -130,6 +156,8 @@ mod tests {
             ("tv", "open", "tv/open/a", true),
             ("tv/open", "open", "tv/open/a", true),
             ("tv/room", "open", "tv/room/open/a", true),
+            ("tv/room/open", "open", "tv/room/open/a", true),
+            ("tv/room", "open", "tv/room/closed/open/a", false),
             ("tv", "open", "tv/closed/a", false),
             ("tv", "open", "tv/opened/a", false),
             ("tv", "open; a", "tv/a", true),

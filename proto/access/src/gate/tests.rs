@@ -296,6 +296,43 @@ fn an_http_viewer_is_presented_to_the_script_unless_the_application_is_listed() 
 }
 
 #[test]
+fn each_instance_that_owns_a_stream_is_asked() {
+    for (connected, path, expected) in [
+        ("chat", "chat/a", ""),
+        ("chat/vip", "chat/vip/a", ""),
+        ("chat", "chat/vip/a", "vip"),
+        ("chat/a", "chat/a", "_definst_"),
+        ("chat/vip/a", "chat/vip/a", "vip"),
+        ("chat/mp4:vip", "chat/mp4:vip/a", "vip"),
+        ("chat/vip/cams", "chat/vip/cams/a", "vip"),
+        ("chat", "chat/org/vip/a", "org org/vip"),
+        ("chat", "chat/1/2/3/4/5/6/7/8/9/a", "Denied"),
+    ] {
+        let accept = |at| ScriptAccess {
+            at,
+            read: "/".to_owned(),
+            write: String::new(),
+        };
+        let (mut gate, mut client) = (running(Policy::default()), caller(FAR, ""));
+        client.script = AppInstance::at_path(VhostName::default_vhost(), connected)
+            .ok()
+            .map(accept);
+        let is_listed = !gate.playable(&client, [&stream(path)], at(0)).is_empty();
+        assert_eq!(is_listed, expected.is_empty(), "{connected} {path}");
+        let mut step = gate.admit(Request::play(client, stream(path)), at(0));
+        let mut asked = Vec::new();
+        while let Step::Script(mut pending) = step {
+            let instance = pending.instance().unwrap().clone();
+            asked.push(instance.instance.to_string());
+            pending.handle_script(Ok(accept(instance)));
+            step = gate.resume(pending, at(0));
+        }
+        asked.extend(Some(word(&step)).filter(|word| word != "granted"));
+        assert_eq!(asked.join(" "), expected, "{connected} {path}");
+    }
+}
+
+#[test]
 fn a_new_webhook_decides_only_about_new_requests() {
     let mut gate = running(Policy::default());
     let mut grant = granted(gate.admit(play(FAR, ""), at(0)));
