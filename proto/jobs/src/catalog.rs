@@ -30,10 +30,12 @@ impl Catalog {
         matching.max_by_key(|it| (it.streams.only().is_some(), it.streams.as_str().len()))
     }
 
-    /// Whether viewers of a stream start a pull.
+    /// Whether viewers of a stream start a pull. A pattern does not pull a name that the source could read as another
+    /// one, because the viewer was not authorized for that other name.
     #[must_use]
     pub fn is_on_demand(&self, path: &str) -> bool {
         self.rule_for(Kind::Pull, path)
+            .filter(|it| it.streams.only().is_some() || access::spelling::is_unambiguous(path))
             .is_some_and(|it| it.on_demand)
     }
 
