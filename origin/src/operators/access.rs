@@ -59,7 +59,7 @@ impl Running {
         self.ban(name.to_owned(), 0, true).await
     }
 
-    /// Ends one publish or play, and refuses its address for a time.
+    /// Ends one publish or play, and bans its address for a time.
     pub(super) async fn kick_client(&self, id: ClientId, seconds: u64) -> Result<(), Error> {
         let client = SessionPage {
             after_edge: id.edge.clone(),
@@ -87,7 +87,7 @@ impl Running {
             .and_then(|it| it.sessions.first());
         let closed = closed.ok_or_else(|| Error::NotFound(format!("there is no client {id}")))?;
         if seconds > 0 {
-            self.ban(closed.address.clone(), seconds, true).await?;
+            self.ban(closed.address.clone(), seconds, false).await?;
         }
         match edges.answers.get(&id.edge).is_some_and(|it| it.is_late) {
             true => Err(Error::Unavailable(format!(

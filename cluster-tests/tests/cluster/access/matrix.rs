@@ -5,6 +5,7 @@ pub(super) mod routes;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{PLAYER, until_costly};
 
 use self::routes::{Carrier, Route, Session, Visitor};
@@ -34,6 +35,7 @@ mechanisms! {
     Webhook => authorization_webhook,
     Script => script,
     Ban => ban,
+    BanOfPublisher => ban_of_a_publisher,
     Revocation => revocation,
     Expiry => expiry,
     Quota => quota,
@@ -310,6 +312,18 @@ fn ban(column: &Column) {
     let edge = stage.edge(1, &rule(ALL));
     column.ends(&stage, &edge, &Visitor::default(), || {
         drop(stage.tell("kick 127.0.0.1 --for 1h"));
+    });
+}
+
+/// The publisher is at another edge than the other sessions of its address.
+fn ban_of_a_publisher(column: &Column) {
+    let stage = Stage::start("");
+    let edge = stage.edge(1, &rule(ALL));
+    column.ends(&stage, &edge, &Visitor::default(), || {
+        let mut publisher = Raw::connect(stage.cluster.edges[0].addr, "live").unwrap();
+        let stream = publisher.create_stream().unwrap();
+        publisher.publish(stream, "banned").unwrap();
+        stage.tell("kick live/banned --for 1h");
     });
 }
 

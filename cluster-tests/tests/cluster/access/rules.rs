@@ -234,7 +234,9 @@ fn an_operator_disconnects_a_publisher_and_keeps_it_out() {
     assert!(!said.status.success());
     assert!(said.stderr.contains("publishes live/a"), "{}", said.stderr);
     let push = || publish(Fixture::H264, &format!("rtmp://{}/live/a", edge.addr));
-    let viewer = Viewer::play(edge.addr, "live", "a");
+    // The ban would end a viewer at the publisher's address.
+    let elsewhere = selvage_cluster_tests::lab::bridge::from_elsewhere(edge.addr);
+    let viewer = Viewer::play(elsewhere, "live", "a");
     let mut publisher = push();
     until("the stream is on air", PLAYER, || viewer.count() > 50);
     let disconnect = |publisher: &mut Process, time: &str| {

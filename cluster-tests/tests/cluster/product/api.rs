@@ -109,11 +109,13 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
 #[test]
 fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
     let site = Site::start(1, 2);
+    // The ban ends all sessions of the client's address.
+    let elsewhere = selvage_cluster_tests::lab::bridge::from_elsewhere(site.public(0));
     let (api, live) = (
         &site.edges[0],
-        Live::publish(site.public(0), "live", "a", Pace::real()),
+        Live::publish(elsewhere, "live", "a", Pace::real()),
     );
-    let [stays, goes] = [0, 1].map(|edge| Viewer::play(site.public(edge), "live", "a"));
+    let [stays, goes] = [elsewhere, site.public(1)].map(|edge| Viewer::play(edge, "live", "a"));
     let all = api.until("/clients", |it| len(&it["clients"]) == 3);
     let (id, address) = (
         all["clients"][2]["id"].as_str().unwrap(),

@@ -74,7 +74,7 @@ impl Status {
                 self.refuse_everywhere(closed.iter().flatten(), time).await
             }
             Whom::Stream(_) | Whom::Network(_) | Whom::Key(_) => {
-                self.tell_origins(what.to_owned(), time, false).await
+                self.tell_origins(what.to_owned(), time).await
             }
         };
         let closed = closed.len();
@@ -125,9 +125,6 @@ impl Status {
             };
         }
         self.refuse(&whom, time);
-        if ban.newcomers_only && matches!(whom, Whom::Network(_)) {
-            return;
-        }
         let status = self.clone();
         node::task::spawn(async move {
             let closed = status.disconnect(&whom, time).await;
@@ -194,7 +191,7 @@ impl Status {
         closed.chain(std::iter::repeat_n(None, sources)).collect()
     }
 
-    /// Refuses clients from these addresses at all edges.
+    /// Bans these addresses at all edges, which also ends their other sessions.
     async fn refuse_everywhere(
         &self,
         addresses: impl Iterator<Item = &IpAddr>,
@@ -204,22 +201,17 @@ impl Status {
             return Ok(());
         }
         for address in addresses.collect::<BTreeSet<_>>() {
-            self.tell_origins(address.to_string(), time, true).await?;
+            self.tell_origins(address.to_string(), time).await?;
         }
         Ok(())
     }
 
-    async fn tell_origins(
-        &self,
-        whom: String,
-        time: Duration,
-        newcomers_only: bool,
-    ) -> Result<(), Error> {
+    async fn tell_origins(&self, whom: String, time: Duration) -> Result<(), Error> {
         let ban = AccessBan {
             whom,
             at: 0,
             seconds: time.as_secs(),
-            newcomers_only,
+            newcomers_only: false,
         };
         let change = AccessChange {
             change: Some(Change::Ban(ban)),
