@@ -2,6 +2,9 @@
 //!
 //! A player of HLS or of a file has no connection, only requests. Its visit lasts as long as it keeps asking, and has one
 //! grant: the webhook and the script are asked once, the quota counts it once, and it has one trace.
+//!
+//! Requests from one address for one stream belong to one visit if they agree in everything that the gate's decision
+//! depends on; see [`Link`].
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,16 +12,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use access::issued::{Hash, hash};
 use axum::body::HttpBody as _;
 use axum::http::header;
 use axum::response::Response;
-use model::StreamKey;
+use model::{StreamKey, url};
+use node::http::subscriber;
 use node::telemetry::SpanPlace;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::sender::{FIRST_NUMBER, Sender};
-use crate::access::{Cause, Gate, Grant, Play, Progress, Refusal, Request};
+use crate::access::{Caller, Cause, Gate, Grant, Play, Progress, Refusal, Request};
 use crate::limits::{VISIT_BYTES, VISITS_BYTES};
 use crate::observe::trace::{Failed, Fault, Source};
 
@@ -36,7 +41,10 @@ struct Inner {
 
 #[derive(Default)]
 struct Listed {
+    /// A visit is listed under one or two links.
     by_player: HashMap<Player, Vec<Arc<Visit>>>,
+    /// The addresses (for IPv6, the /64) and streams of kicked visits, with their number.
+    kicked: HashMap<(IpAddr, StreamKey), usize>,
     by_address: HashMap<IpAddr, usize>,
     bytes: usize,
 }
@@ -46,9 +54,27 @@ struct Listed {
 struct Player {
     address: IpAddr,
     is_relayed: bool,
-    /// Zero if there is neither a query nor `Authorization`.
-    credentials: [u8; 32],
+    link: Link,
     stream: StreamKey,
+}
+
+/// The part of a request that its visit is found by.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Link {
+    /// Nothing, not even the page: everybody may play the stream.
+    Open,
+    /// The keys, tokens and `Authorization`, if the rules alone have allowed the visit.
+    Credentials(Hash),
+    /// The valid ones among those. A request must pass the gate before it is known by this link.
+    Valid(Hash),
+    /// The whole query and `Authorization`. The webhook and scripts read all of it, and quotas count each URL.
+    Url(Hash),
+}
+
+/// The entries of a visit in [`Listed`].
+struct Listing {
+    players: Vec<Player>,
+    bytes: usize,
 }
 
 /// What a request is for.
@@ -108,6 +134,16 @@ enum State {
     Over(Refusal),
 }
 
+/// What follows the end of a visit.
+enum End {
+    /// The player's next request is decided anew.
+    Plain,
+    /// The webhook or a script has ended it. They decide about a request with another link.
+    Dismissed,
+    /// An operator has ended the visit to this stream.
+    Kicked(StreamKey),
+}
+
 struct Usage {
     requests: usize,
     last: Instant,
@@ -137,6 +173,9 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(2);
 
 /// How long a player is refused after the webhook, the script or an operator has ended its visit. Its next request would
 /// otherwise begin a new visit, and it would notice nothing.
+///
+/// After a kick, the player's address begins no visit to that stream for this time, because a player chooses everything
+/// else itself. The time is short, since others may share the address.
 const DISMISSED: Duration = Duration::from_secs(10);
 
 /// Pages at one address with one link.
@@ -155,7 +194,11 @@ impl Visits {
     /// How many players each stream has.
     pub(super) fn audience(&self) -> Vec<(StreamKey, usize)> {
         let mut audience = HashMap::new();
-        for visit in lock(&self.0.listed).by_player.values().flatten() {
+        let listed = lock(&self.0.listed);
+        // Each visit has exactly one link of these two kinds.
+        let once = listed.by_player.iter();
+        let once = once.filter(|(player, _)| matches!(player.link, Link::Url(_) | Link::Valid(_)));
+        for visit in once.flat_map(|(_, visits)| visits) {
             if let State::Granted(grant) = &*visit.state.borrow()
                 && visit.is_live.load(Ordering::Relaxed)
             {
@@ -195,12 +238,14 @@ impl Visits {
         stream: StreamKey,
         wanted: Wanted<'_>,
     ) -> Result<Stay, Refusal> {
-        let pairs =
-            model::url::parameters(sender.query()).filter(|pair| !pair.starts_with("_HLS_"));
-        let query = &pairs.collect::<Vec<_>>().join("&");
-        let page = origin_of(sender.page());
-        let player = Player::of(sender, query, stream.clone());
         let is_shared = !matches!(wanted, Wanted::Stream);
+        let mut player = Player {
+            address: sender.peer.ip(),
+            is_relayed: sender.peer.is_relayed,
+            link: Link::Open,
+            stream: access::spelling::canonical(stream),
+        };
+        let page = origin_of(sender.page());
         // Any request with `Origin` is compared, because its response can be read by that origin.
         let is_any_page =
             matches!(wanted, Wanted::Segment(_)) && !sender.headers.contains_key(header::ORIGIN);
@@ -210,17 +255,45 @@ impl Visits {
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
+        let parameters = url::parameters(sender.query());
+        let secrets = parameters.clone().filter(|pair| Caller::reads(pair));
+        let credentials = Link::Credentials(digest(sender, &secrets.collect::<Vec<_>>().join("&")));
+        player.link = credentials;
+        if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
+            return Ok(stay);
+        }
+        let pairs = parameters.filter(|pair| !pair.starts_with("_HLS_"));
+        let query = &pairs.collect::<Vec<_>>().join("&");
+        let whole = Link::Url(digest(sender, query));
+        player.link = whole;
+        if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
+            return Ok(stay);
+        }
+        lock(&self.0.listed).check_kicks(player.address, &player.stream)?;
 
         let caller = sender.caller(query);
         let bytes = VISIT_BYTES + caller.bytes();
-        let app = stream.at.app.clone();
-        let request = Request::play(caller, stream);
-        let (state, undecided) = match self.0.gate.admit(request, wanted.source()) {
-            Progress::Decided(decided) => (State::Granted(decided?), None),
+        let gate = &self.0.gate;
+        let request = Request::play(caller, player.stream.clone());
+        let (state, links, undecided) = match gate.admit(request, wanted.source()) {
+            Progress::Decided(decided) => {
+                let grant = decided?;
+                let links = match grant.is_unconditional() {
+                    // The second link keeps the visit if the stream stops being open to all.
+                    true => vec![Link::Open, whole],
+                    false => vec![credentials, Link::Valid(grant.valid_credentials(gate))],
+                };
+                (State::Granted(grant), links, None)
+            }
             Progress::Undecided(undecided) => {
                 let number = self.0.last_number.fetch_add(1, Ordering::Relaxed);
-                let details = sender.details(number, app.as_str(), query, wanted.file());
-                (State::Undecided, Some(Box::new((undecided, details))))
+                let app = player.stream.at.app.as_str();
+                let details = sender.details(number, app, query, wanted.file());
+                (
+                    State::Undecided,
+                    vec![whole],
+                    Some(Box::new((undecided, details))),
+                )
             }
         };
         // The webhook's question keeps the headers of the first request.
@@ -233,13 +306,19 @@ impl Visits {
         let visit = Arc::new(Visit::new(page, sender.is_cross_origin, state));
         let mut listing = None;
         if is_shared {
+            let with_link = |link| Player {
+                link,
+                ..player.clone()
+            };
+            let players: Vec<_> = links.into_iter().map(with_link).collect();
             let mut listed = lock(&self.0.listed);
-            if let Some(stay) = listed.join(&player, is_it) {
-                // Another of its first requests was faster.
+            if let Some(stay) = players.iter().find_map(|it| listed.join(it, is_it)) {
+                // Another of its first requests was faster, or has the same valid credentials.
                 return Ok(stay);
             }
-            if listed.add(&player, &visit, bytes, self.0.per_address) {
-                listing = Some((player, bytes));
+            let entries = Listing { players, bytes };
+            if listed.add(player.address, &entries, &visit, self.0.per_address) {
+                listing = Some(entries);
             } else if let Some(undecided) = undecided {
                 // It would be a new viewer for the webhook, the script and the quota with each request.
                 let why = "This server has as many viewers as it may. Try again later.";
@@ -251,87 +330,127 @@ impl Visits {
             visit: visit.clone(),
             is_listed: listing.is_some(),
         };
-        let visits = self.clone();
+        let (visits, address) = (self.clone(), player.address);
         node::task::spawn(async move {
-            let gate = &visits.0.gate;
             if let Some(undecided) = undecided {
                 let (undecided, details) = *undecided;
-                let decided = Box::pin(gate.decide(undecided, details)).await;
+                let decided = Box::pin(visits.0.gate.decide(undecided, details)).await;
+                // The webhook may have renamed the stream.
+                let decided = decided.and_then(|grant| {
+                    lock(&visits.0.listed).check_kicks(address, grant.stream())?;
+                    Ok(grant)
+                });
                 visit
                     .state
                     .send_replace(decided.map_or_else(State::Over, State::Granted));
             }
-            let (refusal, is_dismissed) = visit.until_over(gate).await;
-            if is_dismissed && listing.is_some() {
-                visit.state.send_replace(State::Over(refusal.clone()));
-                tokio::time::sleep(DISMISSED).await;
-            }
-            lock(&visit.usage).is_over = true;
-            if let Some((player, bytes)) = listing {
-                lock(&visits.0.listed).remove(&player, &visit, bytes);
-            }
-            visit.state.send_replace(State::Over(refusal));
+            visits.attend(address, &visit, listing).await;
         });
         Ok(stay)
     }
+
+    /// Waits for the end of a decided visit, and removes it.
+    async fn attend(&self, address: IpAddr, visit: &Arc<Visit>, listing: Option<Listing>) {
+        let (refusal, end) = visit.until_over(&self.0.gate).await;
+        if listing.is_some() && !matches!(end, End::Plain) {
+            let kicked = match end {
+                End::Kicked(stream) => Some((subscriber(address), stream)),
+                End::Plain | End::Dismissed => None,
+            };
+            // Before the grant is dropped, which tells the operator that the kick has taken effect.
+            if let Some(kicked) = &kicked {
+                *lock(&self.0.listed)
+                    .kicked
+                    .entry(kicked.clone())
+                    .or_default() += 1;
+            }
+            visit.state.send_replace(State::Over(refusal.clone()));
+            tokio::time::sleep(DISMISSED).await;
+            if let Some(kicked) = &kicked {
+                count_down(&mut lock(&self.0.listed).kicked, kicked);
+            }
+        }
+        lock(&visit.usage).is_over = true;
+        if let Some(listing) = listing {
+            lock(&self.0.listed).remove(address, &listing, visit);
+        }
+        visit.state.send_replace(State::Over(refusal));
+    }
 }
 
-impl Player {
-    fn of(sender: &Sender, query: &str, stream: StreamKey) -> Self {
-        let authorization = sender.headers.get(header::AUTHORIZATION);
-        let authorization =
-            String::from_utf8_lossy(authorization.map_or(&[], |value| value.as_bytes()));
-        let credentials = match query.is_empty() && authorization.is_empty() {
-            true => [0; 32],
-            false => access::issued::hash(&format!("{query} {authorization}")),
-        };
-        Self {
-            address: sender.peer.ip(),
-            is_relayed: sender.peer.is_relayed,
-            credentials,
-            stream,
-        }
+/// A digest of these parameters and of `Authorization`.
+fn digest(sender: &Sender, query: &str) -> Hash {
+    let authorization = sender.headers.get(header::AUTHORIZATION);
+    let authorization =
+        String::from_utf8_lossy(authorization.map_or(&[], |value| value.as_bytes()));
+    match query.is_empty() && authorization.is_empty() {
+        true => Hash::default(),
+        false => hash(&format!("{query} {authorization}")),
+    }
+}
+
+fn count_down<K: Eq + std::hash::Hash>(counts: &mut HashMap<K, usize>, key: &K) {
+    match counts.get_mut(key) {
+        Some(count @ 2..) => *count -= 1,
+        Some(_) | None => drop(counts.remove(key)),
     }
 }
 
 impl Listed {
-    fn join(&self, player: &Player, is_it: impl Fn(&Visit) -> bool) -> Option<Stay> {
+    /// Joins a visit of the player. `is_its_page` is not asked about a stream that is open to all.
+    fn join(&self, player: &Player, is_its_page: impl Fn(&Visit) -> bool) -> Option<Stay> {
+        let is_it = |visit: &&Arc<Visit>| match player.link {
+            Link::Open => visit.is_unconditional(),
+            Link::Credentials(_) | Link::Valid(_) | Link::Url(_) => is_its_page(visit),
+        };
         let visits = self.by_player.get(player)?.iter();
-        visits.filter(|visit| is_it(visit)).find_map(Stay::join)
+        visits.filter(is_it).find_map(Stay::join)
+    }
+
+    /// Refuses a new visit while a kicked player could be the one that asks.
+    fn check_kicks(&self, address: IpAddr, stream: &StreamKey) -> Result<(), Refusal> {
+        match self
+            .kicked
+            .contains_key(&(subscriber(address), stream.clone()))
+        {
+            true => Err(Refusal::kicked()),
+            false => Ok(()),
+        }
     }
 
     /// Returns whether there was room.
     fn add(
         &mut self,
-        player: &Player,
+        address: IpAddr,
+        listing: &Listing,
         visit: &Arc<Visit>,
-        bytes: usize,
         per_address: usize,
     ) -> bool {
-        let pages = self.by_player.get(player).map_or(0, Vec::len);
-        let here = self.by_address.get(&player.address).copied().unwrap_or(0);
+        let Listing { players, bytes } = listing;
+        let pages = players.iter().filter_map(|it| self.by_player.get(it));
+        let pages = pages.map(Vec::len).max().unwrap_or(0);
+        let here = self.by_address.get(&address).copied().unwrap_or(0);
         if pages >= PAGES_MAX || here >= per_address || self.bytes + bytes > VISITS_BYTES {
             return false;
         }
         self.bytes += bytes;
-        self.by_address.insert(player.address, here + 1);
-        self.by_player
-            .entry(player.clone())
-            .or_default()
-            .push(visit.clone());
+        self.by_address.insert(address, here + 1);
+        for player in players {
+            let visits = self.by_player.entry(player.clone()).or_default();
+            visits.push(visit.clone());
+        }
         true
     }
 
-    fn remove(&mut self, player: &Player, visit: &Arc<Visit>, bytes: usize) {
-        self.bytes -= bytes;
-        match self.by_address.get_mut(&player.address) {
-            Some(count @ 2..) => *count -= 1,
-            Some(_) | None => drop(self.by_address.remove(&player.address)),
-        }
-        if let Some(visits) = self.by_player.get_mut(player) {
-            visits.retain(|it| !Arc::ptr_eq(it, visit));
-            if visits.is_empty() {
-                self.by_player.remove(player);
+    fn remove(&mut self, address: IpAddr, listing: &Listing, visit: &Arc<Visit>) {
+        self.bytes -= listing.bytes;
+        count_down(&mut self.by_address, &address);
+        for player in &listing.players {
+            if let Some(visits) = self.by_player.get_mut(player) {
+                visits.retain(|it| !Arc::ptr_eq(it, visit));
+                if visits.is_empty() {
+                    self.by_player.remove(player);
+                }
             }
         }
     }
@@ -356,8 +475,12 @@ impl Visit {
         }
     }
 
-    /// Resolves when the grant has ended or the player is gone, with whether the webhook or the script has ended it.
-    async fn until_over(&self, gate: &Gate) -> (Refusal, bool) {
+    fn is_unconditional(&self) -> bool {
+        matches!(&*self.state.borrow(), State::Granted(grant) if grant.is_unconditional())
+    }
+
+    /// Resolves when the grant has ended or the player is gone.
+    async fn until_over(&self, gate: &Gate) -> (Refusal, End) {
         let state = self.state.borrow().clone();
         let gone = || {
             Refusal::new(
@@ -369,15 +492,24 @@ impl Visit {
         match state {
             State::Granted(grant) => tokio::select! {
                 refusal = grant.ended(gate, || self.is_alive()) => {
-                    let is_dismissed =
-                        refusal.cause == Cause::Denied && grant.watch().review(gate).is_ok()
-                            || grant.trace().session().is_some_and(|it| it.is_kicked());
-                    (refusal, is_dismissed)
+                    let end = match refusal.cause {
+                        // A ban keeps the player out by itself, and may be lifted at any time.
+                        Cause::Banned if !gate.refuses(grant.address()) => End::Kicked(grant.stream().clone()),
+                        Cause::Denied if grant.watch().review(gate).is_ok() => End::Dismissed,
+                        Cause::Banned
+                        | Cause::Denied
+                        | Cause::TooOften
+                        | Cause::NoLogin
+                        | Cause::Challenge
+                        | Cause::Quota
+                        | Cause::Unavailable => End::Plain,
+                    };
+                    (refusal, end)
                 }
-                () = self.until_idle() => (gone(), false),
+                () = self.until_idle() => (gone(), End::Plain),
             },
-            State::Over(refusal) => (refusal, false),
-            State::Undecided => (gone(), false),
+            State::Over(refusal) => (refusal, End::Plain),
+            State::Undecided => (gone(), End::Plain),
         }
     }
 

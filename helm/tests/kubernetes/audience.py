@@ -81,8 +81,7 @@ class Audience:
             while True:
                 began = self.loop.time()
                 try:
-                    # An edge tells the viewers at one address apart by their queries.
-                    playlist = (await session.get(f"live.m3u8?viewer={id(viewer)}")).decode()
+                    playlist = (await session.get("live.m3u8")).decode()
                     first = int(re.search(r"#EXT-X-MEDIA-SEQUENCE:(\d+)", playlist)[1])
                     pause = int(re.search(r"#EXT-X-TARGETDURATION:(\d+)", playlist)[1])
                     names = re.findall(r"^[^#\n].*", playlist, re.M)
