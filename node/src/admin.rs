@@ -34,8 +34,8 @@ use serde_json::Value;
 pub use self::adapters::plain_status;
 pub use self::api::{SEGMENT_MAX, VERSION};
 pub use self::call::{Api, ApiCall, ApiReply};
-use self::guard::Guard;
 pub use self::guard::Tokens;
+use self::guard::{Guard, LONG_TOKEN, is_long};
 pub use self::keys::new_key;
 use crate::config::{Invalid, Secret, Validate};
 use crate::http::Server;
@@ -60,7 +60,8 @@ pub struct Settings {
     /// Whether an edge serves the console and the API to everybody with a token, as `/selvage/admin/` at its
     /// ports for RTMP and RTMPS.
     pub public: bool,
-    /// Whether `/selvage/admin/` refuses requests that come neither over TLS nor through a trusted proxy.
+    /// Whether `/selvage/admin/` refuses requests that come neither over TLS nor through a trusted proxy. A proxy
+    /// that names the scheme `http` does not count.
     pub require_tls: bool,
     /// The address of Jaeger's web pages, for links in the console. Read at edges.
     pub trace_url: Option<String>,
@@ -92,6 +93,24 @@ impl Settings {
 }
 
 impl Settings {
+    /// A sentence for each setting that weakens the tokens.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let Tokens { admin, reader } = self.tokens().unwrap_or_default();
+        let short = [("token_file", admin), ("read_token_file", reader)].into_iter();
+        let short = short.filter(|(_, token)| token.as_ref().is_some_and(|it| !is_long(it)));
+        let advice = "and can be guessed; make one with `openssl rand -hex 16`";
+        let mut all: Vec<_> = short
+            .map(|(key, _)| {
+                format!("admin.{key}: the token has fewer than {LONG_TOKEN} characters, {advice}")
+            })
+            .collect();
+        if self.require_tls && self.listen.is_some_and(|addr| !addr.ip().is_loopback()) {
+            all.push("admin.require_tls does not apply to admin.listen, which has no TLS and is not on the loopback".to_owned());
+        }
+        all
+    }
+
     /// Reports token files that no longer have the tokens in use: they are read only at the start. Must be called within a tokio
     /// runtime. The future runs until it is dropped.
     pub fn watch_tokens(&self, problems: &Problems) -> impl Future<Output = ()> + use<> {

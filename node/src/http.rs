@@ -17,6 +17,7 @@ mod direct;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod host;
 mod listener;
 mod local;
 mod server;
@@ -24,7 +25,8 @@ mod socket;
 
 pub use self::activity::Work;
 pub use self::client::{ClientSettings, client, read_body};
+pub(crate) use self::listener::Priority;
 pub use self::listener::{Server, Slot, accept};
 pub use self::local::{has_local_host, is_forwarded};
-pub use self::server::{ClientAddr, serve};
+pub use self::server::{ClientAddr, serve, subscriber};
 pub use self::socket::{Connection, Hooks, Io};

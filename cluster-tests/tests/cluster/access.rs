@@ -1,11 +1,16 @@
 //! Who may publish, play, read and write.
 
 mod budget;
+mod bans;
 mod exhaustion;
+mod floods;
 mod keys;
 mod matrix;
+mod names;
+mod ports;
 mod proxies;
 mod quotas;
+mod rooms;
 mod rules;
 mod sessions;
 pub(crate) mod stage;

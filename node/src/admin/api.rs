@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::call::{Api, ApiCall, ApiReply};
 use super::events;
+use crate::http::Priority;
 
 /// What the token of a request allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub(super) const FILES_MAX: usize = 8 << 20;
 /// Bytes of a recording segment.
 pub const SEGMENT_MAX: usize = 48 << 20;
 
-/// Clients that follow events at one node.
+/// Clients that follow events at one port, for each role.
 const FOLLOWERS_MAX: usize = 64;
 
 /// The routes below `prefix`, which does not end with a slash.
@@ -42,7 +43,8 @@ pub(super) fn routes(prefix: &str, node: &str, api: Api) -> Router {
         api,
         node: node.to_owned(),
         skipped: prefix.len() + "/api/v1".len(),
-        followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
+        admin_followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
+        reader_followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
     };
     let answer = move |request: Request| crate::task::boxed(port.clone().answer(request));
     Router::new().route(&format!("{prefix}/api/v1/{{*rest}}"), any(answer))
@@ -55,7 +57,8 @@ struct Port {
     node: String,
     /// Bytes of a path before its target.
     skipped: usize,
-    followers: Arc<Semaphore>,
+    admin_followers: Arc<Semaphore>,
+    reader_followers: Arc<Semaphore>,
 }
 
 impl Port {
@@ -64,10 +67,16 @@ impl Port {
         let target = head.uri.path_and_query().map_or("", |it| it.as_str());
         let target = target.get(self.skipped..).unwrap_or_default();
         let is_admin = head.extensions.get() == Some(&Role::Admin);
+        let followers = match is_admin {
+            true => self.admin_followers,
+            false => self.reader_followers,
+        };
         match (url::without_query(target), head.method == Method::GET) {
             ("/events" | "/role", false) => ApiReply::only("GET").into_response(),
-            ("/events", true) => match self.followers.try_acquire_owned() {
+            ("/events", true) => match followers.try_acquire_owned() {
                 Ok(slot) => {
+                    // A follower can resume, so it gives way to commands at a full listener.
+                    Priority::set(&head.extensions, false);
                     let header = head.headers.get("last-event-id");
                     let header =
                         header.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());

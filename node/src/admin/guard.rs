@@ -14,11 +14,14 @@ use tokio::time::Instant;
 use super::api::Role;
 use super::call::ApiReply;
 use crate::config::Secret;
-use crate::http::{ClientAddr, has_local_host, is_forwarded};
+use crate::http::{ClientAddr, Priority, has_local_host, is_forwarded, subscriber};
 use crate::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
 
 /// The routes outside the API that readers may use.
 const LISTS: [&str; 5] = ["/status", "/keys", "/recordings", "/apps", "/apps/log"];
+
+/// Characters of a token that cannot be found by trying. A shorter one gets a warning.
+pub(super) const LONG_TOKEN: usize = 16;
 
 /// The tokens of the admin interface.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -54,6 +57,7 @@ impl Guard {
             async move {
                 match admitted {
                     Ok(role) => {
+                        Priority::set(request.extensions(), role == Role::Admin);
                         request.extensions_mut().insert(role);
                         next.run(request).await
                     }
@@ -73,14 +77,14 @@ impl Guard {
         let (client, now) = (client(request), Instant::now());
         let mut guessers = self.guessers.lock().unwrap_or_else(PoisonError::into_inner);
         let until = guessers.get(&client).map_or(now, |until| now.max(*until));
-        // Before the comparison: otherwise the status would still tell right from wrong.
-        if until > now + ADMIN_GUESS_INTERVAL * (ADMIN_GUESS_BURST - 1) {
-            return Err(Refusal::Guessing);
-        }
-        if token.is(given) {
+        let is_limited = until > now + ADMIN_GUESS_INTERVAL * (ADMIN_GUESS_BURST - 1);
+        // A short token is not compared then, or the status would still tell right from wrong. A long one is, so that a
+        // guesser cannot lock out an administrator who has the same address.
+        let is_given = |token: &Secret| (!is_limited || is_long(token)) && token.is(given);
+        if is_given(token) {
             return Ok(Role::Admin);
         }
-        if self.tokens.reader.as_ref().is_some_and(|it| it.is(given)) {
+        if self.tokens.reader.as_ref().is_some_and(is_given) {
             let is_list = LISTS.contains(&request.uri().path());
             return match request.method().is_safe() && (is_api || is_list) {
                 true => Ok(Role::Reader),
@@ -88,6 +92,9 @@ impl Guard {
                     "this token may only read lists and /api/v1".into(),
                 )),
             };
+        }
+        if is_limited {
+            return Err(Refusal::Guessing);
         }
         if guessers.len() >= ADMIN_GUESSERS
             && let Some((&oldest, _)) = guessers.iter().min_by_key(|(_, until)| **until)
@@ -132,6 +139,10 @@ impl Refusal {
     }
 }
 
+pub(super) fn is_long(token: &Secret) -> bool {
+    token.expose().chars().count() >= LONG_TOKEN
+}
+
 /// The name of the scheme has any letter case (RFC 9110, 11.1).
 fn bearer(request: &Request) -> Option<&[u8]> {
     let value = request.headers().get(header::AUTHORIZATION)?.as_bytes();
@@ -161,9 +172,8 @@ fn remote(request: &Request) -> Option<&'static str> {
 /// The client's IPv4 address, or its IPv6 /64 network.
 fn client(request: &Request) -> IpAddr {
     let peer = request.extensions().get::<ConnectInfo<ClientAddr>>();
-    match peer.map(|ConnectInfo(ClientAddr(peer))| peer.ip().to_canonical()) {
-        Some(IpAddr::V6(ip)) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        Some(ip) => ip,
+    match peer {
+        Some(ConnectInfo(ClientAddr(peer))) => subscriber(peer.ip()),
         None => Ipv6Addr::UNSPECIFIED.into(),
     }
 }

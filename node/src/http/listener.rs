@@ -1,14 +1,17 @@
 //! Listeners for probes, metrics and operators.
 //!
 //! A listener has [`HTTP_CONNECTIONS`] slots, so that it does not use up the descriptors of clients, nor they its own;
-//! see [`crate::descriptors`]. When all slots are taken, a new connection replaces one that waits for its client.
+//! see [`crate::descriptors`]. When all slots are taken, a new connection replaces an older one, so that no group of
+//! clients can keep probes or the administrator out. Only connections with [`Priority`] stay for as long as they work.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use http::{Extensions, Version};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -21,7 +24,14 @@ use crate::limits::{ACCEPT_PAUSE, HTTP_CONNECTIONS, HTTP_EVICT_IDLE, HTTP_EVICT_
 use crate::task::Boxed;
 
 /// How often a full listener looks for a connection to close.
-const EVICT_RETRY: Duration = Duration::from_millis(50);
+const EVICT_RETRY: Duration = Duration::from_millis(20);
+
+/// No connection is closed before this age, in which a client sends its first request. A full listener therefore
+/// accepts up to 640 connections a second.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// Running requests without [`Priority`] are interrupted only if more connections than this have one.
+const RUNNING_KEPT: usize = HTTP_CONNECTIONS / 4 * 3;
 
 /// A bound HTTP listener that does not answer yet.
 #[derive(Debug)]
@@ -69,11 +79,34 @@ impl Server {
 #[derive(Debug)]
 pub struct Slot {
     activity: Arc<Activity>,
+    priority: Priority,
     permit: OwnedSemaphorePermit,
     stopping: watch::Receiver<()>,
 }
 
-impl Hooks for OwnedSemaphorePermit {}
+/// Whether a connection is the administrator's. Its requests have this as an extension.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Priority(Arc<AtomicBool>);
+
+impl Priority {
+    /// Gives or takes the priority of the connection that a request has come through, if that has a [`Slot`].
+    pub(crate) fn set(extensions: &Extensions, has_priority: bool) {
+        if let Some(Self(priority)) = extensions.get() {
+            priority.store(has_priority, Ordering::Relaxed);
+        }
+    }
+}
+
+struct SlotHooks {
+    priority: Priority,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Hooks for SlotHooks {
+    fn extend(&self, _: Version, extensions: &mut Extensions) {
+        extensions.insert(self.priority.clone());
+    }
+}
 
 impl Slot {
     /// Serves HTTP on the connection.
@@ -82,7 +115,10 @@ impl Slot {
             io: Box::new(socket),
             first: None,
             peer,
-            hooks: Arc::new(self.permit),
+            hooks: Arc::new(SlotHooks {
+                priority: self.priority,
+                _permit: self.permit,
+            }),
         };
         let mut stopping = self.stopping;
         let stop = Box::pin(async move {
@@ -97,8 +133,9 @@ impl Slot {
         ))
     }
 
-    /// Marks the connection as in use by another protocol than HTTP.
+    /// Marks the connection as in use by another protocol than HTTP. It is closed only while it waits for its client.
     pub fn begin(&self) -> Work {
+        self.priority.0.store(true, Ordering::Relaxed);
         self.activity.begin()
     }
 }
@@ -132,7 +169,49 @@ pub fn accept(
 struct Table {
     free: Arc<Semaphore>,
     tasks: JoinSet<()>,
-    connections: Vec<(Arc<Activity>, AbortHandle)>,
+    /// From the oldest to the newest.
+    connections: Vec<Entry>,
+}
+
+struct Entry {
+    accepted: Instant,
+    activity: Arc<Activity>,
+    priority: Priority,
+    task: AbortHandle,
+}
+
+/// What a connection does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    /// It has no request.
+    Idle,
+    /// Its request waits for the client.
+    Stalled,
+    /// The server works on its request, or sends an endless response.
+    Running,
+    /// It has priority, and has waited too long for its client.
+    Abandoned,
+    /// It has priority.
+    Protected,
+}
+
+impl Entry {
+    fn used(&self, now: Instant) -> Use {
+        let state = *self.activity.state();
+        let is_transfer = state.open > 0 || state.is_blocked;
+        let is_waiting = state.is_blocked || state.waiting == state.open;
+        let grace = match is_transfer {
+            true => HTTP_EVICT_STALLED,
+            false => HTTP_EVICT_IDLE,
+        };
+        match self.priority.0.load(Ordering::Relaxed) {
+            true if is_waiting && state.since + grace <= now => Use::Abandoned,
+            true => Use::Protected,
+            false if !is_transfer => Use::Idle,
+            false if is_waiting => Use::Stalled,
+            false => Use::Running,
+        }
+    }
 }
 
 impl Table {
@@ -149,14 +228,20 @@ impl Table {
             // Without it, responses are a little slower.
             let _ = socket.set_nodelay(true);
             let permit = self.free_slot().await;
-            let activity = Activity::new();
+            let (activity, priority) = (Activity::new(), Priority::default());
             let slot = Slot {
                 activity: activity.clone(),
+                priority: priority.clone(),
                 permit,
                 stopping: stopping.clone(),
             };
             let task = self.tasks.spawn(handle(socket, peer, slot));
-            self.connections.push((activity, task));
+            self.connections.push(Entry {
+                accepted: Instant::now(),
+                activity,
+                priority,
+                task,
+            });
         }
     }
 
@@ -164,7 +249,7 @@ impl Table {
     async fn free_slot(&mut self) -> OwnedSemaphorePermit {
         loop {
             while self.tasks.try_join_next().is_some() {}
-            self.connections.retain(|(_, task)| !task.is_finished());
+            self.connections.retain(|it| !it.task.is_finished());
             if self.free.available_permits() == 0 {
                 self.evict();
             }
@@ -174,21 +259,23 @@ impl Table {
         }
     }
 
-    /// Closes the connection that has waited longest for its client; an idle one rather than a stalled transfer.
+    /// Closes the oldest connection that waits for its client, or else the newest with a running request. Age counts
+    /// and not the time of the last request, which a client could renew at will.
     fn evict(&mut self) {
         let now = Instant::now();
-        let rank = |(index, (activity, _)): (usize, &(Arc<Activity>, AbortHandle))| {
-            let state = *activity.state();
-            let is_transfer = state.open > 0 || state.is_blocked;
-            let grace = match is_transfer {
-                true => HTTP_EVICT_STALLED,
-                false => HTTP_EVICT_IDLE,
-            };
-            let is_waiting = state.is_blocked || state.waiting == state.open;
-            (is_waiting && state.since + grace <= now).then_some((is_transfer, state.since, index))
-        };
-        if let Some((.., index)) = self.connections.iter().enumerate().filter_map(rank).min() {
-            self.connections.swap_remove(index).1.abort();
+        let uses: Vec<_> = self.connections.iter().map(|it| it.used(now)).collect();
+        let running = uses.iter().filter(|it| **it == Use::Running).count();
+        let old = self
+            .connections
+            .partition_point(|it| it.accepted + HEAD_START <= now);
+        let oldest = |wanted| uses[..old].iter().position(|it| *it == wanted);
+        let newest_running = uses[..old].iter().rposition(|it| *it == Use::Running);
+        let chosen = oldest(Use::Idle)
+            .or_else(|| oldest(Use::Stalled))
+            .or(newest_running.filter(|_| running > RUNNING_KEPT))
+            .or_else(|| oldest(Use::Abandoned));
+        if let Some(index) = chosen {
+            self.connections.remove(index).task.abort();
         }
     }
 }

@@ -5,7 +5,7 @@ mod tests;
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use tracing::debug;
 
 use super::activity::{Activity, Protocol};
 use super::body::{RequestBody, ResponseBody, StreamExecutor};
-use super::direct;
 use super::socket::{Connection, Socket};
+use super::{direct, host};
 use crate::limits::{
     HTTP_HEAD, HTTP_IDLE_INTERNAL, HTTP_IDLE_PUBLIC, HTTP_STALL, HTTP2_PING_INTERVAL,
     HTTP2_PING_TIMEOUT, HTTP2_RECEIVE_WINDOW, HTTP2_SEND_BUFFER, HTTP2_STREAMS_INTERNAL,
@@ -36,6 +36,15 @@ use crate::task::Boxed;
 /// The address of a client, for handlers: `ConnectInfo<ClientAddr>`.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddr(pub SocketAddr);
+
+/// What one subscriber of a network has: an IPv4 address, or an IPv6 /64.
+#[must_use]
+pub fn subscriber(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip @ IpAddr::V4(_) => ip,
+    }
+}
 
 /// The settings that depend on the kind of port.
 #[derive(Clone, Copy)]
@@ -108,8 +117,11 @@ pub(super) async fn run(
         if is_last && protocol == Protocol::Http2 {
             leave.notify_one();
         }
-        let shortcut = is_get.then(|| hooks.shortcut(&mut head, peer));
-        let response = shortcut.flatten().unwrap_or_else(|| {
+        let early: Option<Boxed<'static, _>> = match host::is_named(&head) {
+            true => is_get.then(|| hooks.shortcut(&mut head, peer)).flatten(),
+            false => Some(Box::pin(std::future::ready(host::refusal()))),
+        };
+        let response = early.unwrap_or_else(|| {
             head.extensions.insert(ConnectInfo(ClientAddr(peer)));
             hooks.extend(version, &mut head.extensions);
             let request = Request::from_parts(head, RequestBody::wrap(body, &work));

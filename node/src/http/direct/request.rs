@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Request, Uri, header};
 use httparse::Status;
 
+use crate::http::host;
 use crate::limits::HTTP_HEAD;
 
 /// What bytes begin with.
@@ -61,5 +62,5 @@ fn head(request: &httparse::Request<'_, '_>, bytes: &Bytes) -> Option<Parts> {
         let value = HeaderValue::from_maybe_shared(bytes.slice_ref(line.value));
         head.headers.append(name, value.ok().filter(|_| is_plain)?);
     }
-    Some(head)
+    host::is_named(&head).then_some(head)
 }

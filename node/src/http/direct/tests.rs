@@ -28,18 +28,27 @@ fn request() -> impl Strategy<Value = String> {
     ];
     let version = prop_oneof![20 => Just("1.1"), 1 => Just("1.0"), 1 => Just("2.0")];
     let header = prop_oneof![
-        30 => "(Host|ORIGIN|x-a|Range): ?[ -~ä\t]{0,12}\r?\n",
+        30 => "(ORIGIN|x-a|Range): ?[ -~ä\t]{0,12}\r?\n",
         3 => "(?i)connection: keep-alive\r\n",
         1 => "Connection: (close|keep-alive, close|upgrade)\r\n",
         1 => "(Content-Length: [03x]|Transfer-Encoding: chunked|Expect: 100-continue|Upgrade: a)\r\n",
         1 => "[ -~\0\r]{0,9}\r\n",
         1 => (40..110_usize).prop_map(|count| "a: b\r\n".repeat(count)),
     ];
-    (method, path, version, prop::collection::vec(header, 0..4)).prop_map(
-        |(method, path, version, headers)| {
-            format!("{method} {path} HTTP/{version}\r\n{}\r\n", headers.concat())
-        },
+    let host = prop_oneof![20 => "Host: a\r\n", 1 => "(Host: [ -~]{0,9}\r\n){0,2}"];
+    (
+        method,
+        path,
+        version,
+        host,
+        prop::collection::vec(header, 0..4),
     )
+        .prop_map(|(method, path, version, host, headers)| {
+            format!(
+                "{method} {path} HTTP/{version}\r\n{host}{}\r\n",
+                headers.concat()
+            )
+        })
 }
 
 proptest! {
@@ -67,7 +76,10 @@ fn the_corpus_gets_the_same_bytes_as_from_hyper() {
 #[test]
 fn a_head_beyond_the_limit_is_refused() {
     for (len, status) in [(HTTP_HEAD - 100, " 200 "), (HTTP_HEAD + 6000, " 431 ")] {
-        let sent = format!("GET / HTTP/1.1\r\nA: {}\r\n\r\n", "a".repeat(len as usize));
+        let sent = format!(
+            "GET / HTTP/1.1\r\nHost: a\r\nA: {}\r\n\r\n",
+            "a".repeat(len as usize)
+        );
         let (got, _) = exchange(sent.as_bytes(), 1000, true);
         assert!(got.contains(status), "{got:.100}");
     }
@@ -79,7 +91,7 @@ async fn the_requests_of_players_stay_here_and_the_first_other_one_is_left_unrea
     let players =
         "GET /a?b HTTP/1.1\r\nHost: a\r\nConnection: Keep-Alive\r\nRange: bytes=0-\r\n\r\n"
             .repeat(3);
-    let other = "GET /routed HTTP/1.1\r\n\r\nGET /a";
+    let other = "GET /routed HTTP/1.1\r\nHost: a\r\n\r\nGET /a";
     client
         .write_all((players + other).as_bytes())
         .await
@@ -95,7 +107,7 @@ async fn the_time_for_a_request_counts_from_the_last_response() {
     for _ in 0..3 {
         sleep(HTTP_IDLE_PUBLIC * 9 / 10).await;
         client
-            .write_all(b"GET /late HTTP/1.1\r\n\r\n")
+            .write_all(b"GET /late HTTP/1.1\r\nHost: a\r\n\r\n")
             .await
             .unwrap();
         assert!(client.read(&mut [0; 1024]).await.unwrap() > 0);
@@ -111,7 +123,7 @@ async fn the_time_for_a_request_counts_from_the_last_response() {
 async fn a_request_that_waits_ends_with_its_client() {
     let (mut client, serving) = connect();
     client
-        .write_all(b"GET /late HTTP/1.1\r\n\r\n")
+        .write_all(b"GET /late HTTP/1.1\r\nHost: a\r\n\r\n")
         .await
         .unwrap();
     sleep(HOUR / 2).await;
@@ -127,7 +139,7 @@ async fn a_response_that_is_not_read_ends_its_connection() {
     for buffer in [0, 1 << 20] {
         let ((mut client, server), began) = (duplex(1024), Instant::now());
         client
-            .write_all(b"GET /large HTTP/1.1\r\n\r\n")
+            .write_all(b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n")
             .await
             .unwrap();
         serve(
@@ -145,7 +157,9 @@ async fn a_client_that_closes_its_side_gets_the_responses_that_are_ready() {
     for first in ["GET", "HEAD"] {
         for (last, responses) in [("/large", 2), ("/a", 2), ("/late", 1)] {
             let ((mut client, serving), began) = (connect(), Instant::now());
-            let sent = format!("{first} /a HTTP/1.1\r\n\r\nGET {last} HTTP/1.1\r\n\r\n");
+            let sent = format!(
+                "{first} /a HTTP/1.1\r\nHost: a\r\n\r\nGET {last} HTTP/1.1\r\nHost: a\r\n\r\n"
+            );
             client.write_all(sent.as_bytes()).await.unwrap();
             client.shutdown().await.unwrap();
             sleep(HTTP_STALL / 2).await;

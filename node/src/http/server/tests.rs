@@ -72,6 +72,24 @@ async fn ends_within(time: Duration, serving: JoinHandle<()>) -> bool {
     ended.map(Result::unwrap).is_ok()
 }
 
+#[tokio::test(start_paused = true)]
+async fn over_http2_a_host_header_must_repeat_the_authority() {
+    let (mut sender, _serving) = connect_http2(routes()).await;
+    for (hosts, status) in [
+        (&[][..], 200),
+        (&["A"], 200),
+        (&["b"], 400),
+        (&["a", "a"], 400),
+    ] {
+        let request = Request::get("http://a/");
+        let request = hosts
+            .iter()
+            .fold(request, |it, host| it.header("host", *host));
+        let response = sender.send_request(request.body(Body::empty()).unwrap());
+        assert_eq!(response.await.unwrap().status(), status, "{hosts:?}");
+    }
+}
+
 struct Leaving;
 
 impl Hooks for Leaving {
@@ -125,8 +143,8 @@ async fn a_connection_without_a_complete_request_is_closed() {
         "P",
         "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: ",
-        "GET / HTTP/1.1\r\n\r\n",
-        "GET / HTTP/1.1\r\n\r\nGET /",
+        "GET / HTTP/1.1\r\nHost: a\r\n\r\n",
+        "GET / HTTP/1.1\r\nHost: a\r\n\r\nGET /",
     ] {
         let (mut client, serving) = connect(routes());
         client.write_all(sent.as_bytes()).await.unwrap();
@@ -137,9 +155,12 @@ async fn a_connection_without_a_complete_request_is_closed() {
 #[tokio::test(start_paused = true)]
 async fn trickling_does_not_extend_a_timeout() {
     for (sent, limit) in [
-        ("GET / HTTP/1.1\r\nA: ", HTTP_IDLE_PUBLIC),
-        ("GET / HTTP/1.1\r\n\r\nGET /", HTTP_IDLE_PUBLIC),
-        ("POST / HTTP/1.1\r\nContent-Length: 999\r\n\r\n", HTTP_STALL),
+        ("GET / HTTP/1.1\r\nHost: a\r\nA: ", HTTP_IDLE_PUBLIC),
+        ("GET / HTTP/1.1\r\nHost: a\r\n\r\nGET /", HTTP_IDLE_PUBLIC),
+        (
+            "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 999\r\n\r\n",
+            HTTP_STALL,
+        ),
     ] {
         let (mut client, serving) = connect(routes());
         client.write_all(sent.as_bytes()).await.unwrap();
@@ -156,13 +177,13 @@ async fn trickling_does_not_extend_a_timeout() {
 async fn slow_transfers_and_slow_handlers_are_completed() {
     let (mut client, _serving) = connect(routes());
     let len = 5 * HTTP_BODY_STEP;
-    let head = format!("POST / HTTP/1.1\r\nContent-Length: {len}\r\n\r\n");
+    let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {len}\r\n\r\n");
     client.write_all(head.as_bytes()).await.unwrap();
     for _ in 0..5 {
         sleep(HTTP_STALL / 2).await;
         client.write_all(&[0; HTTP_BODY_STEP]).await.unwrap();
     }
-    let next = b"GET /late HTTP/1.1\r\n\r\nGET /large HTTP/1.1\r\n\r\n";
+    let next = b"GET /late HTTP/1.1\r\nHost: a\r\n\r\nGET /large HTTP/1.1\r\nHost: a\r\n\r\n";
     client.write_all(next).await.unwrap();
     let mut received = Vec::new();
     while client.read_buf(&mut received).await.unwrap() > 0 {
@@ -179,7 +200,7 @@ async fn a_response_that_is_not_read_ends_its_connection() {
     for buffer in [0, 2 * LARGE] {
         let (mut client, server) = duplex(1024);
         let serving = start(BufWriter::with_capacity(buffer, server), routes());
-        let request = b"GET /large HTTP/1.1\r\n\r\n";
+        let request = b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n";
         client.write_all(request).await.unwrap();
         assert!(ends_within(HTTP_STALL, serving).await, "{buffer}");
     }
@@ -238,7 +259,10 @@ async fn waiting_connections_make_room_and_running_requests_stay() {
     };
     let running = send("GET /held HTTP/1.0\r\n\r\n").await;
     has_entered.recv().await;
-    for sent in ["", "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n"] {
+    for sent in [
+        "",
+        "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
+    ] {
         let mut others = Vec::new();
         for _ in 0..HTTP_CONNECTIONS {
             others.push(send(sent).await);
