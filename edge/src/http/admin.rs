@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
+use axum::http::HeaderMap;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::IntoResponse as _;
 use node::admin::ApiReply;
@@ -16,10 +17,11 @@ pub(super) struct Unencrypted;
 /// Wrong tokens count against the client behind a trusted proxy, so that it cannot lock out the proxy's other clients.
 pub(crate) fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool) -> Router {
     let locate = move |sender: Sender, mut request: Request, next: Next| async move {
-        if requires_tls
-            && request.extensions().get::<Unencrypted>().is_some()
-            && !sender.is_forwarded
-        {
+        let is_plain = match sender.is_forwarded {
+            true => is_forwarded_from_plain_http(&sender.headers),
+            false => request.extensions().get::<Unencrypted>().is_some(),
+        };
+        if requires_tls && is_plain {
             let why = "admin.require_tls is set: use https";
             return ApiReply::error(403, "forbidden", why).into_response();
         }
@@ -28,4 +30,20 @@ pub(crate) fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool
         next.run(request).await
     };
     routes.route_layer(from_fn_with_state(senders.clone(), locate))
+}
+
+/// Whether a proxy says that the request has reached it without TLS. A proxy that does not say is trusted to have TLS.
+fn is_forwarded_from_plain_http(headers: &HeaderMap) -> bool {
+    let items = |name: &'static str| {
+        let values = headers.get_all(name).into_iter();
+        values.flat_map(|value| value.as_bytes().split(|byte| b",;".contains(byte)))
+    };
+    let is_one_of = |item: &[u8], texts: &[&str]| {
+        let item = item.trim_ascii();
+        texts
+            .iter()
+            .any(|text| item.eq_ignore_ascii_case(text.as_bytes()))
+    };
+    items("x-forwarded-proto").any(|item| is_one_of(item, &["http"]))
+        || items("forwarded").any(|item| is_one_of(item, &["proto=http", "proto=\"http\""]))
 }

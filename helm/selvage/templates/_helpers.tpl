@@ -274,6 +274,14 @@ true
 - {name: SELVAGE_ADMIN__TOKEN_FILE, value: /etc/selvage/admin/{{ $root.Values.admin.secretKey }}}
 {{- end }}
 {{- end }}
+{{- /* Only edge.extraEnv can put the admin API at the public ports. With TLS there, plain HTTP refuses the token. */}}
+{{- if and (eq $role "edge") $root.Values.edge.tls.enabled }}
+{{- $names := list }}
+{{- range $root.Values.edge.extraEnv }}{{ $names = append $names .name }}{{ end }}
+{{- if and (has "SELVAGE_ADMIN__PUBLIC" $names) (not (has "SELVAGE_ADMIN__REQUIRE_TLS" $names)) }}
+- {name: SELVAGE_ADMIN__REQUIRE_TLS, value: "true"}
+{{- end }}
+{{- end }}
 {{- if $root.Values.tracing.enabled }}
 - name: NODE_NAME
   valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
