@@ -95,6 +95,7 @@ pub mod http;
 pub mod lease;
 pub mod limits;
 pub mod link;
+mod log_limit;
 pub mod metrics;
 pub mod moderation;
 mod pem;
