@@ -47,6 +47,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::config::{Invalid, Validate};
+use crate::log_limit::{Limited, LogLimit};
 
 pub use context::{Extract, Extracting, Inject, Injecting};
 pub use context::{extract, extract_headers, inject, inject_headers};
@@ -70,6 +71,8 @@ pub struct Log {
     pub filter: String,
     /// Format of log lines.
     pub format: Format,
+    /// Whether lines are left out, and counted, if one statement writes too many.
+    pub limit: bool,
 }
 
 impl Default for Log {
@@ -77,6 +80,7 @@ impl Default for Log {
         Self {
             filter: "info".into(),
             format: Format::Human,
+            limit: true,
         }
     }
 }
@@ -196,12 +200,20 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
     let (provider, exports) = export::provider(trace, service, node, &variable, &mut ignored);
     let filter = log_filter(log, variable("RUST_LOG"), &mut ignored)?;
     let human = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let limit = log.limit.then(LogLimit::start);
     let lines = match log.format {
         Format::Human => {
             let colour = std::io::IsTerminal::is_terminal(&std::io::stderr());
-            human.with_ansi(colour).boxed()
+            let human = human.with_ansi(colour);
+            human
+                .map_event_format(|format| Limited { format, limit })
+                .boxed()
         }
-        Format::Json => human.json().flatten_event(true).boxed(),
+        Format::Json => {
+            let json = human.json().flatten_event(true);
+            json.map_event_format(|format| Limited { format, limit })
+                .boxed()
+        }
     };
     // The spans of gRPC calls would begin every line of an origin.
     let is_for_people = filter_fn(|it| !it.is_span() || it.fields().field("otel.name").is_none());

@@ -198,7 +198,11 @@ impl Session {
         } = &self.about;
         let (stream, epoch) = (&self.about.stream, self.epoch.get().map(|it| it.0));
         let id = self.began.get().map(|it| it.number);
-        info!(id, %stream, epoch, %address, protocol, key, sub, "{} begins", self.verb());
+        // The log limits each statement by itself, so a crowd of viewers does not hide a publish.
+        match self.about.is_publish {
+            true => info!(id, %stream, epoch, %address, protocol, key, sub, "publish begins"),
+            false => info!(id, %stream, %address, protocol, key, sub, "play begins"),
+        }
     }
 
     /// The grant is dropped.
@@ -223,7 +227,11 @@ impl Session {
         let (stream, bytes) = (&self.about.stream, self.bytes.load(Relaxed));
         let seconds = began.at.elapsed().as_secs();
         let (id, kicked) = (began.number, self.is_kicked().then_some(true));
-        info!(id, %stream, %address, protocol, key, sub, seconds, bytes, kicked, "{} ends", self.verb());
+        if self.about.is_publish {
+            info!(id, %stream, %address, protocol, key, sub, seconds, bytes, kicked, "publish ends");
+        } else {
+            info!(id, %stream, %address, protocol, key, sub, seconds, bytes, kicked, "play ends");
+        }
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -293,13 +301,6 @@ impl Session {
                 uncarried: &encoder.uncarried,
             };
             judge(progress, format);
-        }
-    }
-
-    const fn verb(&self) -> &'static str {
-        match self.about.is_publish {
-            true => "publish",
-            false => "play",
         }
     }
 

@@ -289,7 +289,7 @@ fn variables_and_configuration_decide_together_whether_traces_leave() {
 fn rust_log_wins_over_the_configuration_and_bad_filters_are_named() {
     let log = Log {
         filter: "warn".into(),
-        format: Format::Human,
+        ..Log::default()
     };
     let filter = |rust_log: Option<&str>| {
         let mut ignored = Vec::new();
