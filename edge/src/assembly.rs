@@ -227,7 +227,8 @@ impl Edge {
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };
         if config.http.streams == Some(true) {
-            routes = routes.merge(http::routes(&web, HTTP_STREAMS_MAX).router);
+            let streams = http::routes(&web, HTTP_STREAMS_MAX).router;
+            routes = routes.merge(http::without_refused(streams, &web));
         }
         let http = Server::bind(config.listen.http, routes)
             .await
@@ -344,7 +345,8 @@ impl Edge {
                 .public_admin
                 .map(|it| http::admin_routes(it, &self.web.senders, self.config.admin.require_tls));
             let mut routes = http::routes(&self.web, Semaphore::MAX_PERMITS);
-            routes.router = admin.into_iter().fold(routes.router, Router::merge);
+            let all = admin.into_iter().fold(routes.router, Router::merge);
+            routes.router = http::without_refused(all, &self.web);
             routes
         });
         let site = EdgeSite {

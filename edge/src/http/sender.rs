@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use access::ask::Question;
 use access::{Forwarding, Network, Page, Peer, Verb};
@@ -18,7 +17,7 @@ use node::health::ClientAddr;
 use tracing::info;
 
 use super::refusal::{deny, refuse};
-use crate::access::{Caller, Details, Refusal};
+use crate::access::{Caller, Details, Refusal, Rooms};
 use crate::config::Limits;
 use crate::limits::{HTTP_QUERY_MAX, HTTP_REQUESTS_PER_CONNECTION};
 use crate::observe::trace::{Fault, RequestTrace};
@@ -37,8 +36,6 @@ struct Inner {
     requests: Permits,
     /// Endless responses to clients behind a trusted proxy, which count as their connections.
     forwarded: Permits,
-    /// How often the log says that an address was refused.
-    logged: AddressRate,
     budget: Budget,
 }
 
@@ -87,7 +84,6 @@ impl Senders {
             pages,
             requests: permits(HTTP_REQUESTS_PER_CONNECTION, 0),
             forwarded: permits(1, limits.connections_per_second),
-            logged: AddressRate::new(2),
             budget,
         }))
     }
@@ -118,9 +114,7 @@ impl Senders {
             )));
         }
         let (peer, is_forwarded) = self.locate(socket, &uri, &headers).map_err(|why| {
-            if self.0.logged.take(socket.ip(), Instant::now()) {
-                info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
-            }
+            info!(proxy = %socket, why, "request refused: let the proxy set or remove these headers");
             let fault = Fault::new("bad_request", why);
             turn_away(Peer::direct(socket), StatusCode::BAD_REQUEST, fault)
         })?;
@@ -152,7 +146,7 @@ impl Senders {
     }
 
     /// The client at the other end of a socket, and whether a trusted proxy has named it.
-    fn locate(
+    pub(super) fn locate(
         &self,
         socket: SocketAddr,
         uri: &Uri,
@@ -304,6 +298,7 @@ impl Sender {
             question,
             uri: format!("{scheme}://{host}{path}{mark}{query}"),
             slot: None,
+            rooms: Rooms::default(),
         }
     }
 
@@ -325,10 +320,8 @@ impl Sender {
         let refusal = self.explain_cross_origin()?;
         let fault = "A page of another host may not connect here: see http.pages.";
         RequestTrace::turn_away(self.peer, "http", Fault::new("not_allowed", fault));
-        if self.senders.0.logged.take(self.peer.ip(), Instant::now()) {
-            let page = self.web_origin();
-            info!(peer = %self.peer, page, "a page may not connect: its web origin is not in http.pages");
-        }
+        let page = self.web_origin();
+        info!(peer = %self.peer, page, "a page may not connect: its web origin is not in http.pages");
         Some(refusal)
     }
 
@@ -348,9 +341,7 @@ impl Sender {
 
     /// The response for a refusal of the gate.
     pub(super) fn deny(&self, verb: &str, refusal: &Refusal) -> Response {
-        if self.senders.0.logged.take(self.peer.ip(), Instant::now()) {
-            info!(peer = %self.peer, verb = %verb, why = refusal.text, "access refused");
-        }
+        info!(peer = %self.peer, verb = %verb, why = refusal.text, "access refused");
         deny(refusal)
     }
 
