@@ -269,6 +269,7 @@ impl Config {
         ineffective
             .map(|(key, _, why)| format!("{key} has no effect {why}"))
             .chain(self.record.warnings())
+            .chain(admin.warnings())
             .collect()
     }
 

@@ -38,11 +38,6 @@ impl Config {
             ),
             ("http.pages", !http.pages.is_empty(), no_http),
             ("admin.public", admin.public, no_http),
-            (
-                "admin.require_tls",
-                admin.require_tls,
-                (!admin.public, "without admin.public"),
-            ),
             ("admin.token_file", admin.token_file.is_some(), no_admin),
         ];
         let ineffective = ineffective
@@ -54,6 +49,7 @@ impl Config {
         if admin.public && listen.rtmps.is_none() && listen.trusted_proxies.is_empty() {
             all.push("admin.public: browsers send the token unencrypted; set listen.rtmps, or use a proxy with TLS".to_owned());
         }
+        all.extend(admin.warnings());
         all
     }
 }
