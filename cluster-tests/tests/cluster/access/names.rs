@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
 use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
-use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::raw::{Raw, dial};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, http, ports, until};
 
 use crate::product::site::{Plan, len};
@@ -60,7 +60,9 @@ fn a_region_does_not_pull_a_refused_stream_under_another_name() {
             "/recordings/live/N.mp4",
         ] {
             let path = path.replace('N', name);
-            assert_eq!(http::get(edge, &path).unwrap().0, 403, "{path}");
+            // Only the head: a stream that is served has no end.
+            let asked = http::Request::new("GET", &path).begin(dial(edge).unwrap(), "1.1");
+            assert_eq!(asked.unwrap().0.status, 403, "{path}");
         }
     }
     let mut client = Raw::connect(edge, "live").unwrap();
