@@ -425,7 +425,7 @@ impl Edge {
             gate: gate.clone(),
             exchanges: exchanges.clone(),
             failures,
-            budget: self.budget.clone(),
+            permits: crate::jobs::Permits::new(self.budget.clone()),
         };
         let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);
