@@ -221,6 +221,7 @@ impl Readers {
         };
         drop(feeds);
         feed.shared.charge.join(grant.account());
+        self.streams.jobs().note_viewer(key, grant.address());
         Ok(Reader::new(feed, View::join_within(self.join_ms), grant))
     }
 }

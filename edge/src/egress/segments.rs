@@ -137,6 +137,9 @@ impl Lives {
         if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
             *lock(&live.asked) = Instant::now();
             live.packed.charge.join(account);
+            if !live.packed.is_known.load(Ordering::Relaxed) {
+                self.jobs().note_viewer(&key.0, grant.address());
+            }
             return Ok(live.clone());
         }
         self.give_up_oldest(&mut by_key, account.payer());
@@ -161,6 +164,7 @@ impl Lives {
             .or_default()
             .push_back(named.clone());
         drop(by_key);
+        self.jobs().note_viewer(&key.0, grant.address());
         let (lives, payer) = (self.clone(), account.payer());
         node::task::spawn(async move {
             forget(&lives, &named).await;

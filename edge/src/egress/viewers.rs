@@ -145,6 +145,7 @@ impl Viewers {
         let (key, account) = (grant.stream(), grant.account());
         if let Some(stream) = self.by_key.borrow().get(key) {
             stream.charge.join(account);
+            self.streams.jobs().note_viewer(key, grant.address());
             return Ok(stream.clone());
         }
         if !self.has_room_for(account.payer()) {
@@ -158,6 +159,7 @@ impl Viewers {
             mailbox: self.mailbox.clone(),
         };
         let subscription = self.streams.subscribe(key.clone(), Arc::new(output), span);
+        self.streams.jobs().note_viewer(key, grant.address());
         let stream = Rc::new(WatchedStream::new(key.clone(), watch, subscription, charge));
         self.by_key.borrow_mut().insert(key.clone(), stream.clone());
         self.by_watch.borrow_mut().insert(watch, stream.clone());
