@@ -76,6 +76,8 @@ codes! {
     JobLagging "job_lagging" Warning "Lower the bit rate, or give the worker more bandwidth or cores.",
     OnFallback "on_fallback" Warning "Repair the first source, and then run selvage pull restart.",
     DemandUnmet "demand_unmet" Warning "Check the source if the name exists there. Viewers may also have mistyped it.",
+    DemandLimited "demand_limited" Warning "Look for a client that invents stream names. The pulls start as soon as there is room.",
+    JobLimit "job_limit" Critical "Remove or narrow rules, or look for a loop through another server.",
     NoWorker "no_worker" Critical "Start an edge with jobs.worker = true that can run this rule.",
     WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
     NotRecorded "not_recorded" Critical "Check the recording folder of the origin. Recording continues by itself.",
