@@ -168,6 +168,7 @@ async fn read_lead(
         origins: others.map(|it| (it.name, it.active)).collect(),
         published: published.collect(),
         unserved: [jobs.without_worker(), jobs.orphans(remember)].concat(),
+        held: jobs.held_back(),
     })
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ pub struct Valve {
     /// Where it listens.
     pub addr: SocketAddr,
     flow: Arc<Mutex<Flow>>,
+    passed: Arc<AtomicUsize>,
 }
 
 impl Valve {
@@ -50,8 +52,9 @@ impl Valve {
         let valve = Self {
             addr: listener.local_addr().expect("a bound listener"),
             flow: Arc::new(Mutex::new(Flow::Open)),
+            passed: Arc::default(),
         };
-        let flow = valve.flow.clone();
+        let (flow, passed) = (valve.flow.clone(), valve.passed.clone());
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect(server) else {
@@ -59,9 +62,9 @@ impl Valve {
                 };
                 let (client, server) = (Arc::new(client), Arc::new(server));
                 for (from, to) in [(client.clone(), server.clone()), (server, client)] {
-                    let flow = flow.clone();
+                    let (flow, passed) = (flow.clone(), passed.clone());
                     std::thread::spawn(move || {
-                        let _ended = pass(&from, &to, &flow);
+                        let _ended = pass(&from, &to, &flow, &passed);
                         let _closed = to.shutdown(Shutdown::Both);
                     });
                 }
@@ -70,13 +73,24 @@ impl Valve {
         valve
     }
 
+    /// The bytes that it has passed on, in both directions.
+    #[must_use]
+    pub fn passed(&self) -> usize {
+        self.passed.load(Ordering::Relaxed)
+    }
+
     /// Applies to all connections, within 50 ms.
     pub fn set(&self, flow: Flow) {
         *self.flow.lock().unwrap_or_else(PoisonError::into_inner) = flow;
     }
 }
 
-fn pass(mut from: &TcpStream, mut to: &TcpStream, flow: &Mutex<Flow>) -> io::Result<()> {
+fn pass(
+    mut from: &TcpStream,
+    mut to: &TcpStream,
+    flow: &Mutex<Flow>,
+    passed: &AtomicUsize,
+) -> io::Result<()> {
     from.set_read_timeout(Some(TICK))?;
     let (mut buffer, mut cadence) = (vec![0; BUFFER], None);
     loop {
@@ -96,7 +110,10 @@ fn pass(mut from: &TcpStream, mut to: &TcpStream, flow: &Mutex<Flow>) -> io::Res
         }
         match from.read(&mut buffer[..length]) {
             Ok(0) => return Ok(()),
-            Ok(read) => to.write_all(&buffer[..read])?,
+            Ok(read) => {
+                passed.fetch_add(read, Ordering::Relaxed);
+                to.write_all(&buffer[..read])?;
+            }
             Err(error) if is_timeout(&error) => {}
             Err(error) => return Err(error),
         }

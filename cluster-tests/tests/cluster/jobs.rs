@@ -1,5 +1,6 @@
 //! Pushes, pulls and renditions.
 
+mod bounds;
 mod ladders;
 mod pull;
 mod push;

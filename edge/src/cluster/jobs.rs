@@ -1,12 +1,16 @@
 //! What every part of an edge knows about the jobs of the cluster, and what the scheduler learns from them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use jobs::demand::{self, Wanted};
 use jobs::via::Via;
+use jobs::wire::Report;
 use jobs::{Catalog, Kind};
 use model::StreamKey;
+use node::budget::Payer;
 use tokio::sync::Notify;
 
 /// See the [module](self). Clones are the same.
@@ -23,13 +27,29 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     catalog: Arc<Catalog>,
-    /// How many subscriptions of viewers each stream has.
-    watched: HashMap<StreamKey, usize>,
+    /// The streams with subscriptions of viewers.
+    watched: HashMap<StreamKey, Watched>,
     /// The history of jobs that have asked for a stream on demand, and when the last one did.
     asked: BTreeMap<String, (Via, Instant)>,
     /// The history of jobs that publish here.
     routes: BTreeMap<String, Weak<Via>>,
 }
+
+#[derive(Debug)]
+struct Watched {
+    subscriptions: usize,
+    /// See [`Wanted::viewers`].
+    viewers: Vec<IpAddr>,
+    /// See [`Wanted::asked`].
+    asked: Instant,
+}
+
+/// The addresses that are kept for each stream.
+const VIEWERS_MAX: usize = 4;
+
+/// How long it may take from a subscription to [`Directory::note_viewer`]. A stream that is reported in between would not be
+/// charged to its viewer's address.
+const NOTED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Counts as demand for a stream until it is dropped.
 #[derive(Debug)]
@@ -51,11 +71,32 @@ impl Directory {
     /// Viewers want a stream, or one of its renditions.
     pub(crate) fn demand(&self, key: &StreamKey) -> Demand {
         let (key, mut state) = (key.source(), self.state());
-        *state.watched.entry(key.clone()).or_default() += 1;
+        let watched = state.watched.entry(key.clone()).or_insert_with(|| Watched {
+            subscriptions: 0,
+            viewers: Vec::new(),
+            asked: Instant::now(),
+        });
+        watched.subscriptions += 1;
         if state.catalog.is_on_demand(&key.path()) {
             self.notify();
         }
         Demand(self.clone(), key)
+    }
+
+    /// A viewer has joined a subscription. The scheduler shares the pulls on demand between the viewers' addresses.
+    pub(crate) fn note_viewer(&self, key: &StreamKey, address: IpAddr) {
+        let (Payer::Address(address), mut state) = (Payer::viewer(address), self.state()) else {
+            return;
+        };
+        let watched = state.watched.get_mut(&key.source());
+        if let Some(it) = watched.filter(|it| !it.viewers.contains(&address)) {
+            it.viewers.truncate(VIEWERS_MAX - 1);
+            it.viewers.insert(0, address);
+            it.asked = Instant::now();
+            if state.catalog.is_on_demand(&key.path()) {
+                self.notify();
+            }
+        }
     }
 
     /// The rendition that a query names with `rendition=`, if the rules give the stream one of that name.
@@ -102,8 +143,8 @@ impl Directory {
         Ok(Some(via))
     }
 
-    /// [`jobs::wire::Report::demand`] and [`jobs::wire::Report::routes`].
-    pub(crate) fn report(&self) -> (BTreeMap<String, Via>, BTreeMap<String, Via>) {
+    /// Fills in [`Report::demand`], [`Report::viewers`] and [`Report::routes`].
+    pub(crate) fn report(&self, report: &mut Report) {
         let State {
             catalog,
             watched,
@@ -111,22 +152,33 @@ impl Directory {
             routes,
         } = &mut *self.state();
         let has_pulls = catalog.rules.iter().any(|it| it.on_demand);
-        let paths = watched
-            .keys()
-            .take_while(|_| has_pulls)
-            .map(StreamKey::path);
-        let demand: BTreeMap<_, _> = paths
-            .filter(|path| catalog.is_on_demand(path))
-            .map(|path| {
-                let via = asked.get(&path).map(|(via, _)| via.clone());
-                (path, via.unwrap_or_default())
+        let wanted = watched.iter().take_while(|_| has_pulls);
+        let wanted =
+            wanted.filter(|(_, it)| !it.viewers.is_empty() || it.asked.elapsed() >= NOTED_WITHIN);
+        let wanted = wanted.filter_map(|(key, it)| {
+            Some(Wanted {
+                path: Some(key.path()).filter(|path| catalog.is_on_demand(path))?,
+                viewers: it.viewers.clone(),
+                asked: it.asked,
             })
-            .collect();
-        asked.retain(|path, (_, at)| demand.contains_key(path) || at.elapsed() < SUBSCRIBES_WITHIN);
+        });
+        let wanted: Vec<_> = wanted.collect();
+        if !asked.is_empty() {
+            let paths: HashSet<_> = wanted.iter().map(|it| &it.path).collect();
+            asked.retain(|path, (_, at)| paths.contains(path) || at.elapsed() < SUBSCRIBES_WITHIN);
+        }
+        let served = catalog.served.as_ref();
+        for Wanted { path, viewers, .. } in demand::select(wanted, served) {
+            if served.is_some_and(|it| !it.contains(&path)) {
+                report.viewers.insert(path.clone(), viewers);
+            }
+            let via = asked.get(&path).map(|(via, _)| via.clone());
+            report.demand.insert(path, via.unwrap_or_default());
+        }
         let routes = routes
             .iter()
             .filter_map(|(path, via)| Some((path.clone(), (*via.upgrade()?).clone())));
-        (demand, routes.collect())
+        report.routes = routes.collect();
     }
 
     /// The next report should be sent soon.
@@ -148,7 +200,7 @@ impl Drop for Demand {
     fn drop(&mut self) {
         let watched = &mut self.0.state().watched;
         match watched.get_mut(&self.1) {
-            Some(count @ 2..) => *count -= 1,
+            Some(it) if it.subscriptions > 1 => it.subscriptions -= 1,
             Some(_) | None => drop(watched.remove(&self.1)),
         }
     }

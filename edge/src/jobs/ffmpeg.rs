@@ -12,12 +12,17 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use flv::file::{Reader, Tag};
+use jobs::ffmpeg::Overrun;
 use jobs::wire::Failure;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStderr, ChildStdin, Command};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::{Interval, MissedTickBehavior};
 
+use super::permits::ChildPermit;
 use crate::config::Jobs;
 
 /// A running FFmpeg. It is killed when this is dropped.
@@ -25,6 +30,19 @@ pub(super) struct Ffmpeg {
     child: Child,
     /// Returns the end of its standard error.
     said: JoinHandle<String>,
+    /// The overrun that its standard error has named.
+    overrun: watch::Receiver<Option<Overrun>>,
+    permit: ChildPermit,
+    measurements: Interval,
+}
+
+/// How a child is started.
+pub(super) struct Launch {
+    pub(super) permit: ChildPermit,
+    /// Whether the kernel limits its allocations. Drivers of hardware encoders map far more memory than they use.
+    pub(super) has_ceiling: bool,
+    /// The number of pipes for its outputs.
+    pub(super) outputs: usize,
 }
 
 /// The FLV that FFmpeg writes to one pipe.
@@ -59,29 +77,49 @@ const LINES_SHOWN: usize = 3;
 
 const READ_SIZE: usize = 64 * 1024;
 
+/// How often the memory of a child is compared with its permit.
+const MEASURE_EVERY: Duration = Duration::from_millis(250);
+
+/// With this `oom_score_adj`, the kernel kills a child before its edge.
+const OOM_FIRST: &str = "1000";
+
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Held while descriptors can be inherited, so that only the right child gets them.
 static SPAWNING: Mutex<()> = Mutex::new(());
 
 /// Every program that runs an edge calls this first. If it was started to become FFmpeg, it asks the kernel to kill it with its
-/// parent, and does so. Between fork and exec that would need unsafe code. Returns a code if that has failed.
+/// parent, limits its own memory, and becomes FFmpeg. Between fork and exec that would need unsafe code. Returns a code if that has failed.
 #[must_use]
 pub fn exec_if_child() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|first| first == AS_CHILD)?;
-    let (parent, program) = (arguments.next()?, arguments.next()?);
+    let (parent, ceiling, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
     #[cfg(target_os = "linux")]
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     if parent == OsStr::new(&std::os::unix::process::parent_id().to_string()) {
         let _ = rustix::process::nice(NICE);
-        let error = std::process::Command::new(&program).args(arguments).exec();
+        let _ = std::fs::write("/proc/self/oom_score_adj", OOM_FIRST);
+        let mut command = std::process::Command::new(&program);
+        command.args(arguments);
+        if let Some(ceiling @ 1..) = ceiling.to_str().and_then(|it| it.parse().ok()) {
+            lower(Resource::Stack, jobs::memory::STACK);
+            lower(Resource::Data, ceiling);
+        }
+        let error = command.exec();
         let _ = io::Write::write_fmt(
             &mut io::stderr(),
             format_args!("{}: {error}\n", program.display()),
         );
     }
     Some(ExitCode::FAILURE)
+}
+
+/// Lowers a limit of this process to `bytes`.
+fn lower(resource: Resource, bytes: u64) {
+    let limit = getrlimit(resource);
+    let current = Some(limit.current.map_or(bytes, |it| it.min(bytes)));
+    let _ = setrlimit(resource, Rlimit { current, ..limit });
 }
 
 /// Whether the configured FFmpeg can be used.
@@ -91,7 +129,7 @@ pub fn exec_if_child() -> Option<ExitCode> {
 pub(crate) async fn check(settings: &Jobs) -> Result<(), String> {
     let shown = program(settings).display();
     let printed = async {
-        let mut command = command(settings)?;
+        let mut command = command(settings, None)?;
         let child = {
             let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
             command
@@ -116,19 +154,20 @@ pub(crate) async fn check(settings: &Jobs) -> Result<(), String> {
 }
 
 impl Ffmpeg {
-    /// Starts it with so many pipes for its outputs. `arguments` is given their descriptors. `wrong_passphrases` counts
+    /// Starts it. `arguments` is given the descriptors of the pipes for its outputs. `wrong_passphrases` counts
     /// the SRT handshakes that fail for that reason.
     pub(super) fn start(
         settings: &Jobs,
         wrong_passphrases: Arc<AtomicU64>,
-        outputs: usize,
+        launch: Launch,
         arguments: impl FnOnce(&[i32]) -> Vec<String>,
     ) -> Result<(Self, ChildStdin, Vec<Tags>), Failure> {
         let start = || {
-            let (mut tags, mut command) = (Vec::new(), command(settings)?);
+            let ceiling = launch.has_ceiling.then(|| launch.permit.ceiling());
+            let (mut tags, mut command) = (Vec::new(), command(settings, ceiling)?);
             let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
             let mut inherited = Vec::new();
-            for _ in 0..outputs {
+            for _ in 0..launch.outputs {
                 let (read, write) = io::pipe()?;
                 inherited.push(rustix::io::dup(write)?);
                 let pipe = pipe::Receiver::from_owned_fd(read.into())?;
@@ -149,10 +188,16 @@ impl Ffmpeg {
                 .take()
                 .zip(child.stderr.take())
                 .ok_or(io::ErrorKind::BrokenPipe)?;
+            let (noticed, overrun) = watch::channel(None);
+            let mut measurements = tokio::time::interval(MEASURE_EVERY);
+            measurements.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Ok((
                 Self {
                     child,
-                    said: node::task::spawn(listen(errors, wrong_passphrases)),
+                    said: node::task::spawn(listen(errors, wrong_passphrases, noticed)),
+                    overrun,
+                    permit: launch.permit,
+                    measurements,
                 },
                 input,
                 tags,
@@ -161,6 +206,22 @@ impl Ffmpeg {
         start().map_err(|error: io::Error| {
             Failure::new("ffmpeg", &format!("FFmpeg cannot be started: {error}"))
         })
+    }
+
+    /// Keeps its permit at the memory that it uses. Resolves when the worker cannot afford that. Cancel safe.
+    pub(super) async fn outgrown(&mut self) -> Failure {
+        loop {
+            self.measurements.tick().await;
+            let used = self.child.id().and_then(anonymous_memory).unwrap_or(0);
+            if let Err(refusal) = self.permit.cover(used) {
+                return refusal;
+            }
+        }
+    }
+
+    /// The overrun that it has named so far.
+    pub(super) fn overrun(&self) -> Option<Overrun> {
+        *self.overrun.borrow()
     }
 
     /// Waits for its end, after its outputs have ended. `redact` is applied to what it has said.
@@ -222,7 +283,16 @@ fn program(settings: &Jobs) -> &Path {
     settings.ffmpeg.as_deref().unwrap_or(Path::new("ffmpeg"))
 }
 
-fn command(settings: &Jobs) -> io::Result<Command> {
+/// The resident bytes of a process that are not pages of files.
+fn anonymous_memory(process: u32) -> Option<u64> {
+    let statm = std::fs::read_to_string(format!("/proc/{process}/statm")).ok()?;
+    let mut pages = statm.split(' ').skip(1).map(|it| it.parse::<u64>().ok());
+    let (resident, of_files) = (pages.next()??, pages.next()??);
+    Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
+}
+
+/// `ceiling` limits the bytes that the child can allocate.
+fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
     // The first still names this program after an update has replaced its file.
     let own = Some(PathBuf::from("/proc/self/exe")).filter(|it| it.exists());
     let mut command = Command::new(own.map_or_else(std::env::current_exe, Ok)?);
@@ -234,6 +304,7 @@ fn command(settings: &Jobs) -> io::Result<Command> {
     command
         .arg(AS_CHILD)
         .arg(std::process::id().to_string())
+        .arg(ceiling.unwrap_or(0).to_string())
         .arg(program(settings));
     command
         .env_clear()
@@ -247,7 +318,11 @@ fn command(settings: &Jobs) -> io::Result<Command> {
 }
 
 /// Reads a standard error to its end. Returns its last whole lines: a part of a line may have a part of a secret.
-async fn listen(mut errors: ChildStderr, wrong_passphrases: Arc<AtomicU64>) -> String {
+async fn listen(
+    mut errors: ChildStderr,
+    wrong_passphrases: Arc<AtomicU64>,
+    overrun: watch::Sender<Option<Overrun>>,
+) -> String {
     let (mut said, mut is_within_line) = (Vec::new(), false);
     while let Ok(read @ 1..) = errors.read_buf(&mut said).await {
         // An SRT listener goes on after a refused handshake, so its end would be too late to tell.
@@ -256,8 +331,14 @@ async fn listen(mut errors: ChildStderr, wrong_passphrases: Arc<AtomicU64>) -> S
             .iter()
             .rposition(|it| *it == b'\n')
             .map_or(0, |end| end + 1);
-        if jobs::ffmpeg::names_wrong_passphrase(&String::from_utf8_lossy(&said[line..])) {
+        let new = String::from_utf8_lossy(&said[line..]);
+        if jobs::ffmpeg::names_wrong_passphrase(&new) {
             wrong_passphrases.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(found) = jobs::ffmpeg::overrun(&new)
+            && !matches!(*overrun.borrow(), Some(Overrun::Frame(_)))
+        {
+            overrun.send_replace(Some(found));
         }
         if said.len() > 2 * SAID_MAX {
             said.drain(..said.len() - SAID_MAX);

@@ -8,10 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use jobs::limits::TRIAL_PAUSE;
+use jobs::memory::Price;
 use jobs::via::Via;
 use jobs::wire::{Failure, Offer, Role, State, Status};
 use jobs::{Kind, Rule, Runner, Standing, Step};
 use model::{StreamKey, VhostName};
+use node::budget::Permit;
 use node::lease::{Lease, Leases, Validity};
 use node::metrics::{Counters, Metrics};
 use node::problems::Problems;
@@ -23,6 +26,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::exchange::Exchanges;
+use super::permits::{ChildPermit, Permits};
 use crate::access::Gate;
 use crate::cluster::streams;
 use crate::config::Jobs;
@@ -42,7 +46,7 @@ pub(crate) struct Context {
     /// See [`Self::failures`].
     pub(crate) failures: Counters,
     pub(crate) problems: Problems,
-    pub(crate) budget: node::budget::Budget,
+    pub(crate) permits: Permits,
 }
 
 /// See the [module](self).
@@ -58,6 +62,10 @@ pub(super) struct Job {
     pub(super) is_on_fallback: AtomicBool,
     /// See [`problems::job::Progress::wrong_passphrases`].
     pub(super) wrong_passphrases: Arc<AtomicU64>,
+    /// See [`Offer::is_for_viewers`].
+    is_for_viewers: AtomicBool,
+    /// See [`Offer::is_trial`].
+    is_trial: AtomicBool,
     restarted: Notify,
     role_changed: Notify,
 }
@@ -118,6 +126,8 @@ impl Job {
     pub(super) fn new(offer: Offer, rule: Rule, context: Arc<Context>) -> Option<Self> {
         let Offer { id, role, via, .. } = offer;
         Some(Self {
+            is_for_viewers: offer.is_for_viewers.into(),
+            is_trial: offer.is_trial.into(),
             stream: StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?,
             rule,
             context,
@@ -164,7 +174,10 @@ impl Job {
             let step = runner.poll(standing, Instant::now());
             match step {
                 Step::Work(_) if attempt.is_none() => {
-                    attempt = Some(work.attempt(runner.resumes()));
+                    attempt = Some(match self.context.permits.attempt(self.is_for_viewers()) {
+                        Ok(permit) => begin(work, runner.resumes(), permit),
+                        Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
+                    });
                 }
                 Step::Work(_) | Step::Hold(_) => {}
                 Step::Rest(_) | Step::Reacquire => {
@@ -221,11 +234,26 @@ impl Job {
                 ended = waited => if let Some(ended) = ended {
                     attempt = None;
                     runner.handle_end(ended.is_err(), Instant::now());
+                    // The scheduler is about to end the job, and its source must not be asked again meanwhile.
+                    if ended.is_err() && self.is_trial.load(Ordering::Relaxed) {
+                        runner.postpone(Instant::now() + TRIAL_PAUSE);
+                    }
                     ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
                 },
                 never = work.wait(role), if is_idle => match never {},
             }
         }
+    }
+
+    /// The permit for a child process of this job. `what` names the child in a refusal.
+    pub(super) fn child_permit(&self, what: String, price: Price) -> Result<ChildPermit, Failure> {
+        let permits = &self.context.permits;
+        permits.child(what, price, self.is_for_viewers())
+    }
+
+    fn is_for_viewers(&self) -> bool {
+        // A leader of 0.3.0 does not say so.
+        self.rule.about.on_demand || self.is_for_viewers.load(Ordering::Relaxed)
     }
 
     pub(super) fn longest_pause(&self) -> Duration {
@@ -258,6 +286,9 @@ impl Job {
     pub(super) fn update(&self, offer: Offer) {
         let mut progress = self.progress();
         progress.via = offer.via;
+        self.is_for_viewers
+            .store(offer.is_for_viewers, Ordering::Relaxed);
+        self.is_trial.store(offer.is_trial, Ordering::Relaxed);
         if std::mem::replace(&mut progress.status.role, offer.role) != offer.role {
             self.role_changed.notify_one();
         }
@@ -471,6 +502,15 @@ impl Drop for Job {
     fn drop(&mut self) {
         self.announce(&mut self.progress(), false);
     }
+}
+
+/// Begins an attempt, which holds its permit.
+fn begin<'a>(work: &mut dyn Work<'a>, resumes: bool, permit: Permit) -> Attempt<'a> {
+    let attempt = work.attempt(resumes);
+    Box::pin(async move {
+        let _permit = permit;
+        attempt.await
+    })
 }
 
 /// Works on an attempt until a time. The clock is read before each step, since timers are late in a process that was paused.

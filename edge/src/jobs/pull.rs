@@ -4,14 +4,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::{Item, MessageKind, Options, PlayRequest, PlayStart, Player};
+use flv::file::Tag;
 use jobs::endpoint::Endpoint;
 use jobs::limits::STALL;
+use jobs::memory::Price;
 use jobs::wire::{Failure, State};
 use model::{Frame, Kind, Unwrapper};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
-use super::ffmpeg::{Ffmpeg, Tags};
+use super::ffmpeg::{Ffmpeg, Launch, Tags};
 use super::job::{Attempt, Job};
 use super::remote;
 use crate::access::Grant;
@@ -99,10 +101,15 @@ async fn open(job: &Job, endpoint: &Endpoint) -> Result<Input, Failure> {
     if !endpoint.scheme.is_native() {
         let arguments =
             |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, definition.copy_audio, pipes[0]);
+        let launch = Launch {
+            permit: job.child_permit("FFmpeg".to_owned(), Price::PULL)?,
+            has_ceiling: true,
+            outputs: 1,
+        };
         let (ffmpeg, mut input, mut outputs) = Ffmpeg::start(
             &job.context.settings,
             job.wrong_passphrases.clone(),
-            1,
+            launch,
             arguments,
         )?;
         let source = jobs::ffmpeg::source(endpoint, &job.stream, definition.ca.as_deref());
@@ -183,7 +190,7 @@ impl Reader<'_> {
         let endpoint = self.endpoint;
         loop {
             let (kind, time, payload) = match &mut self.input {
-                Input::Ffmpeg(ffmpeg, tags) => match tags.next().await? {
+                Input::Ffmpeg(ffmpeg, tags) => match next_tag(ffmpeg, tags).await? {
                     Some(tag) => (tag.kind(), tag.time, tag.payload),
                     None => {
                         let ended = ffmpeg.ended(|text| endpoint.redact(text)).await;
@@ -234,6 +241,15 @@ impl Reader<'_> {
                 return Ok(Some(frame));
             }
         }
+    }
+}
+
+/// [`Tags::next`], for as long as the worker can afford FFmpeg. Cancel safe.
+async fn next_tag(ffmpeg: &mut Ffmpeg, tags: &mut Tags) -> Result<Option<Tag>, Failure> {
+    tokio::select! {
+        biased;
+        refusal = ffmpeg.outgrown() => Err(refusal),
+        tag = tags.next() => tag,
     }
 }
 

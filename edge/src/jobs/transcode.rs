@@ -1,23 +1,26 @@
 //! Drives a [`Transcoder`]: publishes the renditions of a stream, and supervises its FFmpeg.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use flv::file::Tag;
 use futures_util::future::{select_all, try_join_all};
+use jobs::ffmpeg::{Bounds, Overrun};
 use jobs::limits::STALL;
+use jobs::memory::{NO_MEMORY, Price, Size};
 use jobs::transcoder::{Outputs, Start, Transcoder, inventory};
 use jobs::wire::{Failure, State};
-use model::{Class, MediaTime, Position, StreamKey};
+use model::{Class, Kind, MediaTime, Position, StreamKey};
 use node::telemetry::frames::{KeyValue, Passing};
 use relay::tap::Tapped;
 use segment::inventory::Inventory;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, interval};
 
-use super::ffmpeg::{Ffmpeg, Tags};
+use super::ffmpeg::{Ffmpeg, Launch, Tags};
 use super::job::{Attempt, Job};
+use super::permits::ChildPermit;
 use crate::access::Grant;
 use crate::egress::frame_traces;
 use crate::egress::tap::Tap;
@@ -29,8 +32,15 @@ const WORKED: Duration = Duration::from_secs(2);
 /// FFmpeg counts as behind from this lag on, in milliseconds. Encoders keep a few frames in any case.
 const BEHIND_MS: u64 = 2_000;
 
+/// How long FFmpeg may take to start, and to encode a few frames. A decoder that keeps slides delays a session by this much.
+const PAST_WITHIN: Duration = Duration::from_secs(5);
+
 /// For how much media time a traced frame is awaited from a rendition, in milliseconds.
 const TRACED_MS: u64 = 10_000;
+
+/// The threads of each encoder. FFmpeg would take one for each core of the machine, whatever its share is, and each takes memory.
+static THREADS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, |it| it.get().min(16)));
 
 /// The renditions of one publish of the source.
 struct Session<'a> {
@@ -39,10 +49,14 @@ struct Session<'a> {
     next: Position,
     outputs: Outputs,
     source: Inventory,
+    /// The largest frames that the source has declared or sent.
+    size: Size,
     transcoder: Transcoder,
     renditions: Vec<Source>,
     /// When the present FFmpeg first wrote something.
     working_since: Option<Instant>,
+    /// Until when the renditions wait for FFmpeg to encode the sparse frames from before the session.
+    past_until: Option<Instant>,
     /// The traced frames that FFmpeg has not returned yet: the index of the rendition, and the time of the frame.
     traced: Vec<(usize, MediaTime, Passing)>,
 }
@@ -54,6 +68,16 @@ enum End {
     Changed,
     /// The stream is over.
     Over,
+}
+
+/// Why one FFmpeg has ended without a failure.
+enum Exit {
+    /// The publisher has left, and FFmpeg has written all frames.
+    Concluded,
+    /// The frames have grown beyond its bounds. The next FFmpeg needs a larger permit.
+    Enlarged,
+    /// The session ends, too.
+    Ended(End),
 }
 
 /// Makes renditions until the stream is over.
@@ -72,6 +96,9 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             };
             let (source, outputs) = tap.wait(wanted).await;
             job.set_publish(tap.publish());
+            let size = declared_size(&source);
+            // A stream that is refused must not get empty renditions.
+            drop(permit(job, &outputs, size)?);
             job.enter(State::Connecting);
             let renditions = try_join_all(
                 outputs
@@ -99,8 +126,10 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 transcoder: Transcoder::new(outputs.clone(), &source, &start),
                 outputs: outputs.clone(),
                 source,
+                size,
                 renditions,
                 working_since: None,
+                past_until: Some(Instant::now() + PAST_WITHIN),
                 traced: Vec::new(),
             };
             let end = session.run().await;
@@ -116,6 +145,20 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             before = outputs;
         }
     })
+}
+
+/// The size that FFmpeg must be able to decode, according to the sequence header.
+fn declared_size(source: &Inventory) -> Size {
+    Size::for_source(source.main(Kind::Video).and_then(|it| it.size))
+}
+
+/// The permit for an FFmpeg that makes `outputs` of frames up to `size`.
+fn permit(job: &Job, outputs: &Outputs, size: Size) -> Result<ChildPermit, Failure> {
+    let what = match outputs.rungs.is_empty() {
+        true => "FFmpeg".to_owned(),
+        false => format!("FFmpeg for video of up to {size} pixels"),
+    };
+    job.child_permit(what, Price::of_transcoder(size, &outputs.rungs, *THREADS)?)
 }
 
 /// Opens the publish of a rendition.
@@ -139,8 +182,9 @@ impl Session<'_> {
         loop {
             self.working_since = None;
             match self.run_ffmpeg().await {
-                Ok(Some(end)) => return Ok(end),
-                Ok(None) => {}
+                Ok(Exit::Ended(end)) => return Ok(end),
+                Ok(Exit::Enlarged) => continue,
+                Ok(Exit::Concluded) => {}
                 Err(failure) => {
                     let has_worked = self.working_since.is_some_and(|it| it.elapsed() >= WORKED);
                     if failure.code != "ffmpeg" || !has_worked {
@@ -162,18 +206,24 @@ impl Session<'_> {
         }
     }
 
-    /// Runs one FFmpeg. `None` if it has ended because the publisher has left.
-    async fn run_ffmpeg(&mut self) -> Result<Option<End>, Failure> {
+    /// Runs one FFmpeg.
+    async fn run_ffmpeg(&mut self) -> Result<Exit, Failure> {
         let (settings, (videos, rate)) =
             (&self.job.context.settings, self.transcoder.begin_process());
-        let arguments =
-            |pipes: &[i32]| jobs::ffmpeg::transcode(&videos, rate, &settings.encoder, pipes);
-        let (mut ffmpeg, input, pipes) = Ffmpeg::start(
-            settings,
-            Arc::default(),
-            self.outputs.names().len(),
-            arguments,
-        )?;
+        let bounds = Bounds {
+            size: self.size,
+            threads: *THREADS,
+        };
+        let arguments = |pipes: &[i32]| {
+            jobs::ffmpeg::transcode(&videos, rate, bounds, &settings.encoder, pipes)
+        };
+        let launch = Launch {
+            permit: permit(self.job, &self.outputs, self.size)?,
+            has_ceiling: settings.encoder.is_empty(),
+            outputs: self.outputs.names().len(),
+        };
+        let (mut ffmpeg, input, pipes) =
+            Ffmpeg::start(settings, Arc::default(), launch, arguments)?;
         let (mut input, mut pipes) = (
             Some(input),
             pipes.into_iter().enumerate().collect::<Vec<_>>(),
@@ -184,7 +234,7 @@ impl Session<'_> {
             while !is_concluded && self.transcoder.wants_frames() {
                 match self.tap.read(&mut self.next) {
                     Tapped::Frame(frame) if frame.is_boundary() && self.has_changed() => {
-                        return Ok(Some(End::Changed));
+                        return Ok(Exit::Ended(End::Changed));
                     }
                     Tapped::Frame(frame) => {
                         if frame.class == Class::Key
@@ -196,17 +246,28 @@ impl Session<'_> {
                         }
                         self.source.note(&frame);
                         self.transcoder.push(&frame);
+                        if self.enlarge(declared_size(&self.source)) {
+                            return Ok(Exit::Enlarged);
+                        }
                     }
                     Tapped::Pending => break,
                     Tapped::Concluded | Tapped::Over => is_concluded = true,
-                    Tapped::Replaced => return Ok(Some(End::Changed)),
+                    Tapped::Replaced => return Ok(Exit::Ended(End::Changed)),
                     Tapped::Dropped => {
                         let why = "FFmpeg is slower than the stream: give this worker more cores, or fewer renditions";
                         return Err(Failure::new("slow", why));
                     }
                 }
             }
-            self.publish().await?;
+            let awaits_past = self.transcoder.awaits_sparse_frames();
+            self.past_until
+                .take_if(|until| !awaits_past || Instant::now() >= *until);
+            if self.past_until.is_none() {
+                self.publish().await?;
+            }
+            if self.meets_larger_frames(&ffmpeg)? {
+                return Ok(Exit::Enlarged);
+            }
             if unwritten.is_empty() {
                 unwritten = self.transcoder.take_input();
             }
@@ -235,6 +296,7 @@ impl Session<'_> {
                     None => drop(pipes.remove(index)),
                 },
                 () = self.tap.changed() => {}
+                refusal = ffmpeg.outgrown() => return Err(refusal),
                 now = checks.tick() => {
                     let lag_ms = self.transcoder.lag_ms();
                     self.job.set_lag(lag_ms);
@@ -248,12 +310,42 @@ impl Session<'_> {
                 }
             }
         }
-        ffmpeg.ended(str::to_owned).await?;
+        let ended = ffmpeg.ended(str::to_owned).await;
+        if self.meets_larger_frames(&ffmpeg)? {
+            return Ok(Exit::Enlarged);
+        }
+        ended?;
         if !is_concluded {
             return Err(Failure::new("ffmpeg", "FFmpeg has ended before the stream"));
         }
         self.transcoder.flush();
-        self.publish().await.map(|()| None)
+        self.publish().await.map(|()| Exit::Concluded)
+    }
+
+    /// Notes that the source has frames of this size. Returns whether the present FFmpeg may not decode them.
+    fn enlarge(&mut self, size: Size) -> bool {
+        let before = self.size;
+        self.size = before.or_larger(size);
+        self.size != before && !self.outputs.rungs.is_empty()
+    }
+
+    /// Whether FFmpeg has met frames that are larger than their sequence header says.
+    ///
+    /// # Errors
+    /// FFmpeg has reached its ceiling.
+    fn meets_larger_frames(&mut self, ffmpeg: &Ffmpeg) -> Result<bool, Failure> {
+        match ffmpeg.overrun() {
+            None => Ok(false),
+            Some(Overrun::Frame(size)) if self.enlarge(size) => Ok(true),
+            Some(Overrun::Frame(_) | Overrun::Allocation) => {
+                let why = format!(
+                    "FFmpeg needs more memory than video of up to {} pixels may take: \
+                     the frames may be larger than the sequence header says",
+                    self.size
+                );
+                Err(Failure::new(NO_MEMORY, &why))
+            }
+        }
     }
 
     fn has_changed(&self) -> bool {

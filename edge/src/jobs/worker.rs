@@ -1,6 +1,6 @@
 //! The part of an edge that reports to the origins, and runs the jobs that it is offered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
 use jobs::limits::REPORT_EVERY;
-use jobs::wire::{Command, JobId, Offer, Plan, Report, Role, State};
+use jobs::wire::{Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
 use model::Backoff;
 use node::failure::Failure;
@@ -66,12 +66,47 @@ pub(crate) struct Worker {
     context: Arc<Context>,
     configured: BTreeMap<String, Rule>,
     running: Running,
-    /// The report without what changes.
+    /// The report without its rules, and without what changes.
     report: Report,
+    /// See [`Report::rules`].
+    rules: Rules,
     /// The last plan, to follow it again with other rules.
     plan: Option<Plan>,
     /// When FFmpeg was last checked.
     ffmpeg_checked: Option<Instant>,
+}
+
+type Rules = Arc<BTreeMap<String, About>>;
+
+/// A report, and its rules apart from it.
+#[derive(Clone)]
+struct Outgoing {
+    report: Arc<Report>,
+    rules: Rules,
+}
+
+/// The connection to one origin.
+struct Link {
+    reports: watch::Receiver<Outgoing>,
+    out: mpsc::Sender<Bytes>,
+    incoming: tonic::Streaming<JobMessage>,
+    /// The rules that the origin has; `None` if it needs them in each report.
+    kept: Option<Rules>,
+}
+
+impl Outgoing {
+    /// The message for an origin that has the rules `kept`.
+    fn encode(&self, kept: Option<&Rules>) -> Bytes {
+        if kept.is_some_and(|it| Arc::ptr_eq(it, &self.rules)) {
+            return self.report.encode();
+        }
+        let whole = Report {
+            rules: BTreeMap::clone(&self.rules),
+            has_same_rules: false,
+            ..Report::clone(&self.report)
+        };
+        whole.encode()
+    }
 }
 
 impl Running {
@@ -133,6 +168,8 @@ impl Worker {
         let settings = &context.settings;
         let report = Report {
             edge,
+            has_same_rules: true,
+            keeps_rules: true,
             is_worker: settings.worker,
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
             transcodes: settings.transcodes,
@@ -148,6 +185,7 @@ impl Worker {
             configured: BTreeMap::new(),
             running,
             report,
+            rules: Rules::default(),
             plan: None,
             ffmpeg_checked: None,
         };
@@ -161,26 +199,21 @@ impl Worker {
             .iter()
             .map(|it| (it.about.name.clone(), it.about.clone()))
             .collect();
-        let report = &mut self.report;
-        let before = std::mem::replace(&mut report.rules, now);
+        let before = std::mem::replace(&mut self.rules, Arc::new(now));
+        let (report, now) = (&mut self.report, &self.rules);
         // The default name of a push depends on its key.
         let has_successor = |old: &&About| {
-            let mut new = report
-                .rules
-                .values()
-                .filter(|it| !before.contains_key(&it.name));
+            let mut new = now.values().filter(|it| !before.contains_key(&it.name));
             new.any(|it| {
                 (it.kind, &it.streams, &it.target) == (old.kind, &old.streams, &old.target)
             })
         };
-        let gone = before
-            .values()
-            .filter(|it| !report.rules.contains_key(&it.name));
+        let gone = before.values().filter(|it| !now.contains_key(&it.name));
         let replaced: Vec<_> = gone
             .filter(has_successor)
             .map(|it| it.name.clone())
             .collect();
-        report.replaced.retain(|it| !report.rules.contains_key(it));
+        report.replaced.retain(|it| !now.contains_key(it));
         report.replaced.extend(replaced);
         report
             .replaced
@@ -189,7 +222,8 @@ impl Worker {
 
         if self.plan.is_none() {
             self.context.streams.jobs().set_catalog(Catalog {
-                rules: report.rules.values().cloned().collect(),
+                rules: now.values().cloned().collect(),
+                served: Some(BTreeSet::new()),
                 ..Catalog::default()
             });
         }
@@ -263,6 +297,8 @@ impl Worker {
             unserved,
             failing,
             offers,
+            served,
+            ..
         } = plan;
         self.check_ffmpeg(&rules).await;
         self.context.streams.jobs().set_catalog(Catalog {
@@ -270,6 +306,7 @@ impl Worker {
             rules,
             unserved,
             failing,
+            served,
         });
         let is_taken = |rule: &Rule| match rule.about.kind {
             Kind::Exchange => !self.report.is_draining,
@@ -354,21 +391,22 @@ impl Worker {
         (self.report.lacks_ffmpeg, self.ffmpeg_checked) = (lacks, Some(Instant::now()));
     }
 
-    fn report(&self) -> Bytes {
-        let (demand, routes) = self.context.streams.jobs().report();
+    fn report(&self) -> Outgoing {
         let jobs = self
             .running
             .lock()
             .values()
             .map(|it| it.job.status())
             .collect();
-        Report {
-            demand,
-            routes,
+        let mut report = Report {
             jobs,
             ..self.report.clone()
+        };
+        self.context.streams.jobs().report(&mut report);
+        Outgoing {
+            report: Arc::new(report),
+            rules: self.rules.clone(),
         }
-        .encode()
     }
 }
 
@@ -394,7 +432,7 @@ async fn attend(
     dialling: Dialling,
     following: Following,
     (address, listed): (Address, watch::Receiver<Addresses>),
-    reports: watch::Receiver<Bytes>,
+    reports: watch::Receiver<Outgoing>,
     commands: mpsc::Sender<Command>,
 ) {
     let Dialling {
@@ -410,28 +448,43 @@ async fn attend(
             .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let (mut reports, (out, outgoing)) = (reports.clone(), mpsc::channel(1));
         let first = reports.borrow_and_update().clone();
-        out.send(first).await?;
+        out.send(first.encode(None)).await?;
         let incoming = client
             .attend(ReceiverStream::new(outgoing).map(|json| JobMessage { json }))
             .await?;
-        Ok::<_, Failure>((reports, out, incoming.into_inner()))
+        let keeps_rules = incoming.metadata().contains_key(KEEPS_RULES);
+        Ok::<_, Failure>(Link {
+            reports,
+            out,
+            incoming: incoming.into_inner(),
+            kept: keeps_rules.then_some(first.rules),
+        })
     };
-    let serve = |(mut reports, out, mut incoming): (
-        watch::Receiver<Bytes>,
-        mpsc::Sender<Bytes>,
-        tonic::Streaming<JobMessage>,
-    )| async move {
+    let serve = |link: Link| async move {
+        let Link {
+            mut reports,
+            out,
+            mut incoming,
+            mut kept,
+        } = link;
         let send = async {
             while let (Ok(()), Ok(room)) = (reports.changed().await, out.reserve().await) {
-                room.send(reports.borrow_and_update().clone());
+                let next = reports.borrow_and_update().clone();
+                room.send(next.encode(kept.as_ref()));
+                kept = kept.take().map(|_| next.rules);
             }
             Ok(())
         };
         let receive = async {
+            let mut rules = Vec::new();
             while let Some(message) = incoming.message().await? {
-                commands
-                    .send(Command::decode(&message.json).ok_or("an unknown command")?)
-                    .await?;
+                let mut command = Command::decode(&message.json).ok_or("an unknown command")?;
+                match &mut command {
+                    Command::Plan(plan) if plan.has_same_rules => plan.rules.clone_from(&rules),
+                    Command::Plan(plan) => rules.clone_from(&plan.rules),
+                    Command::Restart(_) => {}
+                }
+                commands.send(command).await?;
             }
             Ok(())
         };

@@ -12,15 +12,16 @@ use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
 use jobs::limits::RULES_MAX;
-use jobs::wire::{Command, Plan, Report};
-use jobs::{Definition, Kind, Rule, Scheduler};
+use jobs::wire::{Command, KEEPS_RULES, Plan, Report};
+use jobs::{Definition, Kind, Reason, Rule, Scheduler};
 use ledger::tables::{Schema, Tables, Write};
 use model::VhostName;
 use node::shutdown::Drain;
-use problems::Subject;
+use problems::{Code, HeldBack, Subject};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
@@ -49,8 +50,10 @@ struct State {
 
 struct Edge {
     commands: mpsc::Sender<JobMessage>,
-    /// What it was last told while this origin led.
-    plan: Option<Plan>,
+    /// See [`Report::keeps_rules`].
+    keeps_rules: bool,
+    /// What it was last told while this origin led: the version of the rules, and the rest of the plan.
+    plan: Option<(u64, Plan)>,
 }
 
 /// A rule from the API, with its secrets.
@@ -140,11 +143,27 @@ impl Service {
     pub(crate) fn without_worker(&self) -> Vec<(Subject, String)> {
         let state = self.state();
         let all = state.scheduler.list().into_iter();
-        all.filter_map(|it| {
-            Some((
-                Subject::job(&it.id.rule, &it.id.stream),
-                it.worker.err()?.to_owned(),
-            ))
+        all.filter(|it| !it.is_held)
+            .filter_map(|it| {
+                Some((
+                    Subject::job(&it.id.rule, &it.id.stream),
+                    it.worker.err()?.to_owned(),
+                ))
+            })
+            .collect()
+    }
+
+    /// The jobs that a limit or a back-off keeps from starting.
+    pub(crate) fn held_back(&self) -> Vec<HeldBack> {
+        let all = self.state().scheduler.shortfalls().into_iter();
+        all.map(|it| HeldBack {
+            code: match it.reason {
+                Reason::Jobs => Code::JobLimit,
+                Reason::ViewersJobs | Reason::Trials => Code::DemandLimited,
+                Reason::Failed => Code::DemandUnmet,
+            },
+            subject: Subject::job(&it.id.rule, &it.id.stream),
+            cause: it.cause,
         })
         .collect()
     }
@@ -272,7 +291,8 @@ impl Service {
         if !is_configured && self.start(name).await? {
             return Ok(());
         }
-        let state = self.state();
+        let mut state = self.state();
+        state.scheduler.restart(name);
         if !is_configured && self.raft.tables().get::<Row>(name).row.is_none() {
             return Err(unknown(name));
         }
@@ -280,7 +300,7 @@ impl Service {
             .scheduler
             .list()
             .into_iter()
-            .filter(|it| it.id.rule == name);
+            .filter(|it| it.id.rule == name && !it.is_held);
         let workers: Vec<_> = own.map(|it| it.worker).collect();
         if let Some(Err(why)) = workers
             .first()
@@ -353,7 +373,8 @@ impl Service {
         let State { scheduler, edges } = &mut *self.state();
         let mut has_changed = false;
         for (name, edge) in edges {
-            let plan = scheduler.plan(name, self.mark);
+            let version = scheduler.rules_version();
+            let plan = (version, scheduler.plan_without_rules(name, self.mark));
             if edge.plan.as_ref() == Some(&plan) {
                 continue;
             }
@@ -361,7 +382,13 @@ impl Service {
             if !is_confirmed {
                 break;
             }
-            let json = Command::Plan(plan.clone()).encode();
+            let has_rules =
+                edge.keeps_rules && edge.plan.as_ref().is_some_and(|it| it.0 == version);
+            let sent = match has_rules {
+                true => plan.1.clone(),
+                false => scheduler.plan(name, self.mark),
+            };
+            let json = Command::Plan(sent).encode();
             edge.plan = edge
                 .commands
                 .try_send(JobMessage { json })
@@ -437,6 +464,7 @@ impl Jobs for Service {
             name.clone(),
             Edge {
                 commands,
+                keeps_rules: first.keeps_rules,
                 plan: None,
             },
         );
@@ -453,6 +481,9 @@ impl Jobs for Service {
                 service.reported.notify_one();
             }
         });
-        Ok(slot.respond(ReceiverStream::new(outgoing).map(Ok)))
+        let mut response = slot.respond(ReceiverStream::new(outgoing).map(Ok));
+        let yes = MetadataValue::from_static("1");
+        response.metadata_mut().insert(KEEPS_RULES, yes);
+        Ok(response)
     }
 }

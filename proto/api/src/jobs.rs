@@ -36,7 +36,7 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
         id: listed.id.clone(),
         ..Status::default()
     });
-    if let Err(why) = listed.worker {
+    if let (Err(why), false) = (listed.worker, listed.is_held) {
         (status.state, status.error) = (State::Waiting, Some(Failure::new("no_worker", why)));
     }
     let mut shown = status.show();

@@ -8,6 +8,7 @@ use model::StreamKey;
 
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
+use crate::memory::Size;
 
 /// One video output of a transcoder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +21,24 @@ pub struct Video {
     pub bitrate: u64,
     /// Frames that are shown before this many milliseconds are only decoded.
     pub from_ms: u64,
+}
+
+/// What a transcoder may use. Its [price](crate::memory::Price::of_transcoder) depends on both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// The largest frames that it decodes.
+    pub size: Size,
+    /// The threads of x264 for each video output.
+    pub threads: usize,
+}
+
+/// A message of FFmpeg that says that it has met a bound. FFmpeg goes on after both, and drops the frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overrun {
+    /// A frame has this size, which is beyond [`Bounds::size`].
+    Frame(Size),
+    /// An allocation has failed.
+    Allocation,
 }
 
 const QUIET: &str = "-hide_banner -nostdin -nostats -loglevel error";
@@ -47,7 +66,7 @@ pub fn pull(endpoint: &Endpoint, copy_audio: bool, pipe: i32) -> Vec<String> {
         "-c:a aac -ar 48000"
     };
     words(&format!(
-        "{QUIET} {pace} -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
+        "{QUIET} -filter_threads 1 {pace} -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
          -f concat -safe 0 -auto_convert 0 -i pipe:0 -map 0:v:0? -map 0:a:0? -c:v copy {audio} \
          -max_interleave_delta 1000000 {AS_FLV} pipe:{pipe}"
     ))
@@ -86,12 +105,15 @@ pub fn source(endpoint: &Endpoint, stream: &StreamKey, ca: Option<&Path>) -> Str
 pub fn transcode(
     videos: &[Video],
     frame_rate: u64,
+    bounds: Bounds,
     encoder: &[String],
     pipes: &[i32],
 ) -> Vec<String> {
+    let (pixels, threads) = (bounds.size.pixels(), bounds.threads);
     // With threads for whole frames, the decoder would keep a slide until the next one comes.
     let mut all = words(&format!(
-        "{QUIET} -protocol_whitelist pipe -copyts -threads 2 -thread_type slice -probesize 32 -analyzeduration 1 -fpsprobesize 0 -f flv -i pipe:0"
+        "{QUIET} -filter_threads 2 -protocol_whitelist pipe -copyts -threads 2 -thread_type slice -max_pixels {pixels} \
+         -probesize 32 -analyzeduration 1 -fpsprobesize 0 -f flv -i pipe:0"
     ));
     for (video, pipe) in videos.iter().zip(pipes) {
         let scale = match video.size {
@@ -108,7 +130,7 @@ pub fn transcode(
         )));
         // Without B-frames and lookahead, a rendition is a few frames behind its source.
         let x264 = format!(
-            "-c:v libx264 -preset veryfast -forced-idr 1 -x264-params \
+            "-c:v libx264 -threads {threads} -preset veryfast -forced-idr 1 -x264-params \
              keyint=infinite:scenecut=0:bframes=0:rc-lookahead=0:sync-lookahead=0:mbtree=0:sliced-threads=1:fps={frame_rate}"
         );
         all.extend(if encoder.is_empty() {
@@ -178,4 +200,23 @@ pub fn names_wrong_passphrase(said: &str) -> bool {
         "Peer declares encryption",
     ];
     signs.iter().any(|sign| said.contains(sign))
+}
+
+/// The overrun that FFmpeg's standard error names. A frame that is too large also fails its allocation, so it counts first.
+#[must_use]
+pub fn overrun(said: &str) -> Option<Overrun> {
+    let frame = |line: &str| {
+        let (_, rest) = line.split_once("Picture size ")?;
+        let (size, _) = rest.split_once(" exceeds specified max pixel count")?;
+        let (width, height) = size.split_once('x')?;
+        let side = |text: &str| Some(text.parse::<u32>().ok()?.try_into().unwrap_or(u16::MAX));
+        Some(Overrun::Frame(Size(side(width)?, side(height)?)))
+    };
+    let signs = [
+        "get_buffer() failed",
+        "not allocate memory",
+        "malloc of size",
+    ];
+    let has_failed = signs.iter().any(|sign| said.contains(sign));
+    (said.lines().find_map(frame)).or(has_failed.then_some(Overrun::Allocation))
 }

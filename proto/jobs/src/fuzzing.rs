@@ -21,7 +21,7 @@ pub fn rule(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let mut lines = text.splitn(3, '\n');
     let [url, key, name] = [(); 3].map(|()| lines.next().unwrap_or_default());
-    let _ = (Via::parse(url), Folder::parse(url));
+    let _ = (Via::parse(url), Folder::parse(url), ffmpeg::overrun(&text));
     let stream = StreamKey::at_path(VhostName::default_vhost(), &format!("live/{name}"));
     let (Ok(endpoint), Ok(stream)) = (Endpoint::parse(url, key), stream) else {
         return;

@@ -17,6 +17,8 @@
 //! | module | content |
 //! |---|---|
 //! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
+//! | [`demand`] | which requests of its viewers an edge reports |
+//! | [`memory`] | the prices of jobs and child processes |
 //! | [`via`] | loop detection |
 //! | [`wire`] | messages between edges and origins |
 //! | [`ladder`] | the variants of a stream |
@@ -27,6 +29,7 @@
 mod catalog;
 mod clock;
 pub mod compat;
+pub mod demand;
 pub mod endpoint;
 pub mod ffmpeg;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -34,6 +37,7 @@ pub mod ffmpeg;
 pub mod fuzzing;
 pub mod ladder;
 pub mod limits;
+pub mod memory;
 mod retries;
 mod rule;
 mod runner;
@@ -47,4 +51,4 @@ pub use clock::Clock;
 pub use retries::Retries;
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
 pub use runner::{Runner, Standing, Step};
-pub use scheduler::{Listed, Scheduler};
+pub use scheduler::{Listed, Reason, Scheduler, Shortfall};

@@ -5,8 +5,31 @@ use std::time::Duration;
 /// Rules in one configuration, and rules from the API. Every edge is told about all of them.
 pub const RULES_MAX: usize = 1_000;
 
-/// Jobs in a cluster. It also ends a loop through a server that does not pass on [`Via`](crate::via::Via).
+/// Jobs in a cluster that viewers cause, and again as many others. It also ends a loop through a server that does not pass on
+/// [`Via`](crate::via::Via).
 pub const JOBS_MAX: usize = 4_000;
+
+/// Trials that one address may cause at a time. A trial is a pull under a pattern that has delivered no media yet. A wall of
+/// cameras comes up in groups of this size.
+pub const TRIALS_PER_ADDRESS: usize = 8;
+
+/// Trials of one rule. Each is a connection to the rule's source.
+pub const TRIALS_PER_RULE: usize = 32;
+
+/// Trials at one worker. Each may be a child process. It is more than one rule can take.
+pub const TRIALS_PER_WORKER: usize = 48;
+
+/// A trial that fails keeps its slot until this long after its beginning, and its worker begins no other attempt for this long.
+pub const TRIAL_PAUSE: Duration = Duration::from_secs(4);
+
+/// Names whose failure the scheduler remembers, and again as many that have delivered.
+pub const NAMES_REMEMBERED: usize = 4_096;
+
+/// Streams without a pull that an edge reports for one address.
+pub const WAITING_PER_ADDRESS: usize = 128;
+
+/// Streams without a pull that an edge reports in all.
+pub const WAITING_MAX: usize = 1_024;
 
 /// Bytes of a URL, and of a key. Signed URLs have some hundred.
 pub const URL_MAX: usize = 2_048;

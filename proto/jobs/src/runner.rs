@@ -123,6 +123,11 @@ impl Runner {
         self.due = Some(now + self.retries.pause(has_failed, lasted));
     }
 
+    /// The next attempt begins no earlier than `until`.
+    pub fn postpone(&mut self, until: Instant) {
+        self.due = self.due.max(Some(until));
+    }
+
     /// An operator has ended the attempt. The next one begins at once.
     pub fn restart(&mut self, now: Instant) {
         self.handle_end(false, now);

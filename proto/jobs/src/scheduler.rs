@@ -1,13 +1,20 @@
 //! Which jobs there are, and which worker each is offered to.
 
 mod exchanges;
+mod held;
+mod plans;
+mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use self::held::Held;
+pub use self::held::{Reason, Shortfall};
+use self::trials::{Facts, Trials, WORKERS_BUSY};
 use crate::limits::{JOBS_MAX, PULL_LINGER, SETTLES_WITHIN, SILENT_AFTER};
 use crate::via::Via;
-use crate::wire::{JobId, Offer, Plan, Report, Role, State, Status};
+use crate::wire::{JobId, Report, Role, State, Status};
 use crate::{About, Catalog, Kind, Rule};
 
 /// Every origin has one, and edges obey that of the leader.
@@ -22,7 +29,14 @@ pub struct Scheduler {
     /// Stored rules that have no jobs until an operator starts them.
     paused: BTreeSet<String>,
     catalog: Catalog,
+    /// Counts the changes of the catalog's rules.
+    rules_version: u64,
     jobs: BTreeMap<JobId, Job>,
+    /// Jobs that are wanted, and that a limit or a back-off keeps from starting.
+    held: BTreeMap<JobId, Held>,
+    trials: Trials,
+    /// See [`Plan::served`](crate::wire::Plan::served).
+    served: BTreeSet<String>,
     /// Jobs that were ended, and that their workers still report.
     ending: BTreeSet<JobId>,
     /// Jobs whose rule has left with the last edge that had it: that edge, and when the scheduler noticed.
@@ -37,6 +51,7 @@ struct Edge {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Job {
     /// Its worker, or why it has none.
     worker: Result<String, String>,
@@ -49,6 +64,15 @@ struct Job {
     /// When a pull on demand last had viewers.
     demanded: Instant,
     via: Via,
+    /// Whether the last decision had the job, or a worker has it from another leader.
+    is_known: bool,
+    /// See [`Offer::is_for_viewers`](crate::wire::Offer::is_for_viewers).
+    is_for_viewers: bool,
+    /// Whether it is a pull on demand under a pattern.
+    is_named_by_viewer: bool,
+    has_delivered: bool,
+    /// For a [trial](trials): the trials that a worker may have, this one included.
+    trial: Option<usize>,
 }
 
 /// A job, for operators.
@@ -60,12 +84,15 @@ pub struct Listed<'a> {
     pub worker: Result<&'a str, &'a str>,
     /// The worker's last report of it.
     pub status: Option<&'a Status>,
+    /// Whether a limit or a back-off keeps the job from starting. `status` then has the reason.
+    pub is_held: bool,
 }
 
 /// The jobs that an edge has been given.
 #[derive(Clone, Copy, Debug, Default)]
 struct Load {
     transcodes: usize,
+    trials: usize,
     all: usize,
 }
 
@@ -75,6 +102,11 @@ type Reported<'a> = BTreeMap<&'a JobId, (&'a Edge, &'a Status)>;
 impl Scheduler {
     /// An edge has reported.
     pub fn handle_report(&mut self, mut report: Report, now: Instant) {
+        if let Some(edge) = self.edges.get_mut(&report.edge)
+            && report.has_same_rules
+        {
+            report.rules = std::mem::take(&mut edge.report.rules);
+        }
         for (name, stream) in std::mem::take(&mut report.exchanges) {
             let about = About::exchange(&name, &stream);
             report.rules.insert(name, about);
@@ -169,6 +201,7 @@ impl Scheduler {
         }
         if !self.catalog.rules.iter().eq(rules.values().copied()) {
             self.catalog.rules = rules.values().map(|it| (*it).clone()).collect();
+            self.rules_version += 1;
         }
         self.orphans.retain(|id, (_, since)| {
             since.get_or_insert(now);
@@ -177,10 +210,36 @@ impl Scheduler {
         while self.orphans.len() > JOBS_MAX {
             self.orphans.pop_last();
         }
-        let reported = self.reported();
+        self.decide(published, now);
+    }
+
+    /// An operator restarts the jobs of a rule. Names that have failed are tried again without their back-off.
+    pub fn restart(&mut self, rule: &str) {
+        self.trials.forget(rule);
+    }
+
+    /// Decides about the jobs of the catalog's rules.
+    fn decide(&mut self, published: &BTreeSet<String>, now: Instant) {
+        let mut trials = std::mem::take(&mut self.trials);
+        let (reported, viewers) = (self.reported(), self.viewers());
         let mut jobs = self.wanted(published, &reported, now);
+        let is_worker = |it: &&Edge| it.report.is_worker && !it.is_silent;
+        let facts = Facts {
+            reported: &reported,
+            viewers: &viewers,
+            workers: self.edges.values().filter(is_worker).count(),
+            now,
+        };
+        let mut held = trials.admit(&mut jobs, &facts);
+        self.mark_consequences(&mut jobs);
+        held::limit(&mut jobs, &mut held);
         let loads = self.assign(&mut jobs, &reported, now);
         self.assign_exchanges(&mut jobs, loads, now);
+        let is_crowded_out =
+            |_: &JobId, job: &mut Job| job.worker.as_ref().is_err_and(|why| why == WORKERS_BUSY);
+        for (id, _) in jobs.extract_if(.., is_crowded_out) {
+            held.insert(id.clone(), Held::new(&id, Reason::Trials, WORKERS_BUSY));
+        }
         let is_ending = |id: &&JobId| !jobs.contains_key(*id) && reported.contains_key(*id);
         let ending = self
             .jobs
@@ -189,67 +248,20 @@ impl Scheduler {
             .filter(is_ending)
             .cloned()
             .collect();
-        let is_unserved = |(id, job): &(&JobId, &Job)| {
-            job.worker.is_err()
-                && self
-                    .about(&id.rule)
-                    .is_some_and(|it| it.kind == Kind::Renditions)
-        };
-        let unserved = jobs
-            .iter()
-            .filter(is_unserved)
-            .map(|(id, _)| id.stream.clone())
+        let has_job: BTreeSet<_> = jobs.keys().map(|id| id.stream.as_str()).collect();
+        let served = (viewers.keys())
+            .filter(|path| has_job.contains(**path) || published.contains(**path))
+            .map(|path| (*path).to_owned())
             .collect();
-        let failing = jobs.iter().filter_map(|(id, job)| {
-            self.about(&id.rule).filter(|it| it.kind == Kind::Pull)?;
-            if job.worker.is_err() {
-                return Some((id.stream.clone(), "no_worker".to_owned()));
-            }
-            let (_, status) = reported.get(id)?;
-            let is_down = matches!(status.state, State::Connecting | State::Waiting);
-            let error = status.error.as_ref().filter(|_| is_down)?;
-            Some((id.stream.clone(), error.code.clone()))
-        });
-        let failing = failing.collect();
-        (self.catalog.unserved, self.catalog.failing) = (unserved, failing);
-        self.ending = ending;
-        self.jobs = jobs;
+        (self.ending, self.served) = (ending, served);
+        (self.jobs, self.held, self.trials) = (jobs, held, trials);
+        (self.catalog.unserved, self.catalog.failing) = (self.unserved(), self.failing());
     }
 
-    /// What an edge is told. A silent edge keeps what it has: it may only be this origin that was paused.
+    /// Changes whenever [`Self::rules`] does.
     #[must_use]
-    pub fn plan(&self, edge: &str, cluster: u64) -> Plan {
-        let known = self.edges.get(edge);
-        let silent = known.filter(|it| it.is_silent);
-        let kept: BTreeMap<_, _> = silent
-            .iter()
-            .flat_map(|it| &it.report.jobs)
-            .map(|it| (&it.id, it.role))
-            .collect();
-        let role = |id: &JobId, job: &Job| {
-            let has_exchange = known.is_some_and(|it| it.has_exchange(&id.rule));
-            let reserve = has_exchange.then_some(Role::Reserve);
-            job.role_of(edge).or(kept.get(id).copied()).or(reserve)
-        };
-        let offers = self.jobs.iter().filter_map(|(id, job)| {
-            Some(Offer {
-                role: role(id, job)?,
-                id: id.clone(),
-                stored: self.stored_rule(&id.rule).map(|it| it.definition.clone()),
-                via: job.via.clone(),
-            })
-        });
-        let rules = self.catalog.rules.iter();
-        Plan {
-            cluster,
-            rules: rules
-                .filter(|it| it.kind != Kind::Exchange)
-                .cloned()
-                .collect(),
-            unserved: self.catalog.unserved.clone(),
-            failing: self.catalog.failing.clone(),
-            offers: offers.collect(),
-        }
+    pub const fn rules_version(&self) -> u64 {
+        self.rules_version
     }
 
     /// All rules.
@@ -297,9 +309,30 @@ impl Scheduler {
                 id,
                 worker,
                 status: own.map(|(_, status)| *status),
+                is_held: false,
             }
         });
-        listed.collect()
+        let held = self.held.iter().map(|(id, Held { status, .. })| Listed {
+            id,
+            worker: Err(status.error.as_ref().map_or("", |it| &it.message)),
+            status: Some(status),
+            is_held: true,
+        });
+        let mut all: Vec<_> = listed.chain(held).collect();
+        all.sort_by_key(|it| it.id);
+        all
+    }
+
+    /// The streams that viewers ask for, each with the addresses that are known.
+    fn viewers(&self) -> BTreeMap<&str, Vec<IpAddr>> {
+        let mut all = BTreeMap::<&str, Vec<IpAddr>>::new();
+        for Edge { report, .. } in self.edges.values().filter(|it| !it.is_silent) {
+            for path in report.demand.keys() {
+                let own = report.viewers.get(path).into_iter().flatten();
+                all.entry(path).or_default().extend(own);
+            }
+        }
+        all
     }
 
     fn about(&self, name: &str) -> Option<&About> {
@@ -432,9 +465,17 @@ impl Scheduler {
                         .filter(|_| about.kind == Kind::Pull)
                         .map(|it| &it.via);
                     let via = via.get(path).or(lingering).cloned().unwrap_or_default();
+                    let has_delivered = self.jobs.get(&id).is_some_and(|it| it.has_delivered)
+                        || (reported.get(&id))
+                            .is_some_and(|(_, it)| it.state == State::Running || it.bytes > 0);
                     own.push((
-                        id,
+                        id.clone(),
                         Job {
+                            is_known: is_known(&id),
+                            is_for_viewers: about.on_demand,
+                            is_named_by_viewer: about.on_demand && about.streams.only().is_none(),
+                            has_delivered,
+                            trial: None,
                             worker: Err(String::new()),
                             standby: None,
                             changed: None,
@@ -468,16 +509,11 @@ impl Scheduler {
             }
             jobs.extend(own);
         }
-        // Beyond the limit, running jobs stay.
-        let mut room = JOBS_MAX.saturating_sub(jobs.keys().filter(|id| is_known(id)).count());
-        jobs.retain(|id, _| {
-            is_known(id) || room.checked_sub(1).inspect(|less| room = *less).is_some()
-        });
         jobs
     }
 
     /// A job stays where it has its lease, or else where it was offered. Others go to the worker with the fewest jobs.
-    /// Returns the load of each edge.
+    /// The operator's jobs choose first, so they take the transcode slots of viewers' jobs. Returns the load of each edge.
     fn assign<'a>(
         &'a self,
         jobs: &mut BTreeMap<JobId, Job>,
@@ -485,8 +521,12 @@ impl Scheduler {
         now: Instant,
     ) -> BTreeMap<&'a str, Load> {
         let mut loads: BTreeMap<&str, Load> = BTreeMap::new();
-        for is_first_pass in [true, false] {
-            for (id, job) in jobs.iter_mut().filter(|(_, job)| job.worker.is_err()) {
+        let passes =
+            [false, true].map(|is_for_viewers| [(is_for_viewers, true), (is_for_viewers, false)]);
+        for (is_for_viewers, is_first_pass) in passes.into_iter().flatten() {
+            let is_open = |job: &Job| job.worker.is_err() && job.is_for_viewers == is_for_viewers;
+            for (id, job) in jobs.iter_mut().filter(|(_, job)| is_open(job)) {
+                let trial = job.trial;
                 let Some(about) = self.about(&id.rule).filter(|it| it.kind != Kind::Exchange)
                 else {
                     continue;
@@ -522,6 +562,9 @@ impl Scheduler {
                             "all workers transcode as many streams as jobs.transcodes allows"
                                 .to_owned(),
                         ))
+                    } else if !is_first_pass && trial.is_some_and(|most| load(edge).trials >= most)
+                    {
+                        Some((5, WORKERS_BUSY.to_owned()))
                     } else {
                         None
                     }
@@ -548,7 +591,9 @@ impl Scheduler {
                     chosen
                 } else {
                     let weight = |edge: &&Edge| {
-                        let Load { transcodes, all } = load(edge);
+                        let Load {
+                            transcodes, all, ..
+                        } = load(edge);
                         (if is_transcode { transcodes } else { 0 }, all)
                     };
                     self.edges.values().filter(is_able).min_by_key(weight)
@@ -556,6 +601,7 @@ impl Scheduler {
                 if let Some(edge) = chosen {
                     let load = loads.entry(&edge.report.edge).or_default();
                     load.transcodes += usize::from(is_transcode);
+                    load.trials += usize::from(trial.is_some());
                     load.all += 1;
                     job.worker = Ok(edge.report.edge.clone());
                 } else if !is_first_pass {

@@ -89,6 +89,9 @@ const PENDING_MAX: usize = 150;
 /// Frames of a kind that FFmpeg keeps until more follow.
 const KEPT_MAX: usize = 8;
 
+/// The aligner waits this long, in the time of the source, for the frames that FFmpeg keeps.
+const SPARSE_MS: u64 = 1_500;
+
 /// Video that is kept for the next process. After that it begins at the next key frame.
 const REPLAY_BYTES: usize = 32 << 20;
 
@@ -316,6 +319,16 @@ impl Transcoder {
     #[must_use]
     pub fn expects_output(&self) -> bool {
         self.pending() > KEPT_MAX
+    }
+
+    /// Whether FFmpeg has a few video frames that are far apart, as when a job starts late on slides. [`Self::poll`] would
+    /// take the older ones for lost, and put them into a later segment.
+    #[must_use]
+    pub fn awaits_sparse_frames(&self) -> bool {
+        self.renditions.iter().any(|it| {
+            let span = it.pending.front().zip(it.pending.back());
+            it.pending.len() <= KEPT_MAX && span.is_some_and(|(old, new)| new.0 > old.0 + SPARSE_MS)
+        })
     }
 
     /// Whether the times have become too great for FFmpeg, after 24 days. A new transcoder must go on.

@@ -1,12 +1,16 @@
 //! Messages between edges and origins, as JSON. A later release may add fields that have defaults.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::via::Via;
 use crate::{About, Definition};
+
+/// An origin that understands [`Report::has_same_rules`] says so with this header of its response.
+pub const KEEPS_RULES: &str = "selvage-keeps-rules";
 
 /// What an edge tells every origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +30,10 @@ pub struct Report {
     pub hosts: Vec<String>,
     /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
+    /// `rules` is left out, because the last report on this link had the same ones.
+    pub has_same_rules: bool,
+    /// Whether the edge understands [`Plan::has_same_rules`].
+    pub keeps_rules: bool,
     /// When it last loaded those rules, in milliseconds since 1970.
     pub loaded_ms: u64,
     /// Rules without a `name` whose key or URL has changed in its configuration, by their former names. Other edges may not
@@ -35,6 +43,8 @@ pub struct Report {
     pub exchanges: BTreeMap<String, String>,
     /// Streams that are pulled on demand and have viewers here.
     pub demand: BTreeMap<String, Via>,
+    /// Some addresses that ask for each stream of `demand`, unless the stream is [served](Plan::served).
+    pub viewers: BTreeMap<String, Vec<IpAddr>>,
     /// Streams that the job of another cluster publishes here.
     pub routes: BTreeMap<String, Via>,
     /// The jobs that it was offered.
@@ -130,6 +140,11 @@ pub struct Plan {
     pub cluster: u64,
     /// All rules, by name, except exchanges: no edge needs to know those of the others.
     pub rules: Vec<About>,
+    /// `rules` is left out, because the last plan on this link had the same ones.
+    pub has_same_rules: bool,
+    /// The streams of the edge's demand that have a job or a publisher. The edge must go on reporting them. `None` from a
+    /// leader of 0.3.0, which needs all of the demand.
+    pub served: Option<BTreeSet<String>>,
     /// Streams whose renditions no worker makes.
     pub unserved: BTreeSet<String>,
     /// Streams whose pull fails, with the code of the error, to tell their viewers.
@@ -150,6 +165,10 @@ pub struct Offer {
     pub stored: Option<Definition>,
     /// What the job passes on.
     pub via: Via,
+    /// Whether the job exists only because viewers have asked for its stream.
+    pub is_for_viewers: bool,
+    /// Whether the job ends at its first failure, because it has delivered nothing for a name that a viewer has chosen.
+    pub is_trial: bool,
 }
 
 impl State {

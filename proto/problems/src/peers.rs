@@ -19,6 +19,19 @@ pub struct Lead {
     pub published: BTreeMap<String, Published>,
     /// The jobs that no worker can run, with the reason.
     pub unserved: Vec<(Subject, String)>,
+    /// The jobs that a limit or a back-off keeps from starting.
+    pub held: Vec<HeldBack>,
+}
+
+/// Jobs that the scheduler offers to no worker.
+#[derive(Clone, Debug)]
+pub struct HeldBack {
+    /// The kind of the problem.
+    pub code: Code,
+    /// A job, or a rule with its pattern.
+    pub subject: Subject,
+    /// The reason, for operators.
+    pub cause: String,
 }
 
 /// A claim in the Raft log.
@@ -122,6 +135,12 @@ impl Peers {
             inspection
                 .find(Code::NoWorker, subject.clone(), &cause)
                 .confirm = stall;
+        }
+        for it in &lead.held {
+            let confirm = inspection.settings.stall / 2;
+            inspection
+                .find(it.code, it.subject.clone(), &it.cause)
+                .confirm = confirm;
         }
         find_lost(lead, journal, inspection);
         for finding in &mut inspection.findings[first..] {

@@ -1,12 +1,14 @@
 //! Workers run the jobs that a scheduler offers them. Each worker shares the faults of one origin.
 //!
 //! The lead moves at any time, and plans of the former leader may still arrive. Two of the workers have an exchange
-//! with a group, which some leaders do not schedule.
+//! with a group, which some leaders do not schedule. Some runs are repeated with a flood of invented names for a pull on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use jobs::limits::REPORT_EVERY;
+use jobs::limits::{REPORT_EVERY, TRIALS_PER_ADDRESS};
+use jobs::via::Via;
 use jobs::wire::{JobId, Plan, Report, Role, State, Status};
 use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 use ledger::lease::{self, Holder, Observer};
@@ -24,6 +26,10 @@ const CALM: Duration = Duration::from_secs(12);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 const STREAMS: [&str; 2] = ["live/a", "live/b"];
+
+/// A stream on demand that exists, and the beginning of the names that do not.
+const REAL: &str = "cams/real";
+const INVENTED: &str = "cams/invented";
 
 /// How many nodes have the exchange in their configuration.
 const EXCHANGERS: usize = 2;
@@ -66,6 +72,8 @@ struct World {
     nodes: Vec<Node>,
     rules: BTreeMap<String, About>,
     published: BTreeSet<String>,
+    /// The streams that viewers ask for at the first node, each with its viewer.
+    demand: BTreeMap<String, Vec<IpAddr>>,
     leader: usize,
     /// Like an origin of 0.3.0, the leader offers no exchange.
     omits_exchanges: bool,
@@ -78,7 +86,22 @@ struct World {
 }
 
 pub(super) fn run(
+    dice: Dice,
+    trouble: Duration,
+    trace: bool,
+    counts: &mut Durable,
+) -> Result<(), String> {
+    let mut second = dice.clone();
+    run_once(dice, false, trouble, trace, counts)?;
+    match second.split().in_thousand(100) {
+        true => run_once(second.split(), true, trouble, trace, counts),
+        false => Ok(()),
+    }
+}
+
+fn run_once(
     mut dice: Dice,
+    is_flooded: bool,
     trouble: Duration,
     trace: bool,
     counts: &mut Durable,
@@ -87,11 +110,13 @@ pub(super) fn run(
         (Kind::Push, "live/*", "rtmp://each.example/live/{name}"),
         (Kind::Push, "live/*", "rtmp://one.example/live/key"),
         (Kind::Pull, "cameras/a", "rtmp://camera.example/live/a"),
+        (Kind::Pull, "cams/*", "rtmp://recorder.example/live/{name}"),
     ];
     let rules = rules.map(|(kind, streams, url)| {
         let (streams, urls) = (streams.to_owned(), vec![url.to_owned()]);
         let about = Rule::new(Definition {
             kind,
+            on_demand: streams == "cams/*",
             streams,
             urls,
             ..Definition::default()
@@ -100,6 +125,11 @@ pub(super) fn run(
         .about;
         (about.name.clone(), about)
     });
+    let invented = (0..5 * TRIALS_PER_ADDRESS).map(|it| (format!("{INVENTED}{it}"), 1));
+    let demand = invented
+        .chain([(REAL.to_owned(), 2)])
+        .filter(|_| is_flooded);
+    let demand = demand.map(|(path, host)| (path, vec![IpAddr::from([192, 0, 2, host])]));
     let base = Instant::now();
     let mut world = World {
         nodes: (0..ORIGINS)
@@ -110,6 +140,7 @@ pub(super) fn run(
         log: Log::default(),
         rules: rules.into(),
         published: STREAMS.map(str::to_owned).into(),
+        demand: demand.collect(),
         leader: 0,
         omits_exchanges: false,
         messages: Vec::new(),
@@ -229,14 +260,21 @@ impl World {
         while self.now < trouble + CALM {
             working = self.tick(false, counts)?;
         }
-        let jobs = || self.nodes.iter().flat_map(|it| it.jobs.values());
-        let count = |role| jobs().filter(|it| it.role == role).count();
+        let jobs = self.nodes.iter().flat_map(|it| &it.jobs);
+        let (trials, jobs): (Vec<_>, Vec<_>) =
+            jobs.partition(|(id, _)| id.stream.starts_with(INVENTED));
+        // Each leader may have started its own, and workers follow a plan only after a delay.
+        if trials.len() > ORIGINS * TRIALS_PER_ADDRESS {
+            return Err(format!("one address has {} trials", trials.len()));
+        }
+        let count = |role| jobs.iter().filter(|(_, it)| it.role == role).count();
         let able = self.nodes[..EXCHANGERS].iter().filter(|it| !it.is_draining);
-        // Two pushes of one rule, one of the other, the pull, and the exchange.
+        // Two pushes of one rule, one of the other, the pull, the exchange, and perhaps the real stream on demand.
+        let wanted = 5 + usize::from(!self.demand.is_empty());
         match (working, count(Role::Worker), count(Role::Standby)) {
-            (5, 5, standbys) if standbys + 1 == able.count() => Ok(()),
+            found if found == (wanted, wanted, able.count() - 1) => Ok(()),
             (working, offered, standbys) => Err(format!(
-                "{working} of 5 jobs run, {offered} are offered, and {standbys} edges stand by"
+                "{working} of {wanted} jobs run, {offered} are offered, and {standbys} edges stand by"
             )),
         }
     }
@@ -267,7 +305,7 @@ impl World {
         }
     }
 
-    /// Returns how many jobs are worked on.
+    /// Returns how many jobs are worked on, without those of invented names.
     fn tick(&mut self, is_troubled: bool, counts: &mut Durable) -> Result<usize, String> {
         self.now += TICK;
         let now = self.now;
@@ -312,7 +350,7 @@ impl World {
                 );
             }
         }
-        Ok(working.len())
+        Ok(working.keys().filter(|it| !it.contains(INVENTED)).count())
     }
 
     fn step(&mut self, number: usize, is_troubled: bool) {
@@ -355,16 +393,29 @@ impl World {
                 id: id.clone(),
                 epoch: job.epoch.map_or(0, |it| it.0),
                 role: job.role,
+                // The source refuses some invented names, and never answers for the others.
+                failures: (job.epoch.is_some()
+                    && id.stream.starts_with(INVENTED)
+                    && id.stream.ends_with(['0', '1', '2', '3', '4']))
+                .into(),
                 state: if matches!(job.step, Step::Yield(Some(_))) {
                     State::Waiting
-                } else if self.published.contains(&id.stream) {
+                } else if self.published.contains(&id.stream) || id.stream == REAL {
                     State::Running
                 } else {
                     State::Idle
                 },
                 ..Status::default()
             });
+            let viewers = Some(self.demand.clone())
+                .filter(|_| number == 0)
+                .unwrap_or_default();
             let report = Report {
+                demand: viewers
+                    .keys()
+                    .map(|it| (it.clone(), Via::default()))
+                    .collect(),
+                viewers,
                 edge: number.to_string(),
                 is_worker: !node.is_draining,
                 rules: self.rules.clone(),

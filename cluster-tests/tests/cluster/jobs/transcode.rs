@@ -126,6 +126,10 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
         peer::publish(Fixture::H264, &url("aac")),
     ];
     for name in ["g711", "speex", "nellymoser"] {
+        // A stream plays with its source alone until a worker has checked its FFmpeg, and has taken the job.
+        site.until_job("audio", |it| {
+            it["stream"] == format!("live/{name}") && it["state"] == "running"
+        });
         let (playlist, folders) = variants(site.public(0), &format!("live/{name}"), 1);
         assert!(
             playlist.contains("mp4a.40.2") && folders[0].ends_with("/@aac/"),
@@ -172,6 +176,37 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
     }
     assert_eq!(variants(site.public(0), "live/aac", 1).1, ["/live/aac/"]);
     assert_eq!(site.children().len(), 3);
+}
+
+#[test]
+fn a_rendition_that_starts_late_on_slides_has_each_slide_in_its_own_segment() {
+    let site = Site::start_with(1, 1, &with_ffmpeg());
+    let (edge, url) = (site.public(0), site.cluster.url(0, "live", "a"));
+    let slides = "-readrate 2 -f lavfi -i testsrc=s=320x256:r=0.5 -c:v libx264 -tune zerolatency -g 1 -pix_fmt yuv420p";
+    let _publisher = encoder(
+        Ffmpeg::Legacy,
+        &format!("{slides} -flush_packets 1 -f flv {url}"),
+    );
+    until("the source has a past", PLAYER, || {
+        segments(edge, "/live/a/").len() >= 3
+    });
+    site.cli("transcode add live/* --name all")
+        .well("transcode add");
+    site.until_running("all");
+    let folder = "/live/a/@240p/";
+    let all = until_some("the rendition has segments", PLAYER, || {
+        Some(segments(edge, folder)).filter(|it| it.len() >= 2)
+    });
+    for segment in all.values() {
+        let bytes = http::get_bytes(edge, &format!("{folder}{}", segment.name)).unwrap();
+        // The number of samples follows the type, the version and the flags of a track run.
+        let runs = bytes.windows(12).filter(|it| it.starts_with(b"trun"));
+        assert_eq!(
+            runs.map(|it| it[11]).sum::<u8>(),
+            1,
+            "{segment:?} of {all:?}"
+        );
+    }
 }
 
 /// A rendition makes up only for what the source still has, so these need FFmpeg at full speed.

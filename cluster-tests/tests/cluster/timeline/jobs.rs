@@ -103,8 +103,11 @@ fn judge(stage: &Stage, destination: &Stage, case: &Case) -> Result<(), String> 
             probe(&path).tracks.map(|it| it.decoded)
         });
         let [[video, audio], [own_video, own_audio]] = frames;
+        // A job that starts late has fewer segments. At 48 kHz, AAC has 3 frames in 64 ms.
+        let lasts_ms: u64 = common.values().map(|(own, _)| own.duration_ms).sum();
+        let fills_segments = (own_audio as u64 + 10) * 64 >= 3 * lasts_ms;
         let is_right = match name {
-            "g711-audio" => own_video == video && audio == 0 && own_audio > 300,
+            "g711-audio" => own_video == video && audio == 0 && fills_segments,
             // Its video may have B-frames, so the decoder keeps a slide until the next one comes.
             "slides-with-audio" => own_video + 1 >= video && own_audio == audio,
             _ => frames[0] == frames[1],

@@ -4,6 +4,7 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod bounds;
 mod exchanges;
 mod machines;
 mod rules;

@@ -94,6 +94,7 @@ impl Cluster {
                 .collect(),
             published: self.published.clone(),
             unserved: Vec::new(),
+            held: Vec::new(),
         });
         let is_full = self.full.contains(&index);
         if let Some((process, now)) = self.at(index) {
