@@ -89,10 +89,10 @@ fn play(raw: io::Result<Raw>, names: impl IntoIterator<Item = String>) -> Raw {
 /// Asks for 4,096 invented names from one address, and waits until the scheduler holds some back.
 fn flood(site: &Site) -> Vec<Raw> {
     let connection = |number: usize| {
-        let names = (0..256).map(|it| format!("invented-{number}-{it}"));
+        let names = (0..128).map(|it| format!("invented-{number}-{it}"));
         play(Raw::connect_from_elsewhere(site.public(0), "cams"), names)
     };
-    let mut connections: Vec<_> = (0..16).map(connection).collect();
+    let mut connections: Vec<_> = (0..32).map(connection).collect();
     // The response says that the edge has read all plays.
     for raw in &mut connections {
         raw.create_stream().unwrap();
