@@ -1,6 +1,7 @@
 //! Changes of keys. The node that receives the request hashes the secret, so only the hash crosses a link.
 
 use fabric::v1::AccessChange;
+use model::Secret;
 use serde_json::{Value, json};
 
 use crate::Error;
@@ -17,7 +18,7 @@ pub enum KeyChange {
         /// Seconds for which the old secret stays valid.
         grace: u64,
         /// The new secret, if the operator brings one.
-        secret: Option<String>,
+        secret: Option<Secret>,
     },
     /// Revokes the key with this name.
     Revoke(String),
@@ -39,7 +40,7 @@ pub struct NewKey {
     /// 0 if there is no limit.
     pub at_once: u32,
     /// Its secret, if the operator brings one.
-    pub secret: Option<String>,
+    pub secret: Option<Secret>,
 }
 
 /// A change of a key, ready for the Raft log.
@@ -56,10 +57,11 @@ impl KeyChange {
     /// # Errors
     /// No secret can be drawn, or the key would allow something unknown.
     pub fn prepare(self, draw: fn() -> Result<String, String>) -> Result<Prepared, Error> {
-        let with_secret = |name: String, secret: Option<String>| {
-            let secret = secret.map_or_else(draw, Ok).map_err(Error::Unavailable)?;
-            let response = json!({"name": name, "key": secret});
-            Ok::<_, Error>(((name, access::issued::hash(&secret)), response))
+        let with_secret = |name: String, secret: Option<Secret>| {
+            let secret = secret.map_or_else(|| draw().map(Secret::new), Ok);
+            let secret = secret.map_err(Error::Unavailable)?;
+            let response = json!({"name": name, "key": secret.expose()});
+            Ok::<_, Error>(((name, access::issued::hash(secret.expose())), response))
         };
         let (change, response) = match self {
             Self::Issue(key) => {

@@ -382,13 +382,13 @@ fn rotation(name: String, body: &mut Body) -> Result<Request, Error> {
     }))
 }
 
-fn secret(body: &mut Body) -> Result<Option<String>, Error> {
+fn secret(body: &mut Body) -> Result<Option<model::Secret>, Error> {
     let is_special = |c: char| c.is_whitespace() || c.is_control() || "&?=/\\\"%#+".contains(c);
-    match body.text("key")? {
-        Some(secret) if secret.len() > SECRET_MAX => Err(Error::Invalid(format!(
+    match body.secret("key")? {
+        Some(secret) if secret.expose().len() > SECRET_MAX => Err(Error::Invalid(format!(
             "a key has at most {SECRET_MAX} bytes"
         ))),
-        Some(secret) if secret.contains(is_special) => Err(invalid(
+        Some(secret) if secret.expose().contains(is_special) => Err(invalid(
             "a key has no spaces, lines, &, ?, = and /, because clients add it to an address",
         )),
         secret => Ok(secret),
@@ -427,8 +427,8 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
         kind: kind.ok_or_else(|| invalid("kind: expected push, pull or renditions"))?,
         name: body.text("name")?.unwrap_or_default(),
         streams,
-        urls: body.text("url")?.into_iter().collect(),
-        key: body.text("key")?.unwrap_or_default(),
+        urls: body.secret("url")?.into_iter().collect(),
+        key: body.secret("key")?.unwrap_or_default(),
         // It would name a file of the workers.
         ca: None,
         on_demand: body.option("on_demand")?,

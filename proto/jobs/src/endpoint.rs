@@ -6,7 +6,8 @@
 
 use std::fmt;
 
-use model::{StreamKey, url};
+use model::secret::Redactor;
+use model::{Secret, StreamKey, url};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::URL_MAX;
@@ -43,11 +44,11 @@ pub struct Endpoint {
     /// Its server.
     pub host: Host,
     /// `user:password`, or empty.
-    login: String,
+    login: Secret,
     /// Path and query.
-    rest: String,
+    rest: Secret,
     /// The stream name of RTMP, if it is given apart from the URL.
-    key: String,
+    key: Secret,
 }
 
 /// A host and a port.
@@ -61,8 +62,10 @@ pub struct Host {
 
 const PLACEHOLDERS: [&str; 2] = ["{stream}", "{name}"];
 
-/// Shorter secrets are removed from messages only where they are whole words.
-const WORD_MAX: usize = 5;
+/// A parameter whose name contains one of these has a password or a key.
+const CREDENTIALS: [&str; 8] = [
+    "pass", "pw", "key", "token", "secret", "auth", "sig", "streamid",
+];
 
 impl Scheme {
     /// Whether Selvage speaks the protocol itself. The others need FFmpeg.
@@ -127,9 +130,9 @@ impl Endpoint {
         Ok(Self {
             scheme,
             host,
-            login: login.to_owned(),
-            rest: rest.to_owned(),
-            key: key.to_owned(),
+            login: login.into(),
+            rest: rest.into(),
+            key: key.into(),
         })
     }
 
@@ -137,16 +140,15 @@ impl Endpoint {
     #[must_use]
     pub fn is_per_stream(&self) -> bool {
         let has = |text: &str| PLACEHOLDERS.iter().any(|it| text.contains(it));
-        let lacks_name = self.scheme.is_native() && split(&self.rest).1.is_none();
-        has(&self.rest)
-            || has(&self.key)
-            || lacks_name && self.key.is_empty() && !self.rest.contains('#')
+        let (rest, key) = (self.rest.expose(), self.key.expose());
+        let lacks_name = self.scheme.is_native() && split(rest).1.is_none();
+        has(rest) || has(key) || lacks_name && key.is_empty() && !rest.contains('#')
     }
 
     /// Whether it waits for an SRT encoder to connect.
     #[must_use]
     pub fn is_listener(&self) -> bool {
-        let mut modes = url::values(url::split_query(&self.rest).1, "mode");
+        let mut modes = url::values(url::split_query(self.rest.expose()).1, "mode");
         self.scheme == Scheme::Srt && modes.any(|mode| mode == "listener")
     }
 
@@ -156,13 +158,14 @@ impl Endpoint {
     pub fn rtmp(&self, stream: &StreamKey) -> (String, String) {
         let fill = |template: &str| fill(template, stream, as_rtmp_name);
         let app = |text: &str| text.trim_matches('/').to_owned();
-        if !self.key.is_empty() {
-            return (app(&fill(&self.rest)), fill(&self.key));
+        let (rest, key) = (self.rest.expose(), self.key.expose());
+        if !key.is_empty() {
+            return (app(&fill(rest)), fill(key));
         }
-        if let Some((path, name)) = self.rest.split_once('#') {
+        if let Some((path, name)) = rest.split_once('#') {
             return (app(&fill(path)), fill(name));
         }
-        let filled = fill(&self.rest);
+        let filled = fill(rest);
         match split(&filled) {
             (path, Some(name)) => (app(path), name.to_owned()),
             (path, None) => (app(path), fill("{name}")),
@@ -172,46 +175,60 @@ impl Endpoint {
     /// The whole URL, with its secrets.
     #[must_use]
     pub fn url(&self, stream: &StreamKey) -> String {
-        let at = if self.login.is_empty() { "" } else { "@" };
-        let rest = fill(&self.rest, stream, |it| url::encode_path(it).into_owned());
-        let (scheme, login) = (self.scheme.entry().0, &self.login);
+        let (scheme, login) = (self.scheme.entry().0, self.login.expose());
+        let at = if login.is_empty() { "" } else { "@" };
+        let rest = fill(self.rest.expose(), stream, |it| {
+            url::encode_path(it).into_owned()
+        });
         format!("{scheme}://{login}{at}{}{rest}", self.authority())
+    }
+
+    /// Checks the options of an SRT URL. [`Self::parse`] does not, so that rules that earlier releases have stored still load.
+    ///
+    /// # Errors
+    /// What was expected. It repeats nothing of the URL.
+    pub fn check_options(&self) -> Result<(), &'static str> {
+        match self.scheme == Scheme::Srt {
+            true => crate::srt::check(self.login.expose(), self.rest.expose()),
+            false => Ok(()),
+        }
     }
 
     /// A message of the other server or of FFmpeg without the secrets of this URL, and without control characters.
     #[must_use]
     pub fn redact(&self, text: &str) -> String {
-        let words = text.split(' ').map(|word| match word.split_once("://") {
-            // It may also be the URL of a segment or a redirection.
-            Some((scheme, _)) => format!("{scheme}://***"),
-            None => word.replace(char::is_control, " "),
-        });
-        let mut text = words.collect::<Vec<_>>().join(" ");
-        let mut secrets: Vec<String> = Vec::new();
-        for whole in [&self.login, &self.rest, &self.key] {
-            let whole = PLACEHOLDERS
+        let unfilled = |secret: &Secret| {
+            let text = secret.expose().to_owned();
+            PLACEHOLDERS
                 .iter()
-                .fold(whole.clone(), |all, it| all.replace(it, "/"));
-            // These names of parameters are words of messages, too.
-            let is_name = |part: &str| {
-                ["key", "token", "mode", "passphrase"].contains(&part)
-                    && ['?', '&']
-                        .iter()
-                        .any(|it| whole.contains(&format!("{it}{part}=")))
-            };
-            for part in whole
-                .split(['/', '?', '#', '&', '=', ':', ',', ';'])
-                .filter(|it| !is_name(it))
-            {
-                secrets.extend([part.to_owned(), url::decode(part).into_owned()]);
+                .fold(text, |all, it| all.replace(it, "/"))
+        };
+        let (rest, mut redactor) = (unfilled(&self.rest), Redactor::default());
+        for user_or_password in self.login.expose().splitn(2, ':') {
+            redactor.add_credential(user_or_password);
+        }
+        redactor.add_credential(&unfilled(&self.key));
+        if self.scheme.is_native() && self.key.expose().is_empty() {
+            // The stream name of RTMP is usually the key.
+            let template = self.rest.expose();
+            let fragment = template.split_once('#').map(|(_, name)| name);
+            let name = fragment.or(split(template).1).unwrap_or_default();
+            redactor.add_credential(&unfilled(&url::without_query(name).into()));
+        }
+        let (path, query) = url::split_query(&rest);
+        for segment in path.split(['/', '#']) {
+            redactor.add_path(segment);
+        }
+        for (name, value) in url::pairs(query) {
+            // A key may take the place of a parameter.
+            redactor.add_path(name);
+            let name = name.to_ascii_lowercase();
+            match CREDENTIALS.iter().any(|it| name.contains(it)) {
+                true => redactor.add_credential(value),
+                false => redactor.add_path(value),
             }
         }
-        secrets.sort_by_key(|it| std::cmp::Reverse(it.len()));
-        // A single character is no secret, and may be a word of the message.
-        for secret in secrets.iter().filter(|it| it.len() > 1) {
-            text = without(&text, secret);
-        }
-        text
+        redactor.apply(text)
     }
 
     fn authority(&self) -> String {
@@ -320,22 +337,6 @@ fn fill(template: &str, stream: &StreamKey, in_path: fn(&str) -> String) -> Stri
 /// RTMP servers do not decode names, so only what would begin a query or a fragment is escaped.
 fn as_rtmp_name(name: &str) -> String {
     name.replace('?', "%3F").replace('#', "%23")
-}
-
-fn without(text: &str, secret: &str) -> String {
-    let (mut kept, mut end) = (String::new(), 0);
-    for (at, _) in text.match_indices(secret) {
-        let around = [
-            text[..at].chars().next_back(),
-            text[at + secret.len()..].chars().next(),
-        ];
-        if secret.len() > WORD_MAX || !around.into_iter().flatten().any(char::is_alphanumeric) {
-            kept += &text[end..at];
-            kept += "***";
-            end = at + secret.len();
-        }
-    }
-    kept + &text[end..]
 }
 
 impl fmt::Display for Host {

@@ -6,6 +6,7 @@
 //! * [`frame`]: one media message with its class, [`Frame`].
 //! * [`object`]: the parts of a remote SharedObject.
 //! * [`recording`]: what a publisher wants of its recording.
+//! * [`secret`]: texts that must not be printed, [`Secret`].
 //! * [`time`]: media time, and the single place where the 32-bit wire clock is unwrapped.
 //! * [`url`], [`date`] and [`Backoff`]: the one URL parser, calendar and exponential backoff.
 
@@ -17,6 +18,7 @@ pub mod key;
 pub mod name;
 pub mod object;
 pub mod recording;
+pub mod secret;
 pub mod time;
 pub mod url;
 
@@ -27,4 +29,5 @@ pub use key::{AppInstance, StreamKey};
 pub use name::{AppName, InstanceName, NameError, StreamName, VhostName};
 pub use object::{ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version};
 pub use recording::RecordMode;
+pub use secret::Secret;
 pub use time::{MediaTime, Unwrapper};

@@ -123,6 +123,25 @@ pub fn without_query(text: &str) -> &str {
     split_query(text).0
 }
 
+/// A URL for messages: its scheme, host and port, and `***` for the rest. The URL may be invalid.
+#[must_use]
+pub fn public(text: &str) -> String {
+    let is_name = |text: &str| {
+        let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b".-_:".contains(&it);
+        text.bytes().all(is_allowed)
+    };
+    let Some(url) = Url::parse(text).filter(|it| is_name(it.scheme)) else {
+        return "***".to_owned();
+    };
+    // With an `@` after it, the host may be the beginning of a password.
+    if url.rest.contains('@') || url.port().is_err() || !is_name(url.host()) {
+        return format!("{}://***", url.scheme);
+    }
+    let login = url.login.map_or("", |_| "***@");
+    let rest = if url.rest.len() > 1 { "/***" } else { url.rest };
+    format!("{}://{login}{}{rest}", url.scheme, url.server)
+}
+
 /// The parameters of a query, as they are written: `name=value`, or `name`.
 pub fn parameters(query: &str) -> impl Iterator<Item = &str> + Clone {
     query.split('&').filter(|pair| !pair.is_empty())

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use model::url;
+use model::secret::is_plain_name;
+use model::{Secret, url};
 use recording::sessions::Title;
 use serde_json::{Map, Value};
 
@@ -21,8 +22,18 @@ fn expected(name: &str, what: &str) -> Error {
 }
 
 fn unknown(name: &str) -> Error {
-    let name: String = name.chars().take(100).collect();
-    Error::Invalid(format!("{name:?} is unknown here"))
+    Error::Invalid(match is_plain_name(name) {
+        true => format!("{name:?} is unknown here"),
+        false => "a name is unknown here, and is not shown because it may be a secret".to_owned(),
+    })
+}
+
+fn no_object(why: &serde_json::Error) -> Error {
+    // The message for a value of another type quotes it, and it may be an object that was encoded twice.
+    match why.is_data() {
+        true => expected("the body", "a JSON object, not another JSON value"),
+        false => expected("the body", &format!("a JSON object: {why}")),
+    }
 }
 
 impl<'a> Query<'a> {
@@ -82,8 +93,7 @@ impl Body {
             .trim_ascii();
         let fields = match bytes {
             [] => Map::new(),
-            bytes => serde_json::from_slice(bytes)
-                .map_err(|why| expected("the body", &format!("a JSON object: {why}")))?,
+            bytes => serde_json::from_slice(bytes).map_err(|why| no_object(&why))?,
         };
         let mut body = Self(fields);
         let taken = take(&mut body)?;
@@ -108,6 +118,10 @@ impl Body {
     pub(super) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
         let text = |value: &Value| value.as_str().and_then(crate::some).map(str::to_owned);
         self.take(name, "a text that is not empty", text)
+    }
+
+    pub(super) fn secret(&mut self, name: &str) -> Result<Option<Secret>, Error> {
+        Ok(self.text(name)?.map(Secret::new))
     }
 
     /// An object whose values are texts.
