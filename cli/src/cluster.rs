@@ -603,5 +603,5 @@ fn table(status: &ClusterStatus) -> String {
 
 #[allow(clippy::print_stderr, reason = "errors are printed for people")]
 fn print_error(text: &str) {
-    eprintln!("selvage: {text}");
+    eprintln!("selvage: {}", node::arguments::redact(text));
 }

@@ -152,7 +152,7 @@ pub(crate) fn report(outcome: Result<(), Failure>) -> ExitCode {
 
 /// An error with its causes and its remedy, if there is one.
 pub(crate) fn message(failure: &Failure) -> String {
-    let why = node::process::chain(failure as &dyn Error);
+    let why = node::arguments::redact(&node::process::chain(failure as &dyn Error));
     match failure.hint() {
         // Descriptions from servers may end with a full stop.
         Some(hint) => format!("{}. {hint}", why.trim_end_matches('.')),

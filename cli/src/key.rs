@@ -142,7 +142,7 @@ fn read(path: &Path) -> Result<String, Failure> {
         false => node::text::read(path, KEY_FILE_MAX),
     };
     let text = text.map_err(|source| Failure::File {
-        path: path.display().to_string(),
+        path: format!("--key-file {}", node::config::nameable(path).display()),
         source,
     })?;
     let mut lines = text.lines().map(str::trim);

@@ -161,7 +161,7 @@ pub struct Tls {
     #[serde(deserialize_with = "node::config::path")]
     pub cert: Option<PathBuf>,
     /// PEM private key.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub key: Option<PathBuf>,
     /// Generate a certificate for this run, for trials: clients cannot verify it.
     pub self_signed: bool,

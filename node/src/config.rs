@@ -43,18 +43,21 @@
 //! An environment variable is `SELVAGE_` and the key in capitals, with two underscores where the
 //! key has a dot: `SELVAGE_LOG__FILTER` is `log.filter`. A list may be written `a,b,c`. An empty
 //! variable counts as unset, except for lists, and texts that may be empty.
+//!
+//! A setting with a secret has the type [`Secret`], and the path of a file with secrets is read by [`secret_file`]. Messages
+//! never quote either, and [`settings`] lists them for tests.
 
 mod digest;
 mod messages;
 mod path;
-mod secret;
+mod schema;
 mod source;
 mod units;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use figment::error::Kind;
 use figment::value::Value;
@@ -63,10 +66,12 @@ use serde::de::DeserializeOwned;
 
 pub use digest::Digest;
 pub(crate) use messages::without_user;
-use messages::{outline, place, plainly, redact, render, suggestion};
-pub use path::{parse_path, path};
-pub(crate) use secret::REDACTED;
-pub use secret::Secret;
+use messages::{TABLE, place, plainly, render, suggestion};
+pub use model::Secret;
+pub(crate) use model::secret::REDACTED;
+pub use path::{is_nameable, nameable, parse_path, path, secret_file};
+pub use schema::{Holds, settings};
+use schema::{Schema, Shape};
 pub use source::{Origin, Sources};
 pub use units::{bytes, duration, duration_option, format_bytes, format_duration};
 pub use units::{parse_bytes, parse_duration, parsed};
@@ -167,7 +172,7 @@ pub enum Error {
         origin: Origin,
         /// The full path of the key.
         key: String,
-        /// The value as it was written, or `***` for a secret.
+        /// The value as it was written, its type, or `***` if it may be a secret.
         value: String,
         /// What is expected.
         expected: String,
@@ -204,9 +209,7 @@ impl Error {
                 key,
                 value,
                 expected,
-            } if !key.contains('.')
-                && (value.starts_with('{') || expected.starts_with("a table")) =>
-            {
+            } if !key.contains('.') && (value == TABLE || expected.starts_with("a table")) => {
                 (origin, key)
             }
             Self::Unreadable { .. }
@@ -221,7 +224,7 @@ impl Error {
                 .is_some_and(|rest| rest.starts_with('.'))
         };
         let fits = match &self {
-            Self::BadValue { value, .. } if value.starts_with('{') => keys.iter().any(is_table),
+            Self::BadValue { value, .. } if value == TABLE => keys.iter().any(is_table),
             Self::BadValue { .. } => keys.contains(key),
             Self::UnknownKey { .. }
             | Self::Unreadable { .. }
@@ -251,9 +254,17 @@ pub struct Loaded<T> {
     origins: BTreeMap<String, Origin>,
     /// A hash of each value as it is written, because [`Secret`]s all look the same afterwards.
     written: BTreeMap<String, u64>,
+    schema: Schema,
+    /// A warning if the file has a secret, and everybody can read it.
+    exposure: Option<String>,
 }
 
 impl<T> Loaded<T> {
+    /// A warning if the file has a secret, and every user of the machine can read it.
+    pub fn exposure(&self) -> Option<String> {
+        self.exposure.clone()
+    }
+
     /// Whether a source sets `key`, or a key in that table.
     pub fn is_set(&self, key: &str) -> bool {
         self.origins.iter().any(|(path, origin)| {
@@ -283,7 +294,9 @@ impl<T: Serialize> Loaded<T> {
     pub fn digest(&self) -> Digest {
         let mut lines = Vec::new();
         if let Ok(tree) = Value::serialize(&self.value) {
-            flatten("", &tree, &mut lines);
+            each_leaf("", &tree, &mut |key, it| {
+                lines.push((key.to_owned(), render(it)));
+            });
         }
         let hashes = lines.into_iter().map(|(key, shown)| {
             let secret = self.written.get(&key).filter(|_| shown.contains(REDACTED));
@@ -295,10 +308,7 @@ impl<T: Serialize> Loaded<T> {
 
     /// The keys that a source sets, in one line for the log.
     pub fn changes(&self) -> String {
-        let mut lines = Vec::new();
-        if let Ok(tree) = Value::serialize(&self.value) {
-            flatten("", &tree, &mut lines);
-        }
+        let lines = self.lines();
         let set = lines
             .iter()
             .filter(|(key, _)| self.origin(key) != Origin::Default);
@@ -308,13 +318,26 @@ impl<T: Serialize> Loaded<T> {
             false => set.join(", "),
         }
     }
+
+    /// Each key with its value, without secrets.
+    fn lines(&self) -> Vec<(String, String)> {
+        let mut lines = Vec::new();
+        if let Ok(tree) = Value::serialize(&self.value) {
+            each_leaf("", &tree, &mut |key, value| {
+                let shown = match self.origin(key) == Origin::Default {
+                    true => render(value),
+                    false => render(&messages::accepted(key, value, self.schema)),
+                };
+                lines.push((key.to_owned(), shown));
+            });
+        }
+        lines
+    }
 }
 
 impl<T: Serialize> fmt::Display for Loaded<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let tree = Value::serialize(&self.value).map_err(|_| fmt::Error)?;
-        let mut lines = Vec::new();
-        flatten("", &tree, &mut lines);
+        let lines = self.lines();
         for (i, (key, value)) in lines.iter().enumerate() {
             let end = if i + 1 == lines.len() { "" } else { "\n" };
             write!(f, "{key} = {value}  # {}{end}", self.origin(key))?;
@@ -368,12 +391,12 @@ impl Sources {
     where
         T: DeserializeOwned + Serialize + Default + Validate,
     {
-        self.read_file()?;
+        let (path, schema) = (self.read_file()?, schema::shape::<T> as Schema);
         loop {
             let figment = self.figment()?;
             let merged = figment
                 .find_value("")
-                .map_err(|error| self.explain(&figment, error))?;
+                .map_err(|error| self.explain(&figment, error, schema))?;
             // `Figment::extract` would compile each table's parser six times, for figment's magic values.
             let read = merged.deserialize::<T>();
             match read.map_err(|error| with_source(error, &figment, &merged)) {
@@ -384,12 +407,15 @@ impl Sources {
                     each_leaf("", &merged, &mut |key, value| {
                         written.insert(key.to_owned(), hash(&render(value)));
                     });
-                    let loaded = Loaded {
+                    let mut loaded = Loaded {
                         value,
                         origins,
                         written,
+                        schema,
+                        exposure: None,
                     };
                     let Err(invalid) = loaded.value.validate() else {
+                        loaded.exposure = path.and_then(|it| exposure(&it, &merged, &loaded));
                         return Ok(loaded);
                     };
                     let Invalid {
@@ -403,7 +429,7 @@ impl Sources {
                     }
                     return Err(Error::BadValue {
                         origin,
-                        value: redact(&key, value),
+                        value: messages::quoted(value, schema(&key)),
                         key,
                         expected,
                     });
@@ -411,7 +437,7 @@ impl Sources {
                 // A variable has no type of its own, so the first guess may be wrong: `1` can be
                 // a name. Each variable is read differently at most once.
                 Err(error) if self.reread_variable(&error) => {}
-                Err(error) => return Err(self.explain(&figment, error)),
+                Err(error) => return Err(self.explain(&figment, error, schema)),
             }
         }
     }
@@ -432,7 +458,7 @@ impl Sources {
         }
     }
 
-    fn explain(&self, figment: &figment::Figment, error: figment::Error) -> Error {
+    fn explain(&self, figment: &figment::Figment, error: figment::Error, schema: Schema) -> Error {
         let key = error.path.join(".");
         let origin = error.metadata.as_ref().map_or(Origin::Default, |metadata| {
             self.origin_of(&metadata.name, &key)
@@ -441,6 +467,7 @@ impl Sources {
         let written = tree.as_ref().and_then(|tree| walk(tree, &error.path));
         let expected = match error.kind {
             Kind::UnknownField(_, known) => {
+                let key = messages::unknown_key(&error.path, known);
                 let known = known.iter().map(|&k| k.to_owned()).collect();
                 return Error::UnknownKey { origin, key, known };
             }
@@ -465,10 +492,10 @@ impl Sources {
             | Kind::Unsupported(_)
             | Kind::UnsupportedKey(..)) => format!("something else ({other})"),
         };
-        let value = written.map_or_else(|| "unreadable".into(), outline);
+        let value = written.map(|it| messages::refused(it, schema(&key)));
         Error::BadValue {
             origin,
-            value: redact(&key, value),
+            value: value.unwrap_or_else(|| "unreadable".into()),
             key,
             expected,
         }
@@ -522,10 +549,25 @@ fn collect_tables(path: &str, value: &Value, tables: &mut Vec<String>) {
     }
 }
 
-fn flatten(path: &str, value: &Value, lines: &mut Vec<(String, String)>) {
-    each_leaf(path, value, &mut |key, value| {
-        lines.push((key.to_owned(), redact(key, render(value))));
-    });
+/// See [`Loaded::exposure`].
+fn exposure<T>(file: &Path, tree: &Value, loaded: &Loaded<T>) -> Option<String> {
+    fn find<T>(key: &str, value: &Value, loaded: &Loaded<T>) -> Option<String> {
+        let below = |step: &str, value| find(&join(key, step), value, loaded);
+        if let Some(table) = value.as_dict() {
+            return table.iter().find_map(|(name, it)| below(name, it));
+        }
+        if let Some(list) = value.as_array() {
+            let mut entries = list.iter().enumerate();
+            return entries.find_map(|(index, it)| below(&index.to_string(), it));
+        }
+        let is_in_file = matches!(loaded.origin(key), Origin::File { .. });
+        (is_in_file && (loaded.schema)(key) == Shape::Leaf(Holds::Secret)).then(|| key.to_owned())
+    }
+    let key = crate::private::is_readable_by_all(file).then(|| find("", tree, loaded))??;
+    let file = file.display();
+    Some(format!(
+        "every user of this machine can read {file}, where `{key}` may hold a secret: use chmod o-r"
+    ))
 }
 
 /// Calls `visit` with the key and the value of everything that is no table.

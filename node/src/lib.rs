@@ -83,6 +83,7 @@
 
 pub mod admin;
 pub mod announce;
+pub mod arguments;
 pub mod budget;
 pub mod certificate;
 pub mod check;
@@ -99,6 +100,7 @@ mod log_limit;
 pub mod metrics;
 pub mod moderation;
 mod pem;
+pub mod private;
 pub mod problems;
 pub mod process;
 pub mod rate;

@@ -73,7 +73,7 @@ pub(crate) fn is_in(text: &str) -> bool {
 /// A path that cannot be read, for errors. If it is the content of a file, it is not repeated.
 pub(crate) fn nameable(path: &Path) -> PathBuf {
     let text = path.to_string_lossy();
-    if text.contains('\n') || is_in(&text) {
+    if text.contains('\n') || text.contains("://") || is_in(&text) {
         return "(the content of a file instead of its path)".into();
     }
     path.to_owned()

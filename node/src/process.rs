@@ -110,7 +110,12 @@ pub fn check(
 /// Prints the result of parsing the command line. Help and version are no failure; an invalid flag
 /// is an invalid configuration.
 pub fn usage(error: &clap::Error) -> ExitCode {
-    let _ = error.print();
+    let redacted = crate::arguments::redact_usage(error);
+    // Only the parser's own output has colours.
+    let _ = match redacted == error.to_string() || !error.use_stderr() {
+        true => error.print(),
+        false => write!(std::io::stderr(), "{redacted}"),
+    };
     if error.use_stderr() {
         ExitCode::from(BAD_CONFIG)
     } else {
@@ -159,5 +164,5 @@ pub fn run(setup: &Setup, role: impl Future<Output = Result<(), Failure>>) -> Ex
 
 #[allow(clippy::print_stderr, reason = "telemetry may be what failed")]
 fn complain(what: &str, why: &dyn Display) {
-    eprintln!("{what}: {why}");
+    eprintln!("{what}: {}", crate::arguments::redact(&why.to_string()));
 }

@@ -63,7 +63,7 @@ pub enum Error {
 
 fn users(path: &Path) -> Result<Users, Error> {
     Users::load(path).map_err(|source| Error::Users {
-        path: path.to_owned(),
+        path: node::config::nameable(path),
         source,
     })
 }

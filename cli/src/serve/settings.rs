@@ -81,7 +81,9 @@ impl Settings {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        [self.edge.value.warnings(), self.origin.value.warnings()].concat()
+        let mut all = [self.edge.value.warnings(), self.origin.value.warnings()].concat();
+        all.extend(self.edge.exposure().or(self.origin.exposure()));
+        all
     }
 
     pub(super) fn changes(&self) -> String {

@@ -256,7 +256,8 @@ impl Object {
     }
 
     fn url(&self, server: usize) -> &str {
-        self.urls.get(server).map_or("?", String::as_str)
+        let url = self.urls.get(server);
+        url.map_or("?", |url| model::url::without_query(url))
     }
 
     pub(super) async fn close(self) -> Result<(), Failure> {

@@ -101,7 +101,8 @@ pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => return node::process::refuse(&error.beside("an origin", origin_keys)),
     };
-    let warnings = loaded.value.warnings();
+    let mut warnings = loaded.value.warnings();
+    warnings.extend(loaded.exposure());
     if flags.check {
         return node::process::check(&loaded, warnings, &|findings| {
             let config = loaded.value.clone();

@@ -60,11 +60,11 @@ pub struct TokenRules {
     pub about: Vec<May>,
     /// A file with the public key of the signer in PEM, with a JSON Web Key Set, or with shared secrets, one in
     /// each line; read again when it changes.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
     /// The address at which the signer publishes its JSON Web Key Set.
     #[serde(serialize_with = "ask::without_secrets")]
-    pub key_url: Option<String>,
+    pub key_url: Option<Secret>,
     /// A file with the authorities that sign the certificate of `key_url`, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
@@ -83,14 +83,14 @@ pub struct Allow {
     /// A key that must be presented.
     pub key: Option<Secret>,
     /// A file with such keys, one in each line; read again when it changes.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
     /// A user that encoders log in as.
     pub user: Option<String>,
     /// The password of this user.
     pub password: Option<Secret>,
     /// A file with the password, or several, one in each line; read again when it changes.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub password_file: Option<PathBuf>,
     /// Networks of the client.
     pub from: Vec<String>,
@@ -141,22 +141,30 @@ impl May {
 
 /// A file with keys that cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot read the keys in {}", shown(path))]
+#[error(
+    "{}cannot read the keys in {}",
+    key.as_ref().map(|key| format!("{key}: ")).unwrap_or_default(),
+    node::config::nameable(path).display()
+)]
 pub struct KeyFileError {
+    key: Option<String>,
     path: PathBuf,
     source: std::io::Error,
 }
 
-/// A path that does not exist may be the URL or the key itself, written behind `url_file` or `key_file`.
-fn shown(path: &Path) -> String {
-    let text = path.display().to_string();
-    match !path.exists() && (text.contains("://") || !text.contains(['/', '.'])) {
-        true => "a file whose name looks like a URL or a key".to_owned(),
-        false => text,
-    }
-}
-
 impl KeyFileError {
+    /// Adds the setting that names the file. The message may have to leave the path out.
+    pub(crate) fn of(mut self, key: &str) -> Self {
+        self.key = Some(key.to_owned());
+        self
+    }
+
+    /// Adds the table that contains the setting.
+    pub(crate) fn within(mut self, table: &str) -> Self {
+        self.key = self.key.map(|key| format!("{table}.{key}"));
+        self
+    }
+
     /// Adds what to do if the file is no text because it is a public key in DER.
     pub(crate) fn with_der_hint(mut self) -> Self {
         if self.source.kind() == std::io::ErrorKind::InvalidData {
@@ -175,6 +183,19 @@ impl Access {
             .flat_map(|rule| [&rule.key_file, &rule.password_file])
             .chain([&self.tokens.key_file])
             .filter_map(Option::as_deref)
+    }
+
+    /// The setting that names one of the [`Self::files`].
+    pub(crate) fn setting_of(&self, file: &Path) -> String {
+        let of_rules = self.allow.iter().enumerate().find_map(|(index, rule)| {
+            let files = [
+                ("key_file", &rule.key_file),
+                ("password_file", &rule.password_file),
+            ];
+            let (key, _) = files.iter().find(|(_, it)| it.as_deref() == Some(file))?;
+            Some(format!("access.allow.{index}.{key}"))
+        });
+        of_rules.unwrap_or_else(|| "access.tokens.key_file".to_owned())
     }
 
     /// The rules. `keys_of` returns the keys in a file.
@@ -343,6 +364,7 @@ const KEY_FILE_MAX: u64 = 8 << 20;
 /// The file cannot be read, or is no text.
 pub(crate) fn read_file(path: &Path) -> Result<String, KeyFileError> {
     node::text::read(path, KEY_FILE_MAX).map_err(|source| KeyFileError {
+        key: None,
         path: path.to_owned(),
         source,
     })

@@ -16,7 +16,7 @@ pub struct Group {
     /// The groupspec, which may hold a password.
     pub groupspec: Option<Secret>,
     /// A file with the groupspec, instead.
-    #[serde(default, deserialize_with = "node::config::path")]
+    #[serde(default, deserialize_with = "node::config::secret_file")]
     pub groupspec_file: Option<PathBuf>,
     /// Which way the stream goes.
     pub direction: Direction,
@@ -73,7 +73,10 @@ fn exchanges(
     for (index, group) in groups.iter().enumerate() {
         let text = match (&group.groupspec, &group.groupspec_file) {
             (Some(spec), None) => Some(spec.expose().to_owned()),
-            (None, Some(file)) => read(file).map_err(Unusable::File)?,
+            (None, Some(file)) => {
+                let key = format!("groups.{index}.groupspec_file");
+                read(file).map_err(|error| Unusable::File(error.of(&key)))?
+            }
             (Some(_), Some(_)) | (None, None) => {
                 let expected = "a groupspec, or a file with one as groupspec_file";
                 let invalid = Invalid::new("groupspec", "''", expected);

@@ -41,12 +41,12 @@ pub struct Push {
     /// The destination.
     pub url: Option<Secret>,
     /// A file with it, instead.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub url_file: Option<PathBuf>,
     /// The stream key, unless the URL ends with it.
     pub key: Option<Secret>,
     /// A file with it, instead.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
     /// The authorities for RTMPS, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
@@ -66,7 +66,7 @@ pub struct Pull {
     /// The source.
     pub url: Option<Secret>,
     /// A file with it, instead. Further lines are fallbacks.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub url_file: Option<PathBuf>,
     /// Sources that are tried if the first one fails.
     pub fallback: Vec<Secret>,
@@ -221,12 +221,20 @@ fn rules((pushes, pulls, renditions): Tables<'_>, read: Read<'_>) -> Result<Vec<
             |invalid: Invalid| Unusable::Value(invalid.within(&format!("{}.{index}", kind.name())));
         let definition = definition.map_err(|unusable| match unusable {
             Unusable::Value(invalid) => within(invalid),
-            file @ Unusable::File(_) => file,
+            Unusable::File(error) => {
+                Unusable::File(error.within(&format!("{}.{index}", kind.name())))
+            }
         });
         let Some(definition) = definition? else {
             continue;
         };
+        // Names of streams are logged and listed.
+        if definition.streams.contains("://") {
+            let expected = "a stream such as live/a, not a URL";
+            return Err(within(Invalid::new("streams", "***", expected)));
+        }
         let rule = Rule::new(definition)
+            .and_then(Rule::check_new)
             .map_err(|why| within(Invalid::new(why.field, "***", why.expected)))?;
         let about = &rule.about;
         let is_twice = |it: &Rule| {
@@ -263,26 +271,30 @@ fn secret(
     value: Option<&Secret>,
     file: Option<&Path>,
     read: Read<'_>,
-) -> Result<Option<String>, Unusable> {
+) -> Result<Option<Secret>, Unusable> {
     let invalid = |expected: String| Unusable::Value(Invalid::new(key, "***", expected));
     let text = match (value, file) {
         (Some(_), Some(_)) => return Err(invalid(format!("either {key} or {key}_file"))),
-        (None, None) => return Ok(Some(String::new())),
-        (Some(value), None) => Some(value.expose().to_owned()),
-        (None, Some(file)) => read(file).map_err(Unusable::File)?,
+        (None, None) => return Ok(Some(Secret::default())),
+        (Some(value), None) => Some(value.clone()),
+        (None, Some(file)) => {
+            let unreadable = |error: KeyFileError| Unusable::File(error.of(&format!("{key}_file")));
+            read(file).map_err(unreadable)?.map(Secret::new)
+        }
     };
     match text {
-        Some(text) if text.trim().is_empty() => {
+        Some(text) if text.expose().trim().is_empty() => {
             Err(invalid("a value that is not empty".to_owned()))
         }
         text => Ok(text),
     }
 }
 
-fn lines(text: &str) -> impl Iterator<Item = String> {
-    text.lines()
+fn lines(text: &Secret) -> impl Iterator<Item = Secret> {
+    text.expose()
+        .lines()
         .filter(|it| !it.trim().is_empty())
-        .map(str::to_owned)
+        .map(Secret::new)
 }
 
 impl Push {
@@ -305,7 +317,7 @@ impl Push {
 impl Pull {
     fn define(&self, read: Read<'_>) -> Result<Option<Definition>, Unusable> {
         let url = secret("url", self.url.as_ref(), self.url_file.as_deref(), read)?;
-        let fallback = self.fallback.iter().map(|it| it.expose().to_owned());
+        let fallback = self.fallback.iter().cloned();
         Ok(url.map(|url| Definition {
             name: self.name.clone().unwrap_or_default(),
             kind: Kind::Pull,

@@ -1,10 +1,13 @@
 //! Values and forms for messages about a configuration, without secrets.
 
 use figment::value::Value;
+use model::Secret;
+use model::secret::{REDACTED, is_plain_name, is_plain_value};
+use strsim::osa_distance;
 
-use super::join;
-use super::secret::REDACTED;
+use super::schema::{Holds, Schema, Shape};
 use super::source::Origin;
+use super::{is_nameable, join};
 
 /// The form that a key needs, in place of the name of a Rust type.
 pub(super) fn plainly(expected: &str, path: &[String], written: Option<&Value>) -> String {
@@ -20,7 +23,7 @@ pub(super) fn plainly(expected: &str, path: &[String], written: Option<&Value>) 
         "u32" | "u64" | "usize" => "a whole number".into(),
         "f64" => "a number".into(),
         "a boolean" => "true or false".into(),
-        "a string" => "a text in quotes".into(),
+        "a string" | Secret::EXPECTED => "a text in quotes".into(),
         "a sequence" if is_table => format!("a list of tables: write [[{key}]], with two brackets"),
         "a sequence" => format!(
             r#"a list: values in brackets, such as {} = ["a", "b"], or tables, each below [[{key}]]"#,
@@ -36,28 +39,77 @@ pub(super) fn plainly(expected: &str, path: &[String], written: Option<&Value>) 
     }
 }
 
-/// A refused value for a message. Of a table it has only the keys, since any of its values may be a secret.
-pub(super) fn outline(value: &Value) -> String {
+/// What a message says in place of a table.
+pub(super) const TABLE: &str = "a table";
+
+/// A value of the wrong type or form, for a message. `shape` is what its key expects.
+pub(super) fn refused(value: &Value, shape: Shape) -> String {
+    match (value, shape) {
+        (_, Shape::Leaf(Holds::Secret | Holds::SecretFile)) => REDACTED.into(),
+        (Value::Dict(..), _) => TABLE.into(),
+        (Value::Array(..), _) => "a list".into(),
+        // Such a value was meant for one of the keys below, which may hold a secret.
+        (_, Shape::Table(_) | Shape::List) => "a single value".into(),
+        (_, Shape::Leaf(Holds::Public)) => quoted(render(value), shape),
+    }
+}
+
+/// The value of an [`Invalid`](super::Invalid), or `***` if it may be a secret.
+pub(super) fn quoted(value: String, shape: Shape) -> String {
+    let is_public = !matches!(shape, Shape::Leaf(Holds::Secret | Holds::SecretFile));
+    let is_plain = is_public && is_plain_value(&value.replace('"', ""));
+    match is_plain || ["''", "absent"].contains(&value.as_str()) {
+        true => value,
+        false => REDACTED.into(),
+    }
+}
+
+/// The path of an unknown key. The key may be a secret that has lost the name before it.
+pub(super) fn unknown_key(path: &[String], known: &[&str]) -> String {
+    let Some((last, tables)) = path.split_last() else {
+        return String::new();
+    };
+    let is_near = known.iter().any(|it| osa_distance(last, it) <= 2);
+    let is_shown = is_near || is_plain_name(last);
+    join(&tables.join("."), if is_shown { last } else { REDACTED })
+}
+
+/// An accepted value, without secrets that were written in the wrong place. A [`Secret`] has hidden itself already.
+pub(super) fn accepted(key: &str, value: &Value, schema: Schema) -> Value {
     match value {
-        Value::Dict(_, dict) => {
-            let keys: Vec<_> = dict.keys().map(|key| format!("{key} = …")).collect();
-            format!("{{ {} }}", keys.join(", "))
+        Value::Dict(tag, dict) => {
+            let entry =
+                |(name, it): (&String, _)| (name.clone(), accepted(&join(key, name), it, schema));
+            Value::Dict(*tag, dict.iter().map(entry).collect())
         }
-        Value::Array(_, items) => format!(
-            "[{}]",
-            items.iter().map(outline).collect::<Vec<_>>().join(", ")
-        ),
-        Value::String(..)
-        | Value::Char(..)
-        | Value::Bool(..)
-        | Value::Num(..)
-        | Value::Empty(..) => render(value),
+        Value::Array(tag, items) => {
+            let item = |it| accepted(&join(key, "0"), it, schema);
+            Value::Array(*tag, items.iter().map(item).collect())
+        }
+        Value::String(_, text) => {
+            let is_file = schema(key) == Shape::Leaf(Holds::SecretFile);
+            let is_web = ["http://", "https://", "s3://"]
+                .iter()
+                .any(|it| text.starts_with(it));
+            if is_file && !is_nameable(text.as_ref())
+                || text.contains('\n')
+                || crate::pem::is_in(text)
+            {
+                REDACTED.into()
+            } else if text.contains("://") && (!is_web || text.contains(['@', '?'])) {
+                model::url::public(text).into()
+            } else {
+                value.clone()
+            }
+        }
+        Value::Char(..) | Value::Bool(..) | Value::Num(..) | Value::Empty(..) => value.clone(),
     }
 }
 
 /// A value as an operator would write it in the file.
 pub(super) fn render(value: &Value) -> String {
     match value {
+        Value::String(_, text) if text == REDACTED => text.clone(),
         Value::String(_, text) => format!("{text:?}"),
         Value::Char(_, c) => format!("{:?}", c.to_string()),
         Value::Bool(_, b) => b.to_string(),
@@ -82,22 +134,6 @@ pub(super) fn render(value: &Value) -> String {
             format!("{{ {} }}", pairs.join(", "))
         }
     }
-}
-
-/// Hides the values of keys that sound like secrets, and values that can only be secrets.
-/// [`Secret`] hides itself; this is for errors that occur before there is a `Secret`, and for
-/// secrets that were configured instead of their files.
-pub(super) fn redact(key: &str, value: String) -> String {
-    let last = key.rsplit('.').next().unwrap_or(key);
-    let hidden = ["secret", "password", "token", "_key"]
-        .iter()
-        .any(|word| last.contains(word))
-        && last != "secret_optional"
-        || last == "key" && !key.ends_with("tls.key");
-    if hidden || crate::pem::is_in(&value) {
-        return REDACTED.into();
-    }
-    without_user(&value)
 }
 
 /// Hides the user and password of each URL in a text.
@@ -136,7 +172,7 @@ pub(super) fn suggestion(key: &str, known: &[String]) -> String {
     // At most two typing errors: with more, unrelated keys would be suggested.
     let near = known
         .iter()
-        .map(|candidate| (distance(last, candidate), candidate))
+        .map(|candidate| (osa_distance(last, candidate), candidate))
         .filter(|(d, _)| *d <= 2)
         .min();
     let hint = near.map_or_else(String::new, |(_, candidate)| {
@@ -144,27 +180,4 @@ pub(super) fn suggestion(key: &str, known: &[String]) -> String {
     });
     let colon = if hint.is_empty() { ";" } else { "" };
     format!("{hint}{colon} known here: {}", known.join(", "))
-}
-
-/// Insertions, deletions, substitutions and swaps of neighbours between two words.
-pub(super) fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut rows = vec![vec![0usize; b.len() + 1]; a.len() + 1];
-    for i in 0..=a.len() {
-        for j in 0..=b.len() {
-            rows[i][j] = if i == 0 || j == 0 {
-                i + j
-            } else {
-                let same = a[i - 1] == b[j - 1];
-                let mut best = (rows[i - 1][j] + 1)
-                    .min(rows[i][j - 1] + 1)
-                    .min(rows[i - 1][j - 1] + usize::from(!same));
-                if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                    best = best.min(rows[i - 2][j - 2] + 1);
-                }
-                best
-            };
-        }
-    }
-    rows[a.len()][b.len()]
 }

@@ -1,8 +1,13 @@
 //! Paths as people write them.
 
-use std::path::PathBuf;
+use std::fmt;
+use std::path::{Path, PathBuf};
 
-use serde::{Deserialize as _, Deserializer, de::Error};
+use serde::de::{Error, Visitor};
+use serde::{Deserialize as _, Deserializer};
+
+/// What a [`secret_file`] expects. Such settings are recognized by it.
+pub(super) const SECRET_FILE: &str = "the path of a file, in quotes";
 
 /// `#[serde(deserialize_with = "node::config::path")]` for an `Option<PathBuf>`: `~/x` is in the
 /// home folder, as in a shell.
@@ -14,6 +19,49 @@ pub fn path<'de, D: Deserializer<'de>>(from: D) -> Result<Option<PathBuf>, D::Er
     let text = Option::<String>::deserialize(from)?;
     text.map(|text| parse_path(&text).map_err(D::Error::custom))
         .transpose()
+}
+
+/// Like [`path`], for a file with secrets. Messages show the value only if it [`is_nameable`].
+///
+/// # Errors
+/// As [`path`].
+pub fn secret_file<'de, D: Deserializer<'de>>(from: D) -> Result<Option<PathBuf>, D::Error> {
+    struct File;
+    impl Visitor<'_> for File {
+        type Value = PathBuf;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str(SECRET_FILE)
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<PathBuf, E> {
+            parse_path(text).map_err(E::custom)
+        }
+    }
+    from.deserialize_string(File).map(Some)
+}
+
+/// Whether the path of a file with secrets may be shown. It may be the secret itself, written in place of its file, unless
+/// the file or a folder on its path exists, or it has a usual extension.
+#[must_use]
+pub fn is_nameable(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let mut folders = path.ancestors().skip(1).filter(|it| it.parent().is_some());
+    let has_extension = ["pem", "crt", "txt", "json", "toml"]
+        .iter()
+        .any(|it| path.extension().is_some_and(|own| own == *it));
+    let is_content =
+        text.contains(['\n', '?', '@']) || text.contains("://") || crate::pem::is_in(&text);
+    path.exists() || !is_content && (has_extension || folders.any(Path::is_dir))
+}
+
+/// The path of a file with secrets, for a message. See [`is_nameable`].
+#[must_use]
+pub fn nameable(path: &Path) -> PathBuf {
+    match is_nameable(path) {
+        true => path.to_owned(),
+        false => "*** (the value looks like a URL or a key, not like a path)".into(),
+    }
 }
 
 /// Parses a path. `~/x` is in the home folder.
@@ -33,6 +81,8 @@ fn at_home(text: &str, home: Option<PathBuf>) -> Result<PathBuf, &'static str> {
         Err("the path of a file or folder")
     } else if crate::pem::is_in(text) {
         Err("the path of a file that holds this")
+    } else if text.contains('\n') {
+        Err("a path in one line; is a closing quote missing?")
     } else if text.starts_with('$') {
         Err("a path without variables, which are not replaced here")
     } else if text == "~" || text.starts_with("~/") {

@@ -8,6 +8,7 @@ use figment::error::Kind;
 use figment::providers::{Format, Toml};
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
+use model::secret::is_plain_name;
 use serde::Serialize;
 
 use super::Error;
@@ -247,9 +248,10 @@ impl Sources {
         }
     }
 
-    pub(super) fn read_file(&mut self) -> Result<(), Error> {
+    /// Reads the file, if there is one, and returns its path.
+    pub(super) fn read_file(&mut self) -> Result<Option<PathBuf>, Error> {
         let Some(path) = self.path.take() else {
-            return Ok(());
+            return Ok(None);
         };
         let text = crate::text::read(&path, limits::CONFIGURATION_FILE).map_err(|source| {
             Error::Unreadable {
@@ -263,7 +265,7 @@ impl Sources {
             lines: lines_of_keys(&text),
             text,
         });
-        Ok(())
+        Ok(Some(path))
     }
 
     /// Merges the layers. Each variable and each flag is a layer with its own name, so that every
@@ -415,7 +417,21 @@ fn without_lines(message: &str) -> String {
         rest.starts_with('|')
     };
     let told: Vec<&str> = message.lines().filter(|line| !quoted(line)).collect();
-    told.join(": ")
+    let told = told.join(": ");
+    // These two causes quote keys, and a key may be a misplaced secret.
+    let causes = ["duplicate key `", "dotted key `"];
+    let Some((before, keys)) = causes.iter().find_map(|it| told.split_once(it)) else {
+        return told;
+    };
+    match keys
+        .split('`')
+        .step_by(2)
+        .flat_map(|it| it.split('.'))
+        .all(is_plain_name)
+    {
+        true => told,
+        false => format!("{before}duplicate key"),
+    }
 }
 
 /// Names the line with a character that is invisible or looks like another, as text has that was

@@ -484,7 +484,7 @@ fn no_error_shows_a_secret() {
             "no http://***@a, no http://***@b",
         ),
     ] {
-        assert_eq!(redact("endpoint", url.into()), shown);
+        assert_eq!(without_user(url), shown);
     }
 }
 

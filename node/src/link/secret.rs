@@ -102,7 +102,7 @@ fn read(path: &Path) -> Result<Secrets, SecretError> {
     let parsed = text.and_then(|text| parse(&text).map_err(io::Error::other));
     parsed.map_err(|source| {
         // The value may be the secret itself, configured instead of its file.
-        let is_path = path.exists() || path.parent().is_some_and(Path::is_dir);
+        let is_path = crate::config::is_nameable(path);
         let path = if is_path { path } else { Path::new(REDACTED) };
         let path = path.to_owned();
         SecretError { path, source }
@@ -153,8 +153,8 @@ impl Serialize for SecretFile {
 
 impl<'de> Deserialize<'de> for SecretFile {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let path = crate::config::parse_path(&String::deserialize(from)?);
-        path.map(Self::new).map_err(serde::de::Error::custom)
+        let path = crate::config::secret_file(from)?;
+        Ok(Self::new(path.unwrap_or_default()))
     }
 }
 

@@ -24,7 +24,7 @@ pub struct Tls {
     #[serde(deserialize_with = "crate::config::path")]
     pub cert: Option<PathBuf>,
     /// PEM private key of this node.
-    #[serde(deserialize_with = "crate::config::path")]
+    #[serde(deserialize_with = "crate::config::secret_file")]
     pub key: Option<PathBuf>,
     /// PEM file with the trusted roots; certificates of all nodes must be signed by one of them.
     /// Changes are loaded while running. To replace a root, put the old and the new one into the

@@ -252,7 +252,12 @@ impl Contents {
     fn read(files: &Files) -> Result<Self, Error> {
         Ok(Self {
             cert: read(&files.cert)?,
-            key: read(&files.key)?,
+            key: read(&files.key).map_err(|mut error| {
+                if let Error::Unreadable { path, .. } = &mut error {
+                    *path = crate::config::nameable(&files.key);
+                }
+                error
+            })?,
         })
     }
 

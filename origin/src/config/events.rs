@@ -14,7 +14,7 @@ pub struct Events {
     /// Its URL; none is called if absent.
     pub url: Option<Secret>,
     /// A file with the secret that signs the requests.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub secret_file: Option<PathBuf>,
 }
 

@@ -13,7 +13,7 @@ pub struct FmsAdmin {
     /// Address for HTTP and RTMP; none if absent. Port 0 takes a free one.
     pub listen: Option<SocketAddr>,
     /// File with the users. Required with `listen`.
-    #[serde(deserialize_with = "node::config::path")]
+    #[serde(deserialize_with = "node::config::secret_file")]
     pub users_file: Option<PathBuf>,
 }
 

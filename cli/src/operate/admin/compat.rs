@@ -93,7 +93,8 @@ fn of_cluster(request: Request, body: &Bytes) -> Option<(HttpRequest, Convert)> 
             Box::new(kicked),
         ),
         Request::ChangeKey(KeyChange::Issue(key)) => {
-            let request = post(issue_path(&key)).with_body(key.secret.unwrap_or_default());
+            let request = post(issue_path(&key))
+                .with_body(key.secret.unwrap_or_default().expose().to_owned());
             (
                 request,
                 changed(move |it| json!({"name": key.name, "key": it["key"]})),
@@ -105,7 +106,7 @@ fn of_cluster(request: Request, body: &Bytes) -> Option<(HttpRequest, Convert)> 
             secret,
         }) => {
             let request = post(format!("/keys/{}/rotate?grace={grace}", encode(&name)));
-            let request = request.with_body(secret.unwrap_or_default());
+            let request = request.with_body(secret.unwrap_or_default().expose().to_owned());
             (
                 request,
                 changed(move |it| json!({"name": name, "key": it["key"]})),

@@ -16,7 +16,7 @@ use super::May;
 pub struct Ask {
     /// Its address: `http://127.0.0.1:8000/on_publish`.
     #[serde(serialize_with = "without_secrets")]
-    pub url: Option<String>,
+    pub url: Option<Secret>,
     /// The language that it speaks.
     pub style: Style,
     /// The HTTP method of requests in the style `nginx-rtmp`.
@@ -31,25 +31,25 @@ pub struct Ask {
     pub ca: Option<PathBuf>,
     /// The address for questions about viewers, if that is another.
     #[serde(serialize_with = "without_secrets")]
-    pub play_url: Option<String>,
+    pub play_url: Option<Secret>,
     /// How often the back end is asked again about what it has allowed.
     #[serde(with = "node::config::duration_option")]
     pub again: Option<Duration>,
     /// The address for these questions, if that is another.
     #[serde(serialize_with = "without_secrets")]
-    pub again_url: Option<String>,
+    pub again_url: Option<Secret>,
     /// How long a yes for a viewer counts for others with the same link.
     #[serde(with = "node::config::duration_option")]
     pub remember: Option<Duration>,
     /// The address that is told when something ends that the back end has allowed.
     #[serde(serialize_with = "without_secrets")]
-    pub done_url: Option<String>,
+    pub done_url: Option<Secret>,
     /// The address that is told about viewers, if that is another.
     #[serde(serialize_with = "without_secrets")]
-    pub play_done_url: Option<String>,
+    pub play_done_url: Option<Secret>,
     /// The address that is told when the recording of a publish is complete that the back end has allowed.
     #[serde(serialize_with = "without_secrets")]
-    pub record_done_url: Option<String>,
+    pub record_done_url: Option<Secret>,
     /// The secret that questions and notices are signed with.
     pub secret: Option<Secret>,
 }
@@ -133,18 +133,18 @@ impl Ask {
             ("ask.record_done_url", &self.record_done_url),
         ];
         for (key, url) in std::iter::once(("ask.url", &self.url)).chain(others) {
-            if let Some(url) = url.as_ref().filter(|url| http_url(url).is_none()) {
+            if url
+                .as_ref()
+                .is_some_and(|url| http_url(url.expose()).is_none())
+            {
                 let expected = "an address such as http://127.0.0.1:8000/on_publish";
-                return Err(Invalid::new(key, public(url), expected));
+                return Err(Invalid::new(key, "***", expected));
             }
         }
-        let other = others
-            .iter()
-            .find_map(|(key, url)| url.as_ref().map(|url| (key, url)));
-        if let Some((key, url)) = other
+        if let Some((key, _)) = others.iter().find(|(_, url)| url.is_some())
             && self.url.is_none()
         {
-            return Err(Invalid::new(*key, public(url), "ask.url beside it"));
+            return Err(Invalid::new(*key, "***", "ask.url beside it"));
         }
         if let Some(again) = self.again.filter(|again| *again < AGAIN_MIN) {
             let again = node::config::format_duration(again);
@@ -174,48 +174,33 @@ impl Ask {
             ("ask.record_done_url", &self.record_done_url, has_recordings),
         ];
         for (key, url, is_known) in done {
-            if let Some(url) = url
-                && !is_known
-            {
+            if url.is_some() && !is_known {
                 let expected = if self.style == Style::MediaMtx {
                     "nothing, because back ends for MediaMTX know no such notice"
                 } else {
                     "nothing, because back ends for OvenMediaEngine know no such notice"
                 };
-                return Err(Invalid::new(key, public(url), expected));
+                return Err(Invalid::new(key, "***", expected));
             }
         }
         Ok(())
     }
 }
 
-/// Writes an address as the log may have it.
+/// Writes only scheme, host and port of a URL: webhooks are protected by logins, queries and secret paths.
 #[allow(clippy::ref_option, reason = "serde passes the field")]
 pub(super) fn without_secrets<S: Serializer>(
-    url: &Option<String>,
+    url: &Option<Secret>,
     to: S,
 ) -> Result<S::Ok, S::Error> {
-    url.as_deref().map(public).serialize(to)
+    let public = |url: &Secret| model::url::public(url.expose());
+    url.as_ref().map(public).serialize(to)
 }
 
 /// Parses a URL with `http` or `https`, as the HTTP client does.
 pub(crate) fn http_url(text: &str) -> Option<Url> {
     let url = Url::parse(text).ok()?;
     matches!(url.scheme(), "http" | "https").then_some(url)
-}
-
-/// A URL without user, password and query, which protect webhooks. In an invalid URL, any part may be a secret.
-fn public(text: &str) -> String {
-    let Some(mut url) = http_url(text) else {
-        return "***".to_owned();
-    };
-    if !url.username().is_empty() || url.password().is_some() {
-        // These fail only for URLs without a host.
-        let _ = (url.set_username("***"), url.set_password(None));
-    }
-    url.set_query(url.query().map(|_| "***"));
-    url.set_fragment(None);
-    url.into()
 }
 
 /// The least time between questions about the same client.
@@ -261,15 +246,15 @@ mod tests {
     #[test]
     fn secrets_in_addresses_are_not_logged() {
         for (url, shown) in [
-            ("http://host:8000/ask", "http://host:8000/ask"),
-            ("http://host/ask?key=s3cret", "http://host/ask?***"),
-            ("https://amy:s3cret@host/a@b", "https://***@host/a@b"),
-            ("http://amy:s3@cret@host", "http://***@host/"),
+            ("http://host:8000/s3cret", "http://host:8000/***"),
+            ("http://host/ask?key=s3cret", "http://host/***"),
+            ("https://amy:s3cret@host/a@b", "https://***"),
+            ("http://amy:s3@cret@host", "http://***@host"),
             ("s3cret@host", "***"),
-            ("http://amy:s3/cret@host", "***"),
+            ("http://amy:s3/cret@host", "http://***"),
         ] {
             let ask = Ask {
-                url: Some(url.to_owned()),
+                url: Some(url.into()),
                 ..Ask::default()
             };
             let logged = serde_json::to_value(&ask).unwrap();
