@@ -5,7 +5,7 @@ mod settings;
 mod welcome;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -85,6 +85,17 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
     node::process::run(&setup, node::task::boxed(run(flags, settings)))
 }
 
+/// Makes the data folder private. If it has other subfolders, as a home folder has, other users may need those, and only the
+/// origin's folder and the token are private.
+fn restrict(data: &Path) {
+    let is_foreign = |it: std::fs::DirEntry| {
+        it.path().is_dir() && it.file_name() != ORIGIN && it.file_name() != "lost+found"
+    };
+    if std::fs::read_dir(data).is_ok_and(|all| !all.flatten().any(is_foreign)) {
+        node::private::restrict(data);
+    }
+}
+
 async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     info!("configuration: {}", settings.changes());
     for warning in [settings.warnings(), settings.edge.value.unusable()].concat() {
@@ -97,6 +108,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let folder = data.join(ORIGIN);
     let disk = Folder::open(&folder)
         .map_err(|why| format!("{}: {}", folder.display(), node::process::chain(&why)))?;
+    restrict(&data);
     copies::check(&data, &folder, settings.origin.value.record.store.is_some())
         .map_err(|why| format!("{}: {why}", data.display()))?;
     let (address, incoming) = node::link::duplex(ORIGIN);

@@ -24,7 +24,7 @@ pub fn kept(dir: &Path) -> io::Result<Files> {
     if files.cert.exists() && files.key.exists() {
         return Ok(files);
     }
-    std::fs::create_dir_all(dir).map_err(|error| named(dir, error))?;
+    crate::private::create_folders(dir).map_err(|error| named(dir, error))?;
     let made =
         rcgen::generate_simple_self_signed(NAMES.map(String::from)).map_err(io::Error::other)?;
     write_private(&files.key, &made.signing_key.serialize_pem())?;
@@ -90,7 +90,7 @@ pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
         let mut file = options
             .write(true)
             .create_new(true)
-            .mode(0o600)
+            .mode(crate::private::FILE)
             .open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;

@@ -32,7 +32,7 @@ pub fn has_log(folder: &Path) -> bool {
 /// # Errors
 /// The folder cannot be written.
 pub fn mark_as_copy(folder: &Path) -> io::Result<()> {
-    File::create(folder.join(COPIED))?;
+    node::private::create(&folder.join(COPIED))?;
     File::open(folder)?.sync_all()
 }
 

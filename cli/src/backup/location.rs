@@ -1,8 +1,8 @@
 //! Where a backup is: in a file or in a bucket.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -65,8 +65,7 @@ impl Location {
         let Self::File(path) = self else {
             return Ok(());
         };
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-        created.map_err(|source| self.failed(source))
+        node::private::create_folders(path).map_err(|source| self.failed(source))
     }
 
     /// The file in this folder for a backup that begins now. Such names sort by time.

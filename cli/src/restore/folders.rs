@@ -1,8 +1,8 @@
 //! The folders that a backup is restored to. No file in them is replaced.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use origin::backup::{Error, State, Target, has_log};
@@ -106,7 +106,7 @@ impl Staging {
         if staged.exists() {
             fs::remove_dir_all(&staged).map_err(|source| failed(&staged, source))?;
         }
-        fs::create_dir(&staged).map_err(|source| failed(&staged, source))?;
+        node::private::create_folders(&staged).map_err(|source| failed(&staged, source))?;
         Ok(Self {
             root,
             offset: 0,
@@ -176,7 +176,7 @@ impl Created {
                 .collect(),
         );
         let create = || {
-            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+            node::private::create_folders(path)?;
             created
                 .0
                 .iter()

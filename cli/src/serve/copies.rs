@@ -35,7 +35,7 @@ pub(super) fn check(data: &Path, origin: &Path, has_bucket: bool) -> io::Result<
             origin::backup::mark_as_copy(origin)?;
         }
     }
-    let mut file = File::create(&path)?;
+    let mut file = node::private::create(&path)?;
     file.write_all(identity(&file.metadata()?).as_bytes())?;
     file.sync_all()
 }

@@ -1,6 +1,6 @@
 //! What a start prints for people. The first one also issues a key.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -36,11 +36,12 @@ pub(super) struct Server {
     is_own_token: bool,
 }
 
-/// Makes the admin token, unless there is one.
+/// Makes the admin token, unless there is one, and keeps it private.
 pub(super) fn make_token(path: &Path) -> Result<(), Failure> {
     if !path.exists() {
         write_private(path, &(node::admin::new_key()? + "\n"))?;
     }
+    node::private::restrict(path);
     Ok(())
 }
 
@@ -97,7 +98,7 @@ impl Server {
             None => say(&text)?,
         }
         // A start that ends before this has made a key that nobody may have seen. The next one replaces it.
-        fs::write(&shown, "")?;
+        node::private::create(&shown)?;
         Ok(File::open(&self.data)?.sync_all()?)
     }
 

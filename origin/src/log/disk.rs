@@ -3,10 +3,13 @@
 //! It promises only what matters: synced data survives a crash, and so does a name once its folder
 //! is synced. Anything else may be lost or torn, which `Ram` does on purpose.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use node::private;
 
 use super::Error;
 
@@ -99,8 +102,14 @@ struct LockedFolder {
 /// The file whose lock protects the folder.
 pub(crate) const LOCK: &str = "lock";
 
+/// The other entries of a data folder that are private even if the folder cannot be. Operators may share `recordings`.
+const PRIVATE: [&str; 4] = [LOCK, "apps", "record-orders", "record-files"];
+
+/// The mode of missing folders above a data folder. They may also lead to folders that other users read.
+const PARENT: u32 = 0o755;
+
 impl Folder {
-    /// Locks the folder, and creates it if necessary.
+    /// Locks the folder, creates it if necessary, and makes it private: the Raft log has the secrets of jobs.
     ///
     /// # Errors
     /// Another process has locked it, or the system refuses.
@@ -116,6 +125,7 @@ impl Folder {
             .create(true)
             .truncate(false)
             .write(true)
+            .mode(private::FILE)
             .open(path.join(LOCK))
             .map_err(failed("open the lock of"))?;
         match lock.try_lock() {
@@ -127,11 +137,28 @@ impl Folder {
             }
             Err(TryLockError::Error(source)) => return Err(failed("lock")(source)),
         }
-        Ok(Self(Arc::new(LockedFolder {
+        let folder = Self(Arc::new(LockedFolder {
             path: path.to_owned(),
             dir,
             _lock: lock,
-        })))
+        }));
+        folder.restrict().map_err(failed("list the folder"))?;
+        Ok(folder)
+    }
+
+    /// Makes the files of earlier releases and of copies private. A folder with other files and no log may have been named by
+    /// mistake, and stays as it is.
+    fn restrict(&self) -> io::Result<()> {
+        let (path, names) = (&self.0.path, self.names()?);
+        let is_own = |name: &&String| super::is_own(name) || super::aside::is_aside(name);
+        if names.is_empty() || names.iter().any(|name| name == super::STAMP) {
+            private::restrict(path);
+            let files = names.iter().filter(is_own).map(String::as_str);
+            for name in files.chain(PRIVATE) {
+                private::restrict(&path.join(name));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -153,7 +180,7 @@ fn create_folder(path: &Path, sync: &mut dyn FnMut(&Path) -> io::Result<()>) -> 
         };
     }
     create_folder(above, sync)?;
-    match std::fs::create_dir(path) {
+    match DirBuilder::new().mode(PARENT).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists || !path.is_dir() => Err(error),
         // Another process that created it at the same time may not have synced it yet.
         Ok(()) | Err(_) => sync(above),
@@ -196,7 +223,7 @@ impl Disk for Folder {
     }
 
     fn create(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(File::create(self.0.path.join(name))?))
+        Ok(Box::new(private::create(&self.0.path.join(name))?))
     }
 
     fn append(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {

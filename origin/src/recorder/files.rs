@@ -177,7 +177,8 @@ impl Writer {
 
     async fn write_noted(&self, key: &StreamKey, epoch: Epoch, number: u64, pieces: &[Piece]) {
         let note = self.notes.join(format!("{}-{number}", epoch.0));
-        let noted = fs::create_dir_all(&self.notes).and_then(|()| fs::write(&note, key.path()));
+        let noted =
+            node::private::create_folders(&self.notes).and_then(|()| fs::write(&note, key.path()));
         if let Err(error) = noted {
             warn!(stream = %key, %error, "cannot note that a file is written");
         }
