@@ -98,6 +98,12 @@ async fn begin<'a>(job: &Job, endpoint: &'a Endpoint) -> Result<(Reader<'a>, Vec
 
 async fn open(job: &Job, endpoint: &Endpoint) -> Result<Input, Failure> {
     let definition = &job.rule.definition;
+    endpoint.check_options().map_err(|expected| {
+        let why = format!(
+            "{endpoint} is not opened; add the rule again with another URL: expected {expected}"
+        );
+        Failure::new("ffmpeg", &why)
+    })?;
     if !endpoint.scheme.is_native() {
         let arguments =
             |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, definition.copy_audio, pipes[0]);

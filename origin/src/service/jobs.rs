@@ -190,8 +190,8 @@ impl Service {
 
     /// Stores a rule. Returns its name.
     pub(crate) async fn add(&self, definition: Definition) -> Result<String, Status> {
-        let rule =
-            Rule::new(definition).map_err(|why| Status::failed_precondition(why.to_string()))?;
+        let rule = Rule::new(definition).and_then(Rule::check_new);
+        let rule = rule.map_err(|why| Status::failed_precondition(why.to_string()))?;
         let name = rule.about.name.clone();
         self.check_stored(&name)?;
         if let Some(why) = self.state().scheduler.refuses_hosts(&rule.about) {

@@ -27,6 +27,7 @@ pub fn rule(input: &[u8]) {
         return;
     };
     let _ = (endpoint.rtmp(&stream), endpoint.redact(name));
+    let _ = (endpoint.check_options(), model::url::public(url));
     if let Ok(filled) = Endpoint::parse(&endpoint.url(&stream), "") {
         assert_eq!(filled.host, endpoint.host);
     }

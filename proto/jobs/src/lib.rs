@@ -42,6 +42,7 @@ mod retries;
 mod rule;
 mod runner;
 mod scheduler;
+mod srt;
 pub mod transcoder;
 pub mod via;
 pub mod wire;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use access::Pattern;
-use model::{StreamKey, VhostName};
+use model::{Secret, StreamKey, VhostName};
 use serde::{Deserialize, Serialize};
 
 use crate::endpoint::{Endpoint, Host, Scheme};
@@ -38,9 +38,11 @@ pub struct Definition {
     /// See [`Streams`].
     pub streams: String,
     /// The destination, or the sources in the order in which they are tried.
-    pub urls: Vec<String>,
+    #[serde(serialize_with = "Secret::store_all")]
+    pub urls: Vec<Secret>,
     /// The stream name at an RTMP server.
-    pub key: String,
+    #[serde(serialize_with = "Secret::store")]
+    pub key: Secret,
     /// A file with the authorities for TLS.
     pub ca: Option<PathBuf>,
     /// A pull runs only while it has viewers.
@@ -138,7 +140,10 @@ impl Rule {
             field: "streams",
             expected,
         })?;
-        let endpoints = it.urls.iter().map(|url| Endpoint::parse(url, &it.key));
+        let endpoints = it
+            .urls
+            .iter()
+            .map(|url| Endpoint::parse(url.expose(), it.key.expose()));
         let endpoints: Result<Vec<_>, _> = endpoints.collect();
         let endpoints = endpoints.map_err(|expected| Invalid {
             field: "url",
@@ -235,6 +240,18 @@ impl Rule {
         })
     }
 
+    /// Checks what only new rules must satisfy. Stored rules load without this check, and their jobs fail instead.
+    ///
+    /// # Errors
+    /// A URL has an unknown SRT option.
+    pub fn check_new(self) -> Result<Self, Invalid> {
+        let checked = self.endpoints.iter().try_for_each(Endpoint::check_options);
+        checked.map(|()| self).map_err(|expected| Invalid {
+            field: "url",
+            expected,
+        })
+    }
+
     /// The rule of an exchange in a configuration. It has no groupspec: `group` is the hash of the group and the stream.
     /// Edges agree on the rule's name if they agree on that, on the direction, and on the stream's name in the group.
     #[must_use]
@@ -300,7 +317,7 @@ fn is_name(text: &str) -> bool {
 /// The same at every edge, wherever the rule stands in a file. A stream has one pull, so the name need not depend on its
 /// URL, whose password may be weak enough to be guessed from 24 bits. Pushes to one host differ only in their long keys.
 fn default_name(it: &Definition, streams: &Streams, endpoints: &[Endpoint]) -> String {
-    let secrets = it.urls.iter().chain([&it.key]).map(|it| it.trim());
+    let secrets = it.urls.iter().chain([&it.key]).map(|it| it.expose().trim());
     let secrets = secrets.filter(|_| it.kind == Kind::Push);
     let texts = [it.kind.name(), &streams.text].into_iter().chain(secrets);
     let host = endpoints.first().map(|it| it.host.name.as_str());

@@ -113,7 +113,7 @@ fn run_once(
         (Kind::Pull, "cams/*", "rtmp://recorder.example/live/{name}"),
     ];
     let rules = rules.map(|(kind, streams, url)| {
-        let (streams, urls) = (streams.to_owned(), vec![url.to_owned()]);
+        let (streams, urls) = (streams.to_owned(), vec![url.into()]);
         let about = Rule::new(Definition {
             kind,
             on_demand: streams == "cams/*",

@@ -216,7 +216,7 @@ fn exchanges_of_one_stream_and_group_have_their_own_names_and_one_lease() {
 #[test]
 fn no_definition_makes_an_exchange() {
     let definition = Definition {
-        urls: vec!["rtmp://a/b/c".to_owned()],
+        urls: vec!["rtmp://a/b/c".into()],
         ..rule("hall", "into-group", "a").definition
     };
     assert_eq!(Rule::new(definition).unwrap_err().field, "kind");

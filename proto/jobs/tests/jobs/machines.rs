@@ -97,7 +97,7 @@ fn a_new_leader_adopts_a_job_and_a_silent_worker_that_returns_keeps_it() {
     let pull = Definition {
         kind: Kind::Pull,
         streams: "live/a".to_owned(),
-        urls: vec!["rtmp://a/b/c".to_owned()],
+        urls: vec!["rtmp://a/b/c".into()],
         ..Definition::default()
     };
     let (mut scheduler, now) = (Scheduler::default(), Instant::now());
@@ -133,7 +133,7 @@ fn a_paused_push_is_offered_to_nobody_even_if_a_worker_still_runs_it() {
     let push = Rule::new(Definition {
         name: "r".to_owned(),
         streams: "live/a".to_owned(),
-        urls: vec!["rtmp://a/b/c".to_owned()],
+        urls: vec!["rtmp://a/b/c".into()],
         ..Definition::default()
     });
     let id = JobId {
@@ -165,7 +165,7 @@ fn a_paused_push_is_offered_to_nobody_even_if_a_worker_still_runs_it() {
 fn late_reports_do_not_make_a_push_to_one_url_alternate_between_streams() {
     let push = Definition {
         streams: "live".to_owned(),
-        urls: vec!["rtmp://a/b/c".to_owned()],
+        urls: vec!["rtmp://a/b/c".into()],
         ..Definition::default()
     };
     let published = ["live/1", "live/2"].map(str::to_owned).into();

@@ -8,3 +8,4 @@ mod bounds;
 mod exchanges;
 mod machines;
 mod rules;
+mod secrets;

@@ -71,10 +71,12 @@ fn a_name_stays_in_the_path() {
 
 #[test]
 fn messages_lose_all_parts_of_a_secret() {
-    let endpoint =
-        Endpoint::parse("rtsp://amy:p%40ssword@cam.example/k1?token=abcdefgh", "").unwrap();
-    let said =
-        "rtsp://amy:p%40ssword@cam.example/k1: p@ssword of amy, k1 or xabcdefghx\u{1b} in dynamy";
+    let endpoint = Endpoint::parse(
+        "rtsp://amy:p%40ssword@cam.example/k1k2k3?token=abcdefgh",
+        "",
+    )
+    .unwrap();
+    let said = "rtsp://amy:p%40ssword@cam.example/k1k2k3: p@ssword of amy, k1k2k3 or xabcdefghx\u{1b} in dynamy";
     assert_eq!(
         endpoint.redact(said),
         "rtsp://*** *** of ***, *** or x***x  in dynamy"
@@ -106,7 +108,7 @@ fn a_rule_that_makes_no_sense_names_its_field() {
     let rule = |kind, streams: &str, url: &str| Definition {
         kind,
         streams: streams.to_owned(),
-        urls: url.split_whitespace().map(str::to_owned).collect(),
+        urls: url.split_whitespace().map(Into::into).collect(),
         ..Definition::default()
     };
     let rung = |name: &str| Rung {
