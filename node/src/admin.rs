@@ -52,10 +52,10 @@ pub struct Settings {
     pub listen: Option<SocketAddr>,
     /// File with the token that each request must carry. Required unless `listen` is on the
     /// loopback.
-    #[serde(deserialize_with = "crate::config::path")]
+    #[serde(deserialize_with = "crate::config::secret_file")]
     pub token_file: Option<PathBuf>,
     /// File with a second token, which may only read the API. Needs `token_file`.
-    #[serde(deserialize_with = "crate::config::path")]
+    #[serde(deserialize_with = "crate::config::secret_file")]
     pub read_token_file: Option<PathBuf>,
     /// Whether an edge serves the console and the API to everybody with a token, as `/selvage/admin/` at its
     /// ports for RTMP and RTMPS.
@@ -285,7 +285,7 @@ fn token_of(key: &'static str, path: &Path) -> Result<Secret, Error> {
     };
     read().map_err(|source| {
         // It may be the token itself, configured instead of its file.
-        if !path.exists() && !path.parent().is_some_and(Path::is_dir) {
+        if !crate::config::is_nameable(path) {
             return Error::Token {
                 key,
                 path: crate::config::REDACTED.into(),

@@ -140,8 +140,8 @@ impl BackEnd {
     /// An address is none, or the file with authorities is unusable.
     pub(crate) fn new(url: &str, config: &Ask) -> Result<Self, AccessError> {
         let address = |key: &str, url: &str| Address::new(key, url, config.ca.as_deref());
-        let other = |key: &str, url: &Option<String>| {
-            let url = url.as_deref();
+        let other = |key: &str, url: &Option<Secret>| {
+            let url = url.as_ref().map(Secret::expose);
             url.map(|url| address(key, url)).transpose()
         };
         Ok(Self(Arc::new(Inner {

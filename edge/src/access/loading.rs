@@ -128,6 +128,7 @@ fn read(config: &Access) -> Result<Files, KeyFileError> {
         Err(error) if config.tokens.key_file.as_deref() == Some(path) => Err(error.with_der_hint()),
         Err(error) => Err(error),
     };
+    let read = |path| read(path).map_err(|error| error.of(&config.setting_of(path)));
     config.files().map(read).collect()
 }
 
@@ -155,13 +156,13 @@ fn in_force(config: &Access, files: &Files, servers: &Servers) -> Result<InForce
 impl Servers {
     fn new(config: &Access) -> Result<Self, AccessError> {
         let back_end = match &config.ask.url {
-            Some(url) => Some(BackEnd::new(url, &config.ask)?),
+            Some(url) => Some(BackEnd::new(url.expose(), &config.ask)?),
             None => None,
         };
         let tokens = &config.tokens;
         let keys = match &tokens.key_url {
             Some(url) => {
-                let address = Address::new("tokens.key_url", url, tokens.ca.as_deref())?;
+                let address = Address::new("tokens.key_url", url.expose(), tokens.ca.as_deref())?;
                 Some(KeySet::follow(address))
             }
             None => None,

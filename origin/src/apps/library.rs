@@ -183,7 +183,7 @@ impl Library {
         }
         let own = self.0.data.join(app.as_str());
         let folder = folder.filter(|it| it.is_dir()).unwrap_or(own);
-        if let Err(error) = fs::create_dir_all(&folder) {
+        if let Err(error) = node::private::create_folders(&folder) {
             warn!(%app, folder = %folder.display(), %error, "the application has no folder for files");
         }
         Some(folder)

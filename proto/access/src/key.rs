@@ -2,46 +2,46 @@
 
 use std::fmt;
 
-use subtle::ConstantTimeEq as _;
+use model::Secret;
 
 /// A secret. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Key(String);
+pub struct Key(Secret);
 
 impl Key {
     /// A key as an operator wrote it: spaces and line ends around it do not count.
     #[must_use]
     pub fn new(text: &str) -> Self {
-        Self(text.trim_matches(is_around).to_owned())
+        Self(text.trim_matches(is_around).into())
     }
 
     /// Whether there is nothing in it.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.text().is_empty()
     }
 
     /// The secret, for a library that needs it.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        self.0.as_bytes()
+        self.text().as_bytes()
     }
 
     /// The text, to compute what a client must answer.
     pub(crate) fn text(&self) -> &str {
-        &self.0
+        self.0.expose()
     }
 
     /// Whether a client presents this key. The time does not depend on where they differ.
     #[must_use]
     pub fn is(&self, presented: &str) -> bool {
-        !self.is_empty() && bool::from(self.0.as_bytes().ct_eq(presented.as_bytes()))
+        !self.is_empty() && self.0.is(presented.as_bytes())
     }
 }
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
+        self.0.fmt(f)
     }
 }
 

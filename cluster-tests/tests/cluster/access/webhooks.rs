@@ -572,7 +572,7 @@ fn viewers_learn_why_they_may_not_watch_any_more() {
         ended.stderr()
     );
     let log = cluster.edges[0].process.stderr();
-    assert!(log.contains("/ask?***") && !log.contains("s3cret"), "{log}");
+    assert!(log.contains("/***") && !log.contains("s3cret"), "{log}");
 }
 
 mod needs_system {

@@ -26,7 +26,7 @@ pub struct Disclosure {
 pub struct Redaction(Vec<String>);
 
 /// What stands for a secret.
-pub const CONCEALED: &str = "***";
+pub const CONCEALED: &str = model::secret::REDACTED;
 
 /// Characters of a key that `selvage key new` draws.
 const DRAWN_KEY_LEN: usize = 26;
@@ -97,6 +97,16 @@ impl Gate {
         let path = stream.path();
         let name = last_segment(&path);
         name.len() >= UNGUESSABLE_LEN && self.public_name(name).is_some()
+    }
+
+    /// Whether a publisher that no key has matched uses a rotated, revoked or expired key as its name. Where publishing needs
+    /// no key, that name would be granted, logged and listed.
+    pub(super) fn is_former_key(&self, caller: &Caller, path: &str) -> bool {
+        let name = last_segment(path);
+        (self.policy.is_open(Verb::Publish) || self.policy.local_only.contains(&Verb::Publish))
+            && (has_form_of_key(name) || self.public_name(name).is_some())
+            && self.has_named_keys()
+            && self.may_be_key(caller, path)
     }
 
     /// Whether some keys take the place of names.
