@@ -131,6 +131,12 @@ impl Collector {
         &self.endpoint
     }
 
+    /// Everything received so far as text, including the messages of statuses and the events of spans.
+    #[must_use]
+    pub fn text(&self) -> String {
+        self.process.stdout()
+    }
+
     /// The spans received so far.
     #[must_use]
     pub fn spans(&self) -> Vec<Span> {

@@ -24,6 +24,7 @@ mod product;
 mod recordings;
 mod releases;
 mod rtmfp;
+mod secrets;
 mod streams;
 mod timeline;
 mod transports;
