@@ -197,13 +197,6 @@ pub const HTTP_QUERY_MAX: usize = 4096;
 /// may have. A player of low-latency HLS has up to three.
 pub const HTTP_REQUESTS_PER_CONNECTION: usize = 4;
 
-/// Bytes of all sessions of HLS and file players: 64,000 usual ones. Further players are decided request by request, or
-/// refused if that would need the webhook, a script or a quota.
-pub const VISITS_BYTES: usize = 128 << 20;
-
-/// Bytes of one such session, without the texts that its client sends.
-pub const VISIT_BYTES: usize = 2048;
-
 /// Streams that the HLS players of one address wait for and that nobody publishes. Each is a subscription at an origin. The oldest is
 /// given up first: a published stream arrives within milliseconds.
 pub const ABSENT_STREAMS_MAX: usize = 1024;

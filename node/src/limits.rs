@@ -65,11 +65,11 @@ const _: () = assert!(DESCRIPTORS_KEPT >= 2 * (HTTP_CONNECTIONS + 1) + 2 * 3 * 5
 /// one. One more is accepted and waits for a slot; further ones wait in the kernel.
 pub const HTTP_CONNECTIONS: usize = 64;
 
-/// A full listener closes a connection that has had no request for this long. Clients send their
-/// request right after the TCP handshake.
+/// A full listener closes a connection of the administrator, or a session of the FMS administration API, that has had no request
+/// for this long. Other connections are closed by their age.
 pub const HTTP_EVICT_IDLE: Duration = Duration::from_millis(250);
 
-/// A full listener without idle connections closes one whose transfer has stalled for this long.
+/// The same for such a connection whose transfer has stalled.
 pub const HTTP_EVICT_STALLED: Duration = Duration::from_secs(2);
 
 /// Time for the next complete request head at a public port. HLS players ask more often.

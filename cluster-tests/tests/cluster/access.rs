@@ -1,7 +1,7 @@
 //! Who may publish, play, read and write.
 
-mod budget;
 mod bans;
+mod budget;
 mod exhaustion;
 mod floods;
 mod keys;

@@ -17,6 +17,7 @@ use axum::body::HttpBody as _;
 use axum::http::header;
 use axum::response::Response;
 use model::{StreamKey, url};
+use node::budget::{Need, Payer};
 use node::http::subscriber;
 use node::telemetry::SpanPlace;
 use tokio::sync::{Notify, watch};
@@ -24,8 +25,8 @@ use tokio::time::Instant;
 
 use super::sender::{FIRST_NUMBER, Sender};
 use crate::access::{Caller, Cause, Gate, Grant, Play, Progress, Refusal, Request};
-use crate::limits::{VISIT_BYTES, VISITS_BYTES};
 use crate::observe::trace::{Failed, Fault, Source};
+use crate::prices;
 
 /// All visits. Clones are the same.
 #[derive(Clone)]
@@ -46,7 +47,6 @@ struct Listed {
     /// The addresses (for IPv6, the /64) and streams of kicked visits, with their number.
     kicked: HashMap<(IpAddr, StreamKey), usize>,
     by_address: HashMap<IpAddr, usize>,
-    bytes: usize,
 }
 
 /// Requests are of one player if they have one address and one link, and come from one page.
@@ -74,7 +74,6 @@ enum Link {
 /// The entries of a visit in [`Listed`].
 struct Listing {
     players: Vec<Player>,
-    bytes: usize,
 }
 
 /// What a request is for.
@@ -272,7 +271,7 @@ impl Visits {
         lock(&self.0.listed).check_kicks(player.address, &player.stream)?;
 
         let caller = sender.caller(query);
-        let bytes = VISIT_BYTES + caller.bytes();
+        let credentials_len = caller.bytes();
         let gate = &self.0.gate;
         let request = Request::play(caller, player.stream.clone());
         let (state, links, undecided) = match gate.admit(request, wanted.source()) {
@@ -286,23 +285,30 @@ impl Visits {
                 (State::Granted(grant), links, None)
             }
             Progress::Undecided(undecided) => {
+                // The webhook's question keeps the headers of the first request. The grant will pay for the rest of the visit.
+                let heads: usize = sender.headers.values().map(|value| value.len()).sum();
+                let bytes = prices::PLAY + (credentials_len + query.len() + heads) as u64;
+                let account = gate.budget().account(Payer::viewer(player.address));
+                let permit = match account.take(bytes, Need::New) {
+                    Ok(permit) => permit,
+                    Err(short) => {
+                        return Err(undecided.refuse(Refusal::new(
+                            Cause::Unavailable,
+                            "limit",
+                            short.to_string(),
+                        )));
+                    }
+                };
                 let number = self.0.last_number.fetch_add(1, Ordering::Relaxed);
                 let app = player.stream.at.app.as_str();
                 let details = sender.details(number, app, query, wanted.file());
                 (
                     State::Undecided,
                     vec![whole],
-                    Some(Box::new((undecided, details))),
+                    Some(Box::new((undecided, details, permit))),
                 )
             }
         };
-        // The webhook's question keeps the headers of the first request.
-        let heads = sender
-            .headers
-            .values()
-            .map(|value| value.len())
-            .sum::<usize>();
-        let bytes = bytes + undecided.as_ref().map_or(0, |_| query.len() + heads);
         let visit = Arc::new(Visit::new(page, sender.is_cross_origin, state));
         let mut listing = None;
         if is_shared {
@@ -316,7 +322,7 @@ impl Visits {
                 // Another of its first requests was faster, or has the same valid credentials.
                 return Ok(stay);
             }
-            let entries = Listing { players, bytes };
+            let entries = Listing { players };
             if listed.add(player.address, &entries, &visit, self.0.per_address) {
                 listing = Some(entries);
             } else if let Some(undecided) = undecided {
@@ -333,7 +339,7 @@ impl Visits {
         let (visits, address) = (self.clone(), player.address);
         node::task::spawn(async move {
             if let Some(undecided) = undecided {
-                let (undecided, details) = *undecided;
+                let (undecided, details, _permit) = *undecided;
                 let decided = Box::pin(visits.0.gate.decide(undecided, details)).await;
                 // The webhook may have renamed the stream.
                 let decided = decided.and_then(|grant| {
@@ -426,14 +432,13 @@ impl Listed {
         visit: &Arc<Visit>,
         per_address: usize,
     ) -> bool {
-        let Listing { players, bytes } = listing;
+        let Listing { players } = listing;
         let pages = players.iter().filter_map(|it| self.by_player.get(it));
         let pages = pages.map(Vec::len).max().unwrap_or(0);
         let here = self.by_address.get(&address).copied().unwrap_or(0);
-        if pages >= PAGES_MAX || here >= per_address || self.bytes + bytes > VISITS_BYTES {
+        if pages >= PAGES_MAX || here >= per_address {
             return false;
         }
-        self.bytes += bytes;
         self.by_address.insert(address, here + 1);
         for player in players {
             let visits = self.by_player.entry(player.clone()).or_default();
@@ -443,7 +448,6 @@ impl Listed {
     }
 
     fn remove(&mut self, address: IpAddr, listing: &Listing, visit: &Arc<Visit>) {
-        self.bytes -= listing.bytes;
         count_down(&mut self.by_address, &address);
         for player in &listing.players {
             if let Some(visits) = self.by_player.get_mut(player) {
