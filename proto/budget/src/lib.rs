@@ -205,7 +205,7 @@ impl Accounts {
         let figures = &self.figures;
         let unmeasured = figures.charged().saturating_sub(self.charged_when_measured);
         let used = (figures.measured + unmeasured).saturating_add(bytes);
-        let below = |mark| (figures.limit / 100 * mark).checked_sub(used);
+        let below = |mark: u64| (figures.limit / 100 * mark).checked_sub(used);
         let held = self.held(payer);
         match payer {
             Payer::Operator => below(OPERATOR_MARK).map(drop).ok_or(Short::Memory),
