@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{Cadence, PLAYER, http, until, until_some};
+use selvage_cluster_tests::lab::{Cadence, PLAYER, http, ports, until, until_some};
 
 use super::cases::{self, Case, Stage, publish};
 use super::matrix::{folder, until_complete};
 use super::probe::probe;
 use crate::jobs::stage::{segments, with_ffmpeg};
+use crate::product::site::{Api, TOKEN};
 
 /// How much faster than real time the cases are published.
 const SPEED: u128 = 2;
@@ -18,7 +19,17 @@ const SPEED: u128 = 2;
 /// Cases that are published at a time. Each has an FFmpeg.
 const AT_ONCE: usize = 18;
 
-fn judge(stage: &Stage, destination: &Stage, case: &Case) -> Result<(), String> {
+/// Whether the worker has reported both jobs of a stream.
+fn has_jobs(api: &Api, name: &str) -> bool {
+    let (all, stream) = (api.ask("GET /jobs").1, format!("live/{name}"));
+    let rules = all["rules"].as_array().into_iter().flatten();
+    let jobs = rules.filter_map(|it| it["jobs"].as_array()).flatten();
+    jobs.filter(|it| it["stream"] == stream && it["since"] != 0)
+        .count()
+        == 2
+}
+
+fn judge(stage: &Stage, api: &Api, destination: &Stage, case: &Case) -> Result<(), String> {
     let (name, edge) = (case.name, stage.edge);
     let has_video = case
         .encoder
@@ -26,10 +37,16 @@ fn judge(stage: &Stage, destination: &Stage, case: &Case) -> Result<(), String> 
         .iter()
         .any(|it| it.kind == VIDEO && it.is_frame());
     let folders = [format!("/live/{name}/"), format!("/live/{name}/@small/")];
-    let (began, mut cadence) = (Instant::now(), Cadence::every(Duration::from_millis(50)));
+    let (mut began, mut cadence) = (None, Cadence::every(Duration::from_millis(50)));
     let (last, edges) = (case.encoder.all.last().unwrap(), [edge]);
     let mut subscribe = cases::subscriber(&edges, case);
     publish(edge, case, |sent| {
+        // A push of a stream without key frames begins with the next frame, so it must not miss all of a short stream.
+        let began = *began.get_or_insert_with(|| {
+            until("the worker has the jobs", PLAYER, || has_jobs(api, name));
+            cadence = Cadence::every(Duration::from_millis(50));
+            Instant::now()
+        });
         subscribe(sent);
         while began.elapsed().as_millis() * SPEED < sent.sent.try_into().unwrap_or_default() {
             cadence.tick();
@@ -151,15 +168,26 @@ fn judge(stage: &Stage, destination: &Stage, case: &Case) -> Result<(), String> 
 #[test]
 fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
     let (cases, destination) = (cases::all(), Stage::start(&[], ""));
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, TOKEN).unwrap();
+    let api = Api {
+        addr: ports::free(1)[0],
+        token: TOKEN.to_owned(),
+    };
+    let admin = format!(
+        "[admin]\nlisten = '{}'\ntoken_file = {:?}\n",
+        api.addr,
+        token.path()
+    );
     let rules = format!(
         "{}transcodes = 100\n[[renditions]]\nstreams = 'live/*'\ntranscode = [{{ name = 'small', height = 16, bitrate = '20k' }}]\n\
          [[push]]\nstreams = 'live/*'\nurl = 'rtmp://{}/{{stream}}'\n",
         with_ffmpeg(),
         destination.edge
     );
-    let stage = Stage::start(&[], &rules);
+    let stage = Stage::start(&[], &(rules + &admin));
     let judge = |case: &Case| {
-        judge(&stage, &destination, case)
+        judge(&stage, &api, &destination, case)
             .err()
             .map(|why| format!("{}: {why}", case.name))
     };
