@@ -45,7 +45,7 @@ fn rule(kind: Kind, streams: &str) -> Definition {
     Definition {
         kind,
         streams: streams.to_owned(),
-        urls: Vec::from_iter((!is_transcode).then(|| "rtmp://a/b/{name}".to_owned())),
+        urls: Vec::from_iter((!is_transcode).then(|| "rtmp://a/b/{name}".into())),
         on_demand: kind == Kind::Pull,
         renditions: Renditions {
             default_ladder: is_transcode,
