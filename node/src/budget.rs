@@ -19,6 +19,9 @@ use self::memory::Limit;
 /// Measurements between two searches for the limit, which an orchestrator can change.
 const MEASUREMENTS_PER_LIMIT: usize = 20;
 
+/// Freed memory is returned to the system while the process uses more than one part in so many of its limit.
+const RELEASED_ABOVE: u64 = 4;
+
 /// The budget. Clones are the same.
 #[derive(Clone)]
 pub struct Budget(Arc<Shared>);
@@ -107,6 +110,9 @@ impl Budget {
             for _ in 0..MEASUREMENTS_PER_LIMIT {
                 if configured != self.0.configured.load(Ordering::Relaxed) {
                     break;
+                }
+                if self.figures().measured > limit.bytes / RELEASED_ABOVE {
+                    memory::release_freed();
                 }
                 self.measure(&limit);
                 std::thread::sleep(MEASURE_EVERY);

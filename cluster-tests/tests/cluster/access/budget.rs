@@ -51,7 +51,7 @@ mod needs_system {
 
     #[test]
     fn no_route_lets_one_address_disturb_the_others() {
-        let mut site = Site::start();
+        let (began, mut site) = (std::time::Instant::now(), Site::start());
         assert_eq!(site.memory("limit"), CAP);
         for (number, route) in (0..).zip(Route::all()) {
             let mut flood = Flood::new();
@@ -72,7 +72,10 @@ mod needs_system {
                 );
             }
             let [viewers, measured] = ["viewers", "measured"].map(|part| site.memory(part) >> 20);
-            println!("{route:?}: viewers hold {viewers} MiB, the process uses {measured} MiB");
+            println!(
+                "{route:?} at {:.1?}: viewers hold {viewers} MiB, the process uses {measured} MiB",
+                began.elapsed()
+            );
         }
         until("the permits are returned", PLAYER, || {
             site.memory("viewers") < CAP / 8
