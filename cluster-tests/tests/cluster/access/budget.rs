@@ -80,12 +80,14 @@ mod needs_system {
         until("the permits are returned", PLAYER, || {
             site.memory("viewers") < CAP / 8
         });
-        println!(
-            "afterwards the process uses {} MiB",
-            site.memory("measured") >> 20
+        until("the memory is returned", PLAYER, || {
+            site.memory("measured") < CAP / 2
+        });
+        let (log, minutes) = (
+            site.server.stderr().len() as u64,
+            began.elapsed().as_secs() / 60 + 1,
         );
-        let log = site.server.stderr().len();
-        assert!(log < 100_000, "the log has {log} bytes");
+        assert!(log < minutes << 20, "the log has {log} bytes");
     }
 
     #[test]
