@@ -85,11 +85,13 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
     node::process::run(&setup, node::task::boxed(run(flags, settings)))
 }
 
-/// Makes the data folder private. If it has other subfolders, as a home folder has, other users may need those, and only the
+/// Makes the data folder private. If it has anything else, as a home folder has, other users may need those, and only the
 /// origin's folder and the token are private.
 fn restrict(data: &Path) {
     let is_foreign = |it: std::fs::DirEntry| {
-        it.path().is_dir() && it.file_name() != ORIGIN && it.file_name() != "lost+found"
+        ![ORIGIN, TOKEN, SHOWN, copies::IDENTITY, "lost+found"]
+            .iter()
+            .any(|own| it.file_name() == *own)
     };
     if std::fs::read_dir(data).is_ok_and(|all| !all.flatten().any(is_foreign)) {
         node::private::restrict(data);

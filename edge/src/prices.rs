@@ -17,7 +17,7 @@ pub(crate) const FULL_PIPE: u64 = 256 << 10;
 pub(crate) const PLAY: u64 = 4 << 10;
 
 /// A message stream of an RTMP client, or a shared object that it uses.
-pub(crate) const ENTRY: u64 = 2 << 10;
+pub(crate) const ENTRY: u64 = 1 << 10;
 
 /// An HTTP request without its headers, and a response of up to [`SMALL_RESPONSE`].
 pub(crate) const REQUEST: u64 = 6 << 10;
@@ -29,10 +29,10 @@ pub(crate) const SMALL_RESPONSE: u64 = 2 << 10;
 pub(crate) const STREAMED_RESPONSE: u64 = 128 << 10;
 
 /// A stream that is watched, before it has media: its subscription here and at the origin.
-pub(crate) const STREAM: u64 = 16 << 10;
+pub(crate) const STREAM: u64 = 6 << 10;
 
 /// One output of a stream, before it has media: a shard's backlog, or a packager.
-pub(crate) const OUTPUT: u64 = 8 << 10;
+pub(crate) const OUTPUT: u64 = 3 << 10;
 
 /// A play of a recording over RTMP, without its segment and its timeline.
 pub(crate) const RECORDED_PLAY: u64 = 64 << 10;

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use self::memory::Limit;
 
-/// Measurements between two searches for the limit, which an orchestrator can change.
+/// The memory limit is read again after this many measurements, because an orchestrator can change it.
 const MEASUREMENTS_PER_LIMIT: usize = 20;
 
 /// Freed memory is returned to the system while the process uses more than one part in so many of its limit.
@@ -143,7 +143,7 @@ impl Budget {
         Account { budget, payer }
     }
 
-    /// The totals.
+    /// Returns the budget's current totals.
     #[must_use]
     pub fn figures(&self) -> Figures {
         self.state().accounts.figures()
@@ -198,6 +198,12 @@ impl Account {
         self.payer
     }
 
+    /// The memory that the process may use.
+    #[must_use]
+    pub fn limit(&self) -> u64 {
+        self.budget.figures().limit
+    }
+
     /// The account of another payer of the same budget.
     #[must_use]
     pub fn of(&self, payer: Payer) -> Self {
@@ -218,7 +224,7 @@ impl Permit {
         &self.account
     }
 
-    /// What it permits.
+    /// The bytes that this permit was issued for.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes

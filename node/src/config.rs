@@ -551,8 +551,8 @@ fn collect_tables(path: &str, value: &Value, tables: &mut Vec<String>) {
 
 /// See [`Loaded::exposure`].
 fn exposure<T>(file: &Path, tree: &Value, loaded: &Loaded<T>) -> Option<String> {
-    fn find<T>(key: &str, value: &Value, loaded: &Loaded<T>) -> Option<String> {
-        let below = |step: &str, value| find(&join(key, step), value, loaded);
+    fn find<T>(file: &Path, key: &str, value: &Value, loaded: &Loaded<T>) -> Option<String> {
+        let below = |step: &str, value| find(file, &join(key, step), value, loaded);
         if let Some(table) = value.as_dict() {
             return table.iter().find_map(|(name, it)| below(name, it));
         }
@@ -561,13 +561,20 @@ fn exposure<T>(file: &Path, tree: &Value, loaded: &Loaded<T>) -> Option<String> 
             return entries.find_map(|(index, it)| below(&index.to_string(), it));
         }
         let is_in_file = matches!(loaded.origin(key), Origin::File { .. });
-        (is_in_file && (loaded.schema)(key) == Shape::Leaf(Holds::Secret)).then(|| key.to_owned())
+        let holder = match (loaded.schema)(key) {
+            Shape::Leaf(Holds::Secret) if is_in_file => file,
+            Shape::Leaf(Holds::SecretFile) => Path::new(value.as_str()?),
+            Shape::Leaf(_) | Shape::Table(_) | Shape::List => return None,
+        };
+        let shown = holder.display();
+        let warning = || {
+            format!(
+                "every user of this machine can read {shown}, where `{key}` may hold a secret: use chmod o-r"
+            )
+        };
+        crate::private::is_readable_by_all(holder).then(warning)
     }
-    let key = crate::private::is_readable_by_all(file).then(|| find("", tree, loaded))??;
-    let file = file.display();
-    Some(format!(
-        "every user of this machine can read {file}, where `{key}` may hold a secret: use chmod o-r"
-    ))
+    find(file, "", tree, loaded)
 }
 
 /// Calls `visit` with the key and the value of everything that is no table.

@@ -23,6 +23,7 @@ mod instance;
 mod journal;
 mod library;
 mod load;
+mod memory;
 mod objects;
 mod outside;
 mod pipes;
@@ -40,7 +41,7 @@ use std::time::Duration;
 
 use fabric::v1::{self, AppState, AppsReport, InstanceState};
 use model::{AppInstance, AppName, InstanceName, VhostName};
-use node::budget::{Budget, Need, Payer};
+use node::budget::Budget;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tonic::Status;
@@ -56,12 +57,12 @@ use self::instance::{Running, Watched};
 use self::journal::Journal;
 pub(crate) use self::library::Library;
 pub use self::library::check_application;
+use self::memory::{Charge, Prices};
 use self::objects::Objects;
 use self::pipes::Pipes;
 use self::room::SharedRoom;
 use self::startup::Startup;
 use crate::config;
-use crate::limits::APP_PRICE;
 use crate::raft::{Leadership, MemberState, RaftHandle, Update};
 
 /// The applications of this origin. Clones are the same.
@@ -78,7 +79,7 @@ struct Inner {
     instances: Mutex<HashMap<AppInstance, Inbox>>,
     idle: IdleList<Inbox>,
     room: SharedRoom,
-    budget: Budget,
+    prices: Prices,
     journal: Journal,
     /// Takes the threads of instances.
     watch: UnboundedSender<Watched>,
@@ -157,22 +158,16 @@ async fn load_on_startup(apps: WeakApps) {
                 instance,
             };
             let mut instances = apps.instances();
-            if !instances.contains_key(&at) && !*apps.0.is_ending.borrow() {
-                let mut permit = apps.0.budget.account(Payer::Operator).empty();
-                permit.force(APP_PRICE);
-                let (inbox, events) = Inbox::new(&apps.0.room, permit);
+            if !instances.contains_key(&at)
+                && !*apps.0.is_ending.borrow()
+                && let Ok(charge) = apps.0.prices.charge(&at.app, None)
+            {
+                let (inbox, events) = Inbox::new(&apps.0.room);
                 instances.insert(at.clone(), inbox.clone());
-                node::task::spawn(apps.clone().begin(at, inbox, events));
+                node::task::spawn(apps.clone().begin(at, inbox, events, charge));
             }
         }
     }
-}
-
-/// Who pays for the instance that this client starts.
-fn payer_of(entered: &v1::to_app::Entered) -> Payer {
-    let about = host::read(&entered.about);
-    let address = about.get("ip").and_then(|it| it.as_str()?.parse().ok());
-    address.map_or(Payer::Viewers, Payer::viewer)
 }
 
 impl Apps {
@@ -190,7 +185,7 @@ impl Apps {
             library: Library::start(&settings, data),
             idle: IdleList::new(settings.idle_instances),
             room: SharedRoom::default(),
-            budget,
+            prices: Prices::new(budget),
             homes: Homes::new(raft.clone()),
             pipes: Pipes::default(),
             settings,
@@ -316,27 +311,35 @@ impl Apps {
             client.reject("The server runs as many applications as it may.");
             return None;
         }
-        let account = self.0.budget.account(payer_of(&entered));
-        let permit = match account.take(APP_PRICE, Need::New) {
-            Ok(permit) => permit,
+        let charge = match self.0.prices.charge(&at.app, Some(&entered)) {
+            Ok(charge) => charge,
             Err(short) => {
                 client.reject(&short.to_string());
                 return None;
             }
         };
-        let (inbox, receiver) = Inbox::new(&self.0.room, permit);
+        let (inbox, receiver) = Inbox::new(&self.0.room);
         inbox.send_entered(&client, &entered);
         instances.insert(at.clone(), inbox.clone());
         drop(instances);
-        node::task::spawn(self.clone().begin(at.clone(), inbox.clone(), receiver));
+        node::task::spawn(
+            self.clone()
+                .begin(at.clone(), inbox.clone(), receiver, charge),
+        );
         Some(inbox)
     }
 
     /// Runs an instance here, unless another origin does.
-    async fn begin(self, at: AppInstance, inbox: Inbox, events: mpsc::Receiver<ToInstance>) {
+    async fn begin(
+        self,
+        at: AppInstance,
+        inbox: Inbox,
+        events: mpsc::Receiver<ToInstance>,
+        charge: Charge,
+    ) {
         let moved = match self.0.homes.claim(&at, inbox.clone()).await {
             Ok(Home::Here(lease)) => {
-                let running = Running::new(self.clone(), at.clone(), lease, inbox);
+                let running = Running::new(self.clone(), at.clone(), lease, inbox, charge);
                 match running.spawn(events) {
                     Ok(()) => return,
                     Err(error) => {

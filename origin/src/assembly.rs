@@ -240,6 +240,8 @@ impl Origin {
         config.link.check_secret()?;
         let admission = Admission::new(&config.link);
         let listener = listener.with_admission(admission.clone());
+        // Before the parts ask for the limit.
+        drop(node::budget::Budget::of_process(config.limits.memory));
         let log = open_log(&config, disk)?;
         let grpc_addr = listener.local_addr();
         let exposure = Exposure::new(admission, grpc_addr);

@@ -19,6 +19,7 @@ use recording::limits::{FILMS_BYTES, MOOF_BYTES_MAX, MOOV_BYTES_MAX};
 use recording::{Piece, spelling};
 use rustix::fs::{Advice, fadvise};
 use tokio::sync::Semaphore;
+use tokio::task::JoinError;
 use tracing::{info, warn};
 
 /// How long the index of a file may take before edges are told to ask again. They wait for 2 s.
@@ -48,6 +49,8 @@ struct Shelf {
     apps: Option<PathBuf>,
     films: Cache<Stamp, Indexed, Weight>,
     indexing: Semaphore,
+    /// Bounds the threads that find and read files.
+    threads: Arc<Semaphore>,
 }
 
 /// A file, as it was at a time.
@@ -95,6 +98,7 @@ impl Films {
                 Weight,
             ),
             indexing: Semaphore::new(INDEXED),
+            threads: Arc::new(Semaphore::new(crate::limits::file_calls())),
         }))
     }
 
@@ -114,7 +118,7 @@ impl Films {
 
     async fn open(&self, key: StreamKey) -> Found {
         let shelf = self.0.clone();
-        let located = node::task::spawn_blocking(move || shelf.locate(&key));
+        let located = self.on_thread(move || shelf.locate(&key));
         let Ok(Some(stamp)) = located.await else {
             return Found::Nothing;
         };
@@ -132,6 +136,20 @@ impl Films {
             Ok(Err(why)) => Found::Unplayable(why),
             Err(()) => Found::Nothing,
         }
+    }
+
+    /// Works on files without holding up the runtime.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let thread = self.0.threads.clone().acquire_owned().await;
+        node::task::spawn_blocking(move || {
+            // The work goes on if the caller leaves.
+            let _held = thread;
+            work()
+        })
+        .await
     }
 
     /// The file of a piece; `None` if it is not one of a film.
@@ -155,7 +173,7 @@ impl Films {
             })?;
             data.map(|data| data.concat().into()).ok_or_else(missing)
         };
-        let read = node::task::spawn_blocking(read).await;
+        let read = self.on_thread(read).await;
         Some(read.unwrap_or_else(|error| Err(io::Error::other(error))))
     }
 }

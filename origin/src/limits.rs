@@ -30,9 +30,16 @@ pub const NOTES_MAX: usize = 10_000;
 /// Recordings that are read from the disk at a time. Each takes the memory of a piece.
 pub const PIECES_READ: usize = 16;
 
-/// Calls of peers that work on the files of recordings at a time. Each takes a thread of the
-/// blocking pool, which the Raft log needs, too. Further calls wait.
-pub const FILE_CALLS: usize = 64;
+/// Calls of peers that work on the files of recordings at a time, and as many on films. Further calls wait. Each takes a thread of the
+/// blocking pool, which the Raft log needs, too, and the allocator keeps some megabytes for each thread. So there is one for each
+/// 128 MiB of the memory limit, and there are 4 to 64.
+#[must_use]
+pub fn file_calls() -> usize {
+    let limit = node::budget::Budget::of_process(0).figures().limit;
+    usize::try_from(limit >> 27)
+        .unwrap_or(usize::MAX)
+        .clamp(4, 64)
+}
 
 /// Snapshots that are received at a time. Each takes a thread and the memory of a state. There is
 /// one leader; the others are transfers that were given up.
@@ -97,9 +104,6 @@ pub const APP_SOCKETS: usize = 64;
 
 /// The same, including closed ones that still send what was queued.
 pub const APP_SOCKETS_CLOSING: usize = 4 * APP_SOCKETS;
-
-/// Bytes that the budget charges for an instance of a script. An idle one takes 0.5 MB.
-pub const APP_PRICE: u64 = 576 << 10;
 
 /// The configurable limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use origin::log::RESTORE;
 use tracing::warn;
 
 /// A file that contains its own [`identity`]. In a copy of the file, the two differ.
-const IDENTITY: &str = "folder-identity";
+pub(super) const IDENTITY: &str = "folder-identity";
 
 /// Tells the origin if the operator has marked the data folder as restored, or if the folder is a copy and there is a bucket.
 /// Without a bucket, a copy has all that its log knows.

@@ -292,7 +292,11 @@ impl Gate {
                     true => Cause::Unavailable,
                     false => Cause::Denied,
                 };
-                Err(Refusal::new(cause, why.code(), why.description))
+                let text = match why.description.as_str() {
+                    "" => "The script of the application has rejected this client.",
+                    text => text,
+                };
+                Err(Refusal::new(cause, why.code(), text.to_owned()))
             }
             Err(_) => {
                 let why = "The application has neither accepted nor rejected this client.";

@@ -127,7 +127,7 @@ impl Lives {
         lock(&self.by_key).contains_key(&(stream.clone(), selection))
     }
 
-    /// The stream with these tracks, which is received from now on.
+    /// Starts to receive these tracks of a stream, unless they are received already.
     ///
     /// # Errors
     /// There is no room for another stream.

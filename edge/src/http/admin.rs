@@ -17,12 +17,12 @@ pub(super) struct Unencrypted;
 /// Wrong tokens count against the client behind a trusted proxy, so that it cannot lock out the proxy's other clients.
 pub(crate) fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool) -> Router {
     let locate = move |sender: Sender, mut request: Request, next: Next| async move {
-        let is_plain = match sender.is_forwarded {
-            true => is_forwarded_from_plain_http(&sender.headers),
-            false => request.extensions().get::<Unencrypted>().is_some(),
-        };
+        let names = |scheme| sender.is_forwarded && names_scheme(&sender.headers, scheme);
+        let is_unencrypted = request.extensions().get::<Unencrypted>().is_some();
+        let is_plain = names("http") || is_unencrypted && !names("https");
         if requires_tls && is_plain {
-            let why = "admin.require_tls is set: use https";
+            let why =
+                "admin.require_tls is set: use https. A proxy must say so in X-Forwarded-Proto";
             return ApiReply::error(403, "forbidden", why).into_response();
         }
         let client = ConnectInfo(ClientAddr(sender.peer.address));
@@ -32,8 +32,8 @@ pub(crate) fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool
     routes.route_layer(from_fn_with_state(senders.clone(), locate))
 }
 
-/// Whether a proxy says that the request has reached it without TLS. A proxy that does not say is trusted to have TLS.
-fn is_forwarded_from_plain_http(headers: &HeaderMap) -> bool {
+/// Whether a proxy says that the request has reached it with this scheme.
+fn names_scheme(headers: &HeaderMap, scheme: &str) -> bool {
     let items = |name: &'static str| {
         let values = headers.get_all(name).into_iter();
         values.flat_map(|value| value.as_bytes().split(|byte| b",;".contains(byte)))
@@ -44,6 +44,7 @@ fn is_forwarded_from_plain_http(headers: &HeaderMap) -> bool {
             .iter()
             .any(|text| item.eq_ignore_ascii_case(text.as_bytes()))
     };
-    items("x-forwarded-proto").any(|item| is_one_of(item, &["http"]))
-        || items("forwarded").any(|item| is_one_of(item, &["proto=http", "proto=\"http\""]))
+    let (bare, quoted) = (format!("proto={scheme}"), format!("proto=\"{scheme}\""));
+    items("x-forwarded-proto").any(|item| is_one_of(item, &[scheme]))
+        || items("forwarded").any(|item| is_one_of(item, &[&bare, &quoted]))
 }

@@ -100,7 +100,7 @@ impl Exchange {
     /// Charges a request.
     ///
     /// # Errors
-    /// The response if the process cannot afford it.
+    /// The refusal to send if memory is short.
     pub(super) fn begin(
         senders: &Senders,
         head: &Head<'_>,

@@ -174,7 +174,7 @@ async fn find(
             bypass.expect(whole.bytes.clone(), pages.clone());
         }
         let response = media(Body::from(whole.bytes.clone()), file);
-        Price::of(0).with(whole).on(response)
+        Price::of(0).with(whole.permit.clone()).on(response)
     };
     let found = answer(asked, query, file).await;
     if let Some(why) = live.short() {

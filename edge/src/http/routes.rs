@@ -1,5 +1,6 @@
 //! Live streams at the HTTP port: `GET /live/a.flv` responds with the stream `live/a` in the format `flv`.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -312,12 +313,11 @@ async fn send_all(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket)
         tokio::select! {
             parts = parts.next() => {
                 let Some(parts) = parts else { break };
-                let message = match &parts[..] {
-                    [one] => one.clone(),
-                    parts => parts.concat().into(),
-                };
-                if socket.send(Message::Binary(message)).await.is_err() {
-                    return;
+                let mut parts = VecDeque::from(parts);
+                while let Some(message) = next_message(&mut parts) {
+                    if socket.send(Message::Binary(message)).await.is_err() {
+                        return;
+                    }
                 }
             }
             // Players send nothing, but the socket answers pings while it is read.
@@ -336,11 +336,31 @@ async fn send_all(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket)
     let _ = socket.send(Message::Close(None)).await;
 }
 
+/// Takes up to [`MESSAGE_MAX`] bytes from the front.
+fn next_message(parts: &mut VecDeque<Bytes>) -> Option<Bytes> {
+    let (mut taken, mut room) = (Vec::new(), MESSAGE_MAX);
+    while let Some(part) = parts.front_mut().filter(|_| room > 0) {
+        let len = part.len().min(room);
+        taken.push(part.split_to(len));
+        room -= len;
+        parts.pop_front_if(|part| part.is_empty());
+    }
+    match &taken[..] {
+        [] => None,
+        [one] => Some(one.clone()),
+        several => Some(several.concat().into()),
+    }
+}
+
+/// Bytes of a message to a viewer. The WebSocket copies each into a buffer that never shrinks, so the price of the response must
+/// cover two of them.
+const MESSAGE_MAX: usize = 32 * 1024;
+
 /// Bytes of a message from a viewer. Some players send a word now and then to keep the connection open.
 const SAID_MAX: usize = 1024;
 
-/// Parts of frames in one message of a WebSocket.
-const PARTS_MAX: usize = 64;
+/// Parts of frames that a WebSocket takes at a time. It keeps them until they are sent.
+const PARTS_MAX: usize = 8;
 
 /// The stream and the format that a path names.
 fn parse<'a>(path: &str, formats: &'a [Format]) -> Option<(StreamKey, &'a Format)> {

@@ -65,7 +65,7 @@ enum Link {
     Open,
     /// The keys, tokens and `Authorization`, if the rules alone have allowed the visit.
     Credentials(Hash),
-    /// The valid ones among those. A request must pass the gate before it is known by this link.
+    /// A hash of the valid credentials, which is known only after the gate has admitted the request.
     Valid(Hash),
     /// The whole query and `Authorization`. The webhook and scripts read all of it, and quotas count each URL.
     Url(Hash),
@@ -194,7 +194,7 @@ impl Visits {
     pub(super) fn audience(&self) -> Vec<(StreamKey, usize)> {
         let mut audience = HashMap::new();
         let listed = lock(&self.0.listed);
-        // Each visit has exactly one link of these two kinds.
+        // Counting these two kinds of link counts each visit once.
         let once = listed.by_player.iter();
         let once = once.filter(|(player, _)| matches!(player.link, Link::Url(_) | Link::Valid(_)));
         for visit in once.flat_map(|(_, visits)| visits) {
@@ -363,7 +363,7 @@ impl Visits {
                 End::Kicked(stream) => Some((subscriber(address), stream)),
                 End::Plain | End::Dismissed => None,
             };
-            // Before the grant is dropped, which tells the operator that the kick has taken effect.
+            // Record the kick first: dropping the grant confirms it to the operator.
             if let Some(kicked) = &kicked {
                 *lock(&self.0.listed)
                     .kicked

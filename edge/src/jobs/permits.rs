@@ -35,7 +35,7 @@ impl Permits {
 
     /// The permit for one attempt of a job.
     pub(super) fn attempt(&self, is_for_viewers: bool) -> Result<Permit, Failure> {
-        let permit = self.take(memory::ATTEMPT, is_for_viewers, Need::New);
+        let permit = self.take(memory::ATTEMPT, is_for_viewers);
         permit.ok_or_else(|| {
             memory::refusal("the job", memory::ATTEMPT, is_for_viewers, self.limit())
         })
@@ -55,16 +55,17 @@ impl Permits {
             price,
             parts: Vec::new(),
         };
-        permit.grow(price.usual, Need::New)?;
+        // Its viewers are admitted already, and `Children` bounds all of them.
+        permit.grow(price.usual)?;
         Ok(permit)
     }
 
-    fn take(&self, bytes: u64, is_for_viewers: bool, need: Need) -> Option<Permit> {
+    fn take(&self, bytes: u64, is_for_viewers: bool) -> Option<Permit> {
         let payer = match is_for_viewers {
             true => Payer::Viewers,
             false => Payer::Operator,
         };
-        self.budget.account(payer).take(bytes, need).ok()
+        self.budget.account(payer).take(bytes, Need::Running).ok()
     }
 
     fn limit(&self) -> u64 {
@@ -88,7 +89,7 @@ impl ChildPermit {
     /// The worker cannot afford that much, and the child must end.
     pub(super) fn cover(&mut self, used: u64) -> Result<(), Failure> {
         while self.bytes() < used {
-            self.grow(STEP, Need::Running)?;
+            self.grow(STEP)?;
         }
         while self.parts.len() > 1 && self.bytes() >= used + 2 * STEP {
             self.shrink();
@@ -100,10 +101,10 @@ impl ChildPermit {
         self.parts.iter().map(|(bytes, _)| bytes).sum()
     }
 
-    fn grow(&mut self, bytes: u64, need: Need) -> Result<(), Failure> {
+    fn grow(&mut self, bytes: u64) -> Result<(), Failure> {
         let (permits, is_for_viewers) = (&self.permits, self.is_for_viewers);
         let (limit, total) = (permits.limit(), self.bytes() + bytes);
-        let permit = permits.take(bytes, is_for_viewers, need);
+        let permit = permits.take(bytes, is_for_viewers);
         let permit = permit.filter(|_| permits.children().take(bytes, is_for_viewers, limit));
         let refusal = || memory::refusal(&self.what, total, is_for_viewers, limit);
         self.parts.push((bytes, permit.ok_or_else(refusal)?));

@@ -15,7 +15,7 @@ const STALLS_REMEMBERED: u32 = 2;
 /// A time in which charges are refused.
 #[derive(Default)]
 struct Shortage {
-    /// The uptime when it was last seen.
+    /// The process's uptime when the shortage last occurred.
     last: Duration,
     /// The most that viewers have held. The cause describes that moment, because closed clients soon hide who has caused it.
     peak: u64,

@@ -74,7 +74,7 @@ pub(super) fn unknown_key(path: &[String], known: &[&str]) -> String {
     join(&tables.join("."), if is_shown { last } else { REDACTED })
 }
 
-/// An accepted value, without secrets that were written in the wrong place. A [`Secret`] has hidden itself already.
+/// Returns a valid setting for display, with misplaced secrets hidden. A [`Secret`] has hidden itself already.
 pub(super) fn accepted(key: &str, value: &Value, schema: Schema) -> Value {
     match value {
         Value::Dict(tag, dict) => {
@@ -98,6 +98,11 @@ pub(super) fn accepted(key: &str, value: &Value, schema: Schema) -> Value {
                 REDACTED.into()
             } else if text.contains("://") && (!is_web || text.contains(['@', '?'])) {
                 model::url::public(text).into()
+            } else if let Some((name, _)) = text
+                .split_once('?')
+                .filter(|(_, query)| query.contains('='))
+            {
+                format!("{name}?{REDACTED}").into()
             } else {
                 value.clone()
             }

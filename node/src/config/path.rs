@@ -47,7 +47,7 @@ pub fn secret_file<'de, D: Deserializer<'de>>(from: D) -> Result<Option<PathBuf>
 pub fn is_nameable(path: &Path) -> bool {
     let text = path.to_string_lossy();
     let mut folders = path.ancestors().skip(1).filter(|it| it.parent().is_some());
-    let has_extension = ["pem", "crt", "txt", "json", "toml"]
+    let has_extension = ["pem", "crt", "key", "token", "url", "txt", "json", "toml"]
         .iter()
         .any(|it| path.extension().is_some_and(|own| own == *it));
     let is_content =

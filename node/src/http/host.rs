@@ -26,7 +26,12 @@ pub(super) fn is_named(request: &Parts) -> bool {
 fn is_valid(host: &[u8]) -> bool {
     let is_allowed =
         |byte: &u8| byte.is_ascii_alphanumeric() || b".:-_[]~%!$&'()*+;=".contains(byte);
-    !host.is_empty() && host.iter().all(is_allowed)
+    let port = host
+        .iter()
+        .rposition(|byte| b":]".contains(byte))
+        .filter(|at| host[*at] == b':');
+    let has_bad_port = port.is_some_and(|at| !host[at + 1..].iter().all(u8::is_ascii_digit));
+    !host.is_empty() && !has_bad_port && host.iter().all(is_allowed)
 }
 
 /// The response to a request that does not [name its host](is_named).

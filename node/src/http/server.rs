@@ -5,7 +5,7 @@ mod tests;
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,15 +36,6 @@ use crate::task::Boxed;
 /// The address of a client, for handlers: `ConnectInfo<ClientAddr>`.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddr(pub SocketAddr);
-
-/// What one subscriber of a network has: an IPv4 address, or an IPv6 /64.
-#[must_use]
-pub fn subscriber(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        ip @ IpAddr::V4(_) => ip,
-    }
-}
 
 /// The settings that depend on the kind of port.
 #[derive(Clone, Copy)]

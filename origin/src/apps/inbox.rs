@@ -68,22 +68,16 @@ pub(super) struct Rooms {
     /// What other servers send.
     pub(super) responses: Room,
     pub(super) pending: Pending,
-    /// The memory of the instance.
-    _permit: node::budget::Permit,
 }
 
 impl Inbox {
-    pub(super) fn new(
-        shared: &SharedRoom,
-        permit: node::budget::Permit,
-    ) -> (Self, mpsc::Receiver<ToInstance>) {
+    pub(super) fn new(shared: &SharedRoom) -> (Self, mpsc::Receiver<ToInstance>) {
         let (events, receiver) = mpsc::channel();
         let rooms = Rooms {
             calls: Room::new(APP_WAITING, shared),
             arrivals: Room::new(APP_ARRIVING, shared),
             responses: Room::new(APP_RESPONSES, shared),
             pending: Pending::default(),
-            _permit: permit,
         };
         let inbox = Self {
             events,

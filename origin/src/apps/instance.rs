@@ -32,6 +32,7 @@ pub(super) use self::watch::{Watched, watch};
 use super::homes::{Tenure, until_usable};
 use super::host::{AppHost, Used};
 use super::idle::IdleEntry;
+use super::memory::Charge;
 use super::outside::Outside;
 use super::recordings::Recordings;
 use super::traffic::Traffic;
@@ -46,6 +47,7 @@ pub(super) struct Running {
     /// Its requests to the log carry the epoch of its lease.
     is_fenced: bool,
     inbox: Inbox,
+    charge: Charge,
     seen: Arc<Seen>,
     since: Instant,
     roster: Roster,
@@ -90,7 +92,13 @@ const REST: Duration = Duration::from_secs(1);
 
 impl Running {
     /// Must be called in a tokio runtime.
-    pub(super) fn new(apps: Apps, at: AppInstance, tenure: Tenure, inbox: Inbox) -> Self {
+    pub(super) fn new(
+        apps: Apps,
+        at: AppInstance,
+        tenure: Tenure,
+        inbox: Inbox,
+        charge: Charge,
+    ) -> Self {
         let outside = Outside::new(
             Handle::current(),
             at.clone(),
@@ -105,6 +113,7 @@ impl Running {
             tenure,
             is_fenced: false,
             inbox,
+            charge,
             seen: Arc::default(),
             since: Instant::now(),
             roster: Roster::new(crate::chance()),
@@ -176,6 +185,7 @@ impl Running {
             && self.at.instance == InstanceName::default_instance();
         self.busy(true);
         isolate.handle(Event::Start, self.now());
+        self.charge.follow(|| isolate.memory());
         self.carry_out(&mut isolate, &host);
         let idle_after = self.apps.0.settings.idle;
         let mut idle_since = Instant::now();
@@ -233,6 +243,7 @@ impl Running {
                 idle_since = Instant::now();
             }
             self.carry_out(&mut isolate, &host);
+            self.charge.follow(|| isolate.memory());
             if !stays {
                 self.note_idle();
             }

@@ -52,7 +52,7 @@ struct Edge {
     commands: mpsc::Sender<JobMessage>,
     /// See [`Report::keeps_rules`].
     keeps_rules: bool,
-    /// What it was last told while this origin led: the version of the rules, and the rest of the plan.
+    /// The version of the rules and the plan that this origin, as the leader, has last sent to the edge.
     plan: Option<(u64, Plan)>,
 }
 

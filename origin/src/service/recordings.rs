@@ -25,7 +25,7 @@ use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::hub::Hub;
-use crate::limits::{FILE_CALLS, PIECES_READ};
+use crate::limits::{PIECES_READ, file_calls};
 use crate::raft::RaftHandle;
 use crate::recorder::{Recorder, from_wire, to_wire};
 
@@ -50,7 +50,7 @@ impl Service {
             hub,
             recorder,
             reads: Arc::new(Semaphore::new(PIECES_READ)),
-            threads: Arc::new(Semaphore::new(FILE_CALLS)),
+            threads: Arc::new(Semaphore::new(file_calls())),
         }
     }
 

@@ -43,14 +43,20 @@ pub enum Payer {
     Newcomer(IpAddr),
 }
 
+/// What one subscriber of a network has: an IPv4 address, or an IPv6 /64.
+#[must_use]
+pub fn subscriber(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
 impl Payer {
-    /// The payer for a client. An IPv6 subscriber has a whole /64 network, which counts as one address.
+    /// The payer for a client: its [`subscriber`].
     #[must_use]
     pub fn viewer(address: IpAddr) -> Self {
-        Self::Address(match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address @ IpAddr::V4(_) => address,
-        })
+        Self::Address(subscriber(address))
     }
 
     /// The payer for a new connection that this one cannot pay for.
@@ -93,18 +99,22 @@ impl Need {
     /// Viewers may take the measured memory up to this percentage of the limit.
     const fn mark(self) -> u64 {
         match self {
-            Self::New => 84,
-            Self::Running => 88,
+            Self::New => 86,
+            Self::Running => 90,
         }
     }
 }
 
-/// Operators may take the measured memory up to this percentage of the limit.
+/// Operators' work is admitted until the measured memory reaches this percentage of the limit.
 const OPERATOR_MARK: u64 = 95;
 
-/// An address may hold this many times what is left below the [mark](Need::mark). So a busy address is refused while the measured
-/// memory still has room for the others.
-const MEASURED_SHARE: u64 = 2;
+/// An address that holds more than one part in so many of the limit is busy.
+const LIGHT_PART: u64 = 64;
+
+/// A busy address may hold [`BUSY_SHARE`] times what is left below this percentage of the limit. So it is refused while the measured
+/// memory still has room for the others, and for what the allocator returns late.
+const BUSY_MARK: u64 = 76;
+const BUSY_SHARE: u64 = 2;
 
 /// Newcomers together may hold one part in so many of the limit.
 const NEWCOMERS_PART: u64 = 16;
@@ -218,16 +228,14 @@ impl Accounts {
                     .ok_or(Short::Viewers)
             }
             Payer::Address(_) | Payer::Viewers => {
-                let (wanted, room) = (
-                    held.saturating_add(bytes),
-                    below(need.mark()).ok_or(Short::Memory)?,
-                );
+                below(need.mark()).ok_or(Short::Memory)?;
+                let wanted = held + bytes;
+                let is_light = payer == Payer::Viewers || wanted <= figures.limit / LIGHT_PART;
+                let fits =
+                    is_light || below(BUSY_MARK).is_some_and(|room| wanted <= room * BUSY_SHARE);
                 let pool = figures.for_viewers / 8 * need.eighths();
                 let free = pool.saturating_sub(figures.viewers + bytes);
-                let short = match (
-                    wanted <= room * MEASURED_SHARE,
-                    wanted <= free * need.share(),
-                ) {
+                let short = match (fits, wanted <= free * need.share()) {
                     (true, true) => return Ok(()),
                     (false, _) => Short::Memory,
                     (true, false) => Short::Viewers,
@@ -313,7 +321,7 @@ impl Accounts {
         addresses.max_by_key(|(_, held)| *held)
     }
 
-    /// The totals.
+    /// Returns the budget's current totals.
     #[must_use]
     pub const fn figures(&self) -> Figures {
         self.figures

@@ -57,16 +57,16 @@ fn measured_memory_stops_new_viewers_then_running_ones_then_operators() {
         ];
         asked.map(|(payer, need)| accounts.check(payer, MB, need).is_ok())
     };
-    assert_eq!(allowed(830), [true, true, true]);
-    assert_eq!(allowed(840), [false, true, true]);
-    assert_eq!(allowed(880), [false, false, true]);
+    assert_eq!(allowed(850), [true, true, true]);
+    assert_eq!(allowed(860), [false, true, true]);
+    assert_eq!(allowed(900), [false, false, true]);
     assert_eq!(allowed(950), [false, false, false]);
 }
 
 #[test]
 fn a_busy_address_leaves_measured_memory_for_others_also_between_measurements() {
     let mut accounts = Accounts::new(1000 * MB);
-    accounts.measure(1000 * MB, 690 * MB);
+    accounts.measure(1000 * MB, 610 * MB);
     assert_eq!(
         fill(&mut accounts, address(1), MB, Need::New),
         Short::Memory
@@ -74,7 +74,7 @@ fn a_busy_address_leaves_measured_memory_for_others_also_between_measurements() 
     assert_eq!(accounts.held(address(1)), 100 * MB);
     assert_eq!(accounts.check(address(2), 30 * MB, Need::New), Ok(()));
     // The process has taken less than was charged.
-    accounts.measure(1000 * MB, 760 * MB);
+    accounts.measure(1000 * MB, 680 * MB);
     fill(&mut accounts, address(1), MB, Need::New);
     assert_eq!(accounts.held(address(1)), 120 * MB);
 }

@@ -243,8 +243,14 @@ impl Rule {
     /// Checks what only new rules must satisfy. Stored rules load without this check, and their jobs fail instead.
     ///
     /// # Errors
-    /// A URL has an unknown SRT option.
+    /// A URL has an unknown SRT option, or the stream has a query. Lists of jobs would show a key in that.
     pub fn check_new(self) -> Result<Self, Invalid> {
+        if self.about.streams.text.contains('?') {
+            return Err(Invalid {
+                field: "streams",
+                expected: "a name without a query: jobs need no key",
+            });
+        }
         let checked = self.endpoints.iter().try_for_each(Endpoint::check_options);
         checked.map(|()| self).map_err(|expected| Invalid {
             field: "url",
@@ -361,7 +367,8 @@ impl TryFrom<String> for Streams {
             |path: &str| StreamKey::at_path(VhostName::default_vhost(), path).map_err(|_| expected);
         if text.contains('/') && !text.contains('*') {
             return Ok(Self {
-                text: key(text)?.path(),
+                // Viewers can ask only for the canonical name.
+                text: access::spelling::canonical(key(text)?).path(),
                 pattern: None,
             });
         }

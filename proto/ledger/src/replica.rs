@@ -126,6 +126,8 @@ pub struct Replica {
     objects: BTreeMap<ObjectKey, Object>,
     /// Objects that the ledger has open for the edge, and that the edge does not need any more.
     closing: BTreeSet<ObjectKey>,
+    /// Objects whose opening waits until the edge has fewer than [`limits::OWN_REQUESTS_AHEAD`] requests.
+    unopened: VecDeque<ObjectKey>,
     uses_waiting: usize,
     uses_asked: u64,
     barriers: Barriers,
@@ -192,6 +194,7 @@ impl Replica {
             dismissed: BTreeSet::new(),
             objects: BTreeMap::new(),
             closing: BTreeSet::new(),
+            unopened: VecDeque::new(),
             parts: Parts::default(),
             uses_waiting: 0,
             uses_asked: 0,

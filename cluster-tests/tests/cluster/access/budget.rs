@@ -137,6 +137,28 @@ mod needs_system {
             .expect("a viewer at that address who reads goes on");
     }
 
+    #[test]
+    fn invented_rooms_of_a_large_script_do_not_exhaust_the_server() {
+        let mut site = Site::start();
+        let enter = |number| Raw::connect(site.rtmp, &format!("large/room{number}"));
+        let entered = std::thread::scope(|scope| {
+            let clients: Vec<_> = (0..200)
+                .map(|number| scope.spawn(move || enter(number)))
+                .collect();
+            clients
+                .into_iter()
+                .map(|it| it.join().unwrap())
+                .collect::<Vec<_>>()
+        });
+        let admitted = entered.iter().flatten().count();
+        assert!(
+            (10..100).contains(&admitted),
+            "{admitted} rooms have started"
+        );
+        site.is_on_air("the rooms");
+        Raw::connect_from_elsewhere(site.rtmp, "large/honest").unwrap();
+    }
+
     /// Reads a response with a `Content-Length`, and returns its status line and its body.
     fn response(socket: &mut BufReader<TcpStream>) -> (String, Vec<u8>) {
         let head: Vec<_> = socket
@@ -191,22 +213,31 @@ mod needs_system {
 mod timed {
     use std::time::{Duration, Instant};
 
+    use selvage_cluster_tests::lab::raw::Raw;
     use selvage_cluster_tests::lab::tier;
 
     use super::*;
+    use crate::access::matrix::routes::Carrier;
 
     #[test]
     fn the_operator_is_served_at_once_during_floods_from_one_address_and_from_a_thousand() {
         let (mut site, destination) =
             (Site::start(), Nginx::start("application live { live on; }"));
         for (name, addresses) in [("one", addresses(0, 1)), ("thousand", addresses(1, 1000))] {
-            let _flood = flood_all(&site, &addresses, 8);
+            let mut flood = flood_all(&site, &addresses, 8);
+            flood.ask(Route::Objects(Carrier::Rtmp), &site, &addresses, 100);
             let (limit, began) = (Duration::from_secs(2), Instant::now());
             assert!(site.tell("streams").contains("live/a"));
             tier::within("an admin command", limit, began.elapsed());
             let began = Instant::now();
             push(&site, &destination, name);
             tier::within("a new push", limit, began.elapsed());
+            let began = Instant::now();
+            let mut encoder = Raw::connect_from_elsewhere(site.rtmp, "live").unwrap();
+            let stream = encoder.create_stream().unwrap();
+            let said = encoder.publish(stream, &format!("{name}?key=k")).unwrap();
+            assert_eq!(said, "NetStream.Publish.Start");
+            tier::within("a new publish", limit, began.elapsed());
             site.is_on_air(name);
             println!(
                 "{name}: the peak is {} MiB",

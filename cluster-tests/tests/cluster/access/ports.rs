@@ -60,7 +60,8 @@ fn a_proxy_does_not_bring_the_admin_token_from_plain_http() {
     );
     for (headers, status) in [
         (&[client, "X-Forwarded-Proto: https"][..], 200),
-        (&[client], 200),
+        (&[client], 403),
+        (&["Forwarded: for=192.0.2.7;proto=https"], 200),
         (&[client, "X-Forwarded-Proto: http"], 403),
         (&[client, "X-Forwarded-Proto: https, HTTP"], 403),
         (&["Forwarded: for=192.0.2.7;proto=http"], 403),

@@ -42,7 +42,11 @@ fn a_call_is_carried_out_once_or_at_each_server() {
             3,
             "not on the list",
         ),
-        (&["--all", &one, &closed, "add"], 3, &closed),
+        (
+            &["--all", &one, &closed, "add"],
+            3,
+            closed.split('/').nth(2).unwrap(),
+        ),
         (&[&one, "add", "five"], 2, "not JSON"),
     ];
     std::thread::scope(|scope| {

@@ -20,9 +20,17 @@ const STEP: u64 = 64 << 10;
 /// Later it is on air, and stays.
 const TRIAL: Duration = Duration::from_secs(30);
 
+/// While all watched streams together have less than one part in so many of the memory limit, none is given up. So a flood of
+/// connections does not cut off the start of a broadcast.
+const ASSURED_PART: u64 = 8;
+
 /// The charges of all watched streams. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Charges(Arc<Mutex<HashMap<StreamKey, Weak<Stream>>>>);
+pub(crate) struct Charges {
+    streams: Arc<Mutex<HashMap<StreamKey, Weak<Stream>>>>,
+    /// The sum of [`Stream::paid`].
+    media: Arc<AtomicU64>,
+}
 
 /// The charge of one output, and its share in the charge of the stream.
 #[derive(Debug)]
@@ -37,6 +45,8 @@ struct Stream {
     is_shared: AtomicBool,
     /// The bytes of media that are paid for.
     paid: AtomicU64,
+    /// See [`Charges::media`].
+    all_media: Arc<AtomicU64>,
     state: Mutex<State>,
 }
 
@@ -53,13 +63,16 @@ impl Charges {
     /// The process cannot afford it.
     pub(crate) fn open(&self, key: &StreamKey, account: &Account) -> Result<OutputCharge, Short> {
         let own = account.take(prices::OUTPUT, Need::New)?;
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.streams);
         if let Some(stream) = all.get(key).and_then(Weak::upgrade) {
             let charge = OutputCharge { stream, own };
             charge.join(account);
             return Ok(charge);
         }
-        let stream = Arc::new(Stream::new(account.take(prices::STREAM, Need::New)?));
+        let stream = Arc::new(Stream::new(
+            account.take(prices::STREAM, Need::New)?,
+            self.media.clone(),
+        ));
         // Only before the map grows, so that many new streams do not take quadratic time.
         if all.len() == all.capacity() {
             all.retain(|_, stream| stream.strong_count() > 0);
@@ -72,11 +85,12 @@ impl Charges {
 }
 
 impl Stream {
-    fn new(permit: Permit) -> Self {
+    fn new(permit: Permit, all_media: Arc<AtomicU64>) -> Self {
         Self {
             opener: permit.account().payer(),
             is_shared: AtomicBool::new(false),
             paid: AtomicU64::new(0),
+            all_media,
             state: Mutex::new(State {
                 permit,
                 first_media: None,
@@ -90,7 +104,7 @@ impl OutputCharge {
     pub(crate) fn free() -> Self {
         let account = node::budget::Budget::unlimited().account(Payer::Operator);
         Self {
-            stream: Arc::new(Stream::new(account.empty())),
+            stream: Arc::new(Stream::new(account.empty(), Arc::default())),
             own: account.empty(),
         }
     }
@@ -119,13 +133,25 @@ impl OutputCharge {
             return Ok(());
         }
         let (mut state, paid) = (lock(&stream.state), bytes.next_multiple_of(STEP));
-        let total = state.permit.bytes().max(prices::STREAM + paid);
-        match state.first_media.get_or_insert_with(Instant::now).elapsed() < TRIAL {
+        let more = paid.saturating_sub(stream.paid.load(Ordering::Relaxed));
+        let is_assured = stream.all_media.load(Ordering::Relaxed) + more
+            <= state.permit.account().limit() / ASSURED_PART;
+        let is_new = state.first_media.get_or_insert_with(Instant::now).elapsed() < TRIAL;
+        let total = state.permit.bytes() + more;
+        match is_new && !is_assured {
             true => state.permit.resize(total, Need::Running)?,
             false => state.permit.force(total),
         }
-        stream.paid.fetch_max(paid, Ordering::Relaxed);
+        stream.paid.fetch_add(more, Ordering::Relaxed);
+        stream.all_media.fetch_add(more, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.all_media
+            .fetch_sub(*self.paid.get_mut(), Ordering::Relaxed);
     }
 }
 
@@ -162,5 +188,15 @@ mod tests {
         assert_eq!(first.keep(30 * MB), Ok(()));
         drop((first, second, other));
         assert_eq!(budget.figures().viewers, 0);
+
+        let (broadcast, mut flood) = (open("live/a"), budget.account(Payer::Viewers).empty());
+        flood.force(32 << 20);
+        assert_eq!(
+            (
+                broadcast.keep(8 * MB).is_ok(),
+                broadcast.keep(9 * MB).is_ok()
+            ),
+            (true, false)
+        );
     }
 }

@@ -19,7 +19,8 @@ pub(crate) struct Whole {
     /// `None` if the file is small, or the system has no such files.
     pub(crate) pages: Option<Pages>,
     _file: Option<Arc<Mutex<PageFile>>>,
-    _permit: Permit,
+    /// A response keeps it with `bytes`, and not the file, which takes a descriptor.
+    pub(crate) permit: Arc<Permit>,
 }
 
 /// How long a file stays whole. Most players have asked for it by then.
@@ -71,7 +72,7 @@ impl Whole {
             bytes,
             pages,
             _file: file,
-            _permit: permit,
+            permit: Arc::new(permit),
         }
     }
 }

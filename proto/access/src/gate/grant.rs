@@ -74,7 +74,7 @@ impl Terms {
     pub(super) fn of_webhook(stream: StreamKey) -> Self {
         Self {
             basis: Basis::Webhook,
-            stream: Some(stream),
+            stream: Some(crate::spelling::canonical(stream)),
             sharing: Sharing::Private,
             ..Self::default()
         }

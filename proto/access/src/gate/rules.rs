@@ -100,6 +100,7 @@ impl Gate {
             };
         let public = match policy.decide(verb, &path, &client).map_err(refusal)? {
             Some(name) => StreamKey::at_path(stream.at.vhost.clone(), name)
+                .map(crate::spelling::canonical)
                 .map_err(|_| refusal(Refused::Name(verb)))?,
             None if verb == Verb::Publish && self.is_former_key(caller, &path) => {
                 return Err(refusal(Refused::NoKey(verb)));

@@ -230,6 +230,7 @@ impl Replica {
         self.push_own(Request::Edge(edge::Request::Register), Bytes::new());
         self.ending.clear();
         self.closing.clear();
+        self.unopened.clear();
         for id in std::mem::take(&mut self.departed).all() {
             self.timers.cancel(&Timer::Departed(id));
         }

@@ -29,6 +29,10 @@ pub const USES_WAITING_MAX: usize = 65_536;
 /// reachable.
 pub const OWN_REQUESTS_MAX: usize = 131_072;
 
+/// Pending requests of the edge itself from which on objects wait to be opened or closed. The edge's requests are decided in order,
+/// so a publisher's claim would otherwise wait behind every object that viewers have invented.
+pub const OWN_REQUESTS_AHEAD: usize = 256;
+
 /// Publications that claim or hold a name at this edge.
 pub const PUBLICATIONS_MAX: usize = 65_536;
 

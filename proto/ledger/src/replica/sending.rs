@@ -48,6 +48,12 @@ impl Replica {
             .is_some_and(|own| own.requests.len() >= limits::OWN_REQUESTS_MAX)
     }
 
+    /// See [`limits::OWN_REQUESTS_AHEAD`].
+    pub(super) fn own_is_busy(&self) -> bool {
+        let own = self.sessions.get(&self.own);
+        own.is_some_and(|own| own.requests.len() >= limits::OWN_REQUESTS_AHEAD)
+    }
+
     pub(super) fn pump_own(&mut self, now: Instant) {
         if self.is_connected() && self.registered {
             while !self.ending.is_empty() {
@@ -58,7 +64,17 @@ impl Replica {
                     Bytes::new(),
                 );
             }
-            for key in std::mem::take(&mut self.closing) {
+            while !self.own_is_busy()
+                && let Some(key) = self.unopened.pop_front()
+            {
+                // The object may have been given up, or opened after another request.
+                if self.objects.get(&key).is_some_and(|it| it.open_seq == 0) {
+                    self.propose_open(&key);
+                }
+            }
+            while !self.own_is_busy()
+                && let Some(key) = self.closing.pop_first()
+            {
                 self.push_own(object::Request::Close { key }.into(), Bytes::new());
             }
         }

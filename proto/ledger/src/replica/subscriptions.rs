@@ -36,7 +36,9 @@ impl Replica {
             ))
         } else if exists {
             None
-        } else if self.objects.len() + self.closing.len() >= limits::OBJECTS_HELD_MAX {
+        } else if (self.objects.len() + self.closing.len()).max(self.unopened.len())
+            >= limits::OBJECTS_HELD_MAX
+        {
             Some(("objects of an edge", limits::OBJECTS_HELD_MAX))
         } else {
             let most = limits::OWN_REQUESTS_MAX;
@@ -59,7 +61,10 @@ impl Replica {
         if !exists {
             self.objects.insert(key.clone(), Object::opening(kind));
             self.closing.remove(key);
-            self.propose_open(key);
+            match self.own_is_busy() && self.is_connected() && self.registered {
+                true => self.unopened.push_back(key.clone()),
+                false => self.propose_open(key),
+            }
         }
         self.uses_asked += 1;
         let number = self.uses_asked;

@@ -252,8 +252,9 @@ impl Flood {
 
     /// The client library has one request for each connection.
     fn library(&mut self, scheme: Scheme, addr: SocketAddr, command: Command) {
-        for _ in 0..8 {
-            let n = self.next();
+        let (connected, all) = std::sync::mpsc::channel::<()>();
+        for _ in 0..4 {
+            let (n, connected) = (self.next(), connected.clone());
             let is_recorded = matches!(command, Command::Play) && n.is_multiple_of(2);
             let target = Target {
                 scheme,
@@ -263,7 +264,7 @@ impl Flood {
                 stream: String::new(),
             };
             let options = Options::player().insecure().with_fallback(Fallback::Never);
-            let asked = self.runtime.block_on(async {
+            let asked = async move {
                 let invented = format!("invented{n}");
                 if let Command::UseObject = command {
                     let (connection, _) = client::NetConnection::connect(&target, &options).await?;
@@ -276,6 +277,8 @@ impl Flood {
                     return Ok::<Box<dyn Send>, client::Error>(Box::new((connection, object)));
                 }
                 let connection = Connection::open(&target, &options).await?;
+                // The gate delays a publish without a key, as it does every guess.
+                let _until_answered = (!matches!(command, Command::Publish)).then_some(connected);
                 if let Command::Publish = command {
                     return Ok(Box::new(
                         connection
@@ -292,12 +295,14 @@ impl Flood {
                     ..PlayRequest::default()
                 };
                 Ok(Box::new(connection.play(&name, request).await?))
-            });
+            };
             self.runtime.spawn(async move {
-                let _kept = asked;
+                let _kept = asked.await;
                 std::future::pending::<()>().await;
             });
         }
+        drop(connected);
+        all.recv().unwrap_err();
     }
 }
 

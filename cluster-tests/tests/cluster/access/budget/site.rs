@@ -1,4 +1,4 @@
-//! `selvage serve` with 512 MB, two live streams, a recording and many films.
+//! `selvage serve` with 512 MB, two live streams, a recording, many films, and the application `large`, whose instances take 4 MiB.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,6 +21,7 @@ pub(super) const FILMS: usize = 50;
 
 const SETTINGS: &str = "
 vod.folder = 'films'
+apps.folder = 'apps'
 record.streams = []
 http.console = true
 jobs.hosts = ['*']
@@ -60,6 +61,9 @@ impl Site {
             format!("listen.rtmps = '{any}'{SETTINGS}"),
         )
         .unwrap();
+        std::fs::create_dir_all(folder.path().join("apps/large")).unwrap();
+        let script = "var memory = new Uint8Array(4 << 20).fill(1);";
+        std::fs::write(folder.path().join("apps/large/main.asc"), script).unwrap();
         let mut command = selvage();
         command
             .args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any])
