@@ -31,8 +31,9 @@ const QUIET: Duration = Duration::from_secs(2);
 /// Files that are indexed at a time: FLV files are read from the beginning to the end.
 const INDEXED: usize = 2;
 
-/// The indexes that are kept take at most one part in so many of the memory limit.
-const FILMS_PART: u64 = 8;
+/// The indexes that are kept take at most one part in so many of the memory limit. They are made between large temporary tables, so
+/// each keeps several times its size from being returned to the system.
+const FILMS_PART: u64 = 32;
 
 /// With so few expected entries the cache has one shard, so it keeps an index as large as its whole capacity.
 const FILMS_EXPECTED: usize = 32;
