@@ -15,7 +15,7 @@ VIEWERS = int(os.environ.get("SELVAGE_VIEWERS", "2000"))
 
 @pytest.mark.rehearsal
 def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clients: Clients) -> None:
-    scaling = {"enabled": True, "minReplicas": 2, "maxReplicas": 6, "cpuPercent": 0, "viewers": VIEWERS // 5}
+    scaling = {"enabled": True, "minReplicas": 2, "maxReplicas": 6, "cpuPercent": 0, "viewers": VIEWERS // 10}
     scaling["scaleDown"] = {"stabilizationSeconds": 20, "pods": 1, "periodSeconds": 15}
     edge = {"ingest": {"enabled": True}, "autoscaling": scaling, "drain": {"seconds": 24}}
     release.install({"edge": edge | {"config": {"play": {"coalesce": "1s"}}}})
@@ -41,7 +41,8 @@ def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clie
     for tenths in range(1, 11):
         audience.resize(hls=VIEWERS * tenths // 20, rtmp=VIEWERS * tenths // 20, over=8)
         report()
-    until("the edges count all viewers", lambda: sum(viewers()) >= VIEWERS)
+    # The HLS viewers have one address, so each edge counts them as one.
+    until("the edges count all RTMP viewers", lambda: sum(viewers()) > VIEWERS // 2)
     until("the autoscaler has added edges", lambda: release.edges() >= 5)
     release.settle()
     audience.assert_watching()
