@@ -1,5 +1,6 @@
 //! The `selvage` command.
 
+mod allocator;
 mod app;
 mod backup;
 mod bench;
@@ -128,6 +129,9 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return usage(&error),
     };
+    if let Command::Serve(_) | Command::Origin(_) | Command::Edge(_) = arguments.command {
+        allocator::return_pages_if_small();
+    }
     match arguments.command {
         Command::Serve(flags) => serve::main(&flags),
         Command::Init(flags) => init::main(&flags),
