@@ -218,7 +218,7 @@ impl Account {
 }
 
 impl Permit {
-    /// The account that it is charged to.
+    /// The account that this permit is charged to.
     #[must_use]
     pub const fn account(&self) -> &Account {
         &self.account

@@ -29,7 +29,7 @@ const PER_STATEMENT: usize = 1_000;
 /// The same for the output of all scripts together. Each instance has a limit of its own.
 const PER_SCRIPT_STATEMENT: usize = 20_000;
 
-/// The target of the lines that scripts write.
+/// The `tracing` target of the log lines that scripts write.
 const SCRIPTS: &str = "app";
 
 /// How often the log says how many lines were left out.

@@ -30,7 +30,7 @@ pub const NOTES_MAX: usize = 10_000;
 /// Recordings that are read from the disk at a time. Each takes the memory of a piece.
 pub const PIECES_READ: usize = 16;
 
-/// Calls of peers that work on the files of recordings at a time, and as many on films. Further calls wait. Each takes a thread of the
+/// How many calls may work on the files of recordings at a time, and as many on VOD files. Further calls wait. Each takes a thread of the
 /// blocking pool, which the Raft log needs, too, and the allocator keeps some megabytes for each thread. So there is one for each
 /// 128 MiB of the memory limit, and there are 4 to 64.
 #[must_use]

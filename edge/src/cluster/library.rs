@@ -339,7 +339,7 @@ impl Library {
         found
     }
 
-    /// The content of a piece. `account` pays for it, unless another viewer uses it.
+    /// The content of a recording segment. `account` pays for it, unless another viewer uses it.
     pub(crate) async fn load(
         &self,
         key: &StreamKey,

@@ -206,7 +206,7 @@ impl Readers {
         let feed = match known.filter(|it| lock(&it.shared.state).short.is_none()) {
             Some(feed) => feed,
             None => {
-                // Only before the map grows, so that many new streams do not take quadratic time.
+                // Dead entries are removed only before the map grows, so that many new streams do not take quadratic time.
                 if feeds.len() == feeds.capacity() {
                     feeds.retain(|_, feed| feed.strong_count() > 0);
                     let room = feeds.len();

@@ -336,7 +336,7 @@ async fn send_all(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket)
     let _ = socket.send(Message::Close(None)).await;
 }
 
-/// Takes up to [`MESSAGE_MAX`] bytes from the front.
+/// Removes up to [`MESSAGE_MAX`] bytes from the front of `parts`, and returns them as one WebSocket message.
 fn next_message(parts: &mut VecDeque<Bytes>) -> Option<Bytes> {
     let (mut taken, mut room) = (Vec::new(), MESSAGE_MAX);
     while let Some(part) = parts.front_mut().filter(|_| room > 0) {

@@ -355,7 +355,7 @@ impl Shard {
 
     fn add_http(&self, socket: &Shared) {
         let mut sockets = self.http_sockets.borrow_mut();
-        // Only before the list grows, so that many new connections do not take quadratic time.
+        // Closed sockets are removed only before the list grows, so that many new connections do not take quadratic time.
         if sockets.len() == sockets.capacity() {
             sockets.retain(|it| it.upgrade().is_some());
             let room = sockets.len();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 
-/// The limit if the system names none.
+/// The memory limit that is assumed if neither a control group nor `/proc/meminfo` has one.
 const ASSUMED: u64 = 4 << 30;
 
 /// The files with a control group's limits, of versions 2 and 1.

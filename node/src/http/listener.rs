@@ -189,7 +189,7 @@ enum Use {
     Stalled,
     /// The server works on its request, or sends an endless response.
     Running,
-    /// It has priority, and has waited too long for its client.
+    /// The connection has priority, and has waited too long for its client.
     Abandoned,
     /// It has priority.
     Protected,

@@ -89,7 +89,7 @@ impl Pieces {
                 .map_err(Missing::Memory)?,
             content: OnceCell::new_with(cached),
         });
-        // Only before the map grows, so that many segments do not take quadratic time.
+        // Dead entries are removed only before the map grows, so that many segments do not take quadratic time.
         if all.len() == all.capacity() {
             all.retain(|_, it| it.strong_count() > 0);
             let room = all.len();

@@ -73,7 +73,7 @@ impl Charges {
             account.take(prices::STREAM, Need::New)?,
             self.media.clone(),
         ));
-        // Only before the map grows, so that many new streams do not take quadratic time.
+        // Dead entries are removed only before the map grows, so that many new streams do not take quadratic time.
         if all.len() == all.capacity() {
             all.retain(|_, stream| stream.strong_count() > 0);
             let room = all.len();

@@ -306,7 +306,7 @@ impl Flood {
     }
 }
 
-/// Another place in a film for each request.
+/// A `Range` header that begins at another offset of the VOD file for each request.
 fn range(n: usize) -> String {
     format!("bytes={}-", n / (2 * FILMS) % 10 * 1_400_000)
 }
