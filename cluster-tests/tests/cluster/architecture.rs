@@ -21,6 +21,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("rtmp", &[]),
     ("rtmfp", &["rtmp"]),
     ("rtmpe", &["rtmfp", "rtmp"]),
+    ("srt", &["model"]),
     ("group", &["rtmfp"]),
     ("flv", &["amf", "model"]),
     ("proxy", &[]),
@@ -30,6 +31,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("session", &["amf", "flv", "model", "rtmp"]),
     ("media", &["flv", "model"]),
     ("segment", &["amf", "flv", "media", "model"]),
+    ("remux", &["amf", "flv", "model", "segment"]),
     ("ledger", &["model"]),
     (
         "recording",
@@ -39,7 +41,10 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model"]),
-    ("jobs", &["access", "flv", "media", "model", "segment"]),
+    (
+        "jobs",
+        &["access", "flv", "media", "model", "remux", "segment", "srt"],
+    ),
     ("problems", &["model"]),
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
@@ -84,11 +89,13 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "proxy",
             "recording",
             "relay",
+            "remux",
             "rtmfp",
             "rtmp",
             "rtmpe",
             "segment",
             "session",
+            "srt",
         ],
     ),
     (

@@ -1,0 +1,1 @@
+//! SRT: packets, handshake, encryption, retransmission and stream IDs.
