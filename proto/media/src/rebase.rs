@@ -11,6 +11,9 @@ pub const STEP_MS: u64 = 1;
 /// are closer together.
 pub const CONTINUES_MS: u64 = 250;
 
+/// A frame that would be further before 0 does not lag: the publisher's clock has stepped back.
+const LAG_MS: u64 = 10_000;
+
 /// Maps the publisher's clock to one player's clock.
 ///
 /// Every publish has a clock of its own, which often starts at 0. A player's time must not jump back
@@ -47,7 +50,8 @@ impl Rebase {
     /// The player's time of a frame of `epoch` at `time`.
     ///
     /// A frame earlier than the first of its epoch (audio a little behind its picture) keeps
-    /// its distance to it, down to 0.
+    /// its distance to it, down to 0. If the publisher's clock steps back much further, times wrap
+    /// as those of RTMP do: held at 0, the stream would stand still.
     pub fn map(&mut self, epoch: Epoch, time: MediaTime) -> MediaTime {
         match self.epoch {
             Some(current) if current == epoch => {}
@@ -60,6 +64,10 @@ impl Rebase {
             }
         }
         self.pause = 0;
+        let below = self.shift.wrapping_neg().saturating_sub(time.0);
+        if self.shift.cast_signed() < 0 && below > LAG_MS {
+            self.shift = self.shift.wrapping_add(below.div_ceil(1 << 32) << 32);
+        }
         let mapped = self.shifted(time);
         self.sent = self.sent.max(mapped);
         mapped
@@ -70,6 +78,12 @@ impl Rebase {
     /// late otherwise.
     pub const fn pause(&mut self, ms: u64) {
         self.pause = ms;
+    }
+
+    /// The greatest time so far.
+    #[must_use]
+    pub const fn latest(&self) -> MediaTime {
+        self.sent
     }
 
     /// Whether the first frame of an epoch continues the clock of the last one.
@@ -132,6 +146,16 @@ mod tests {
         rebase.pause(5_000);
         assert_eq!(rebase.map(Epoch(2), MediaTime(5_140)), MediaTime(5_140));
         assert!(rebase.is_identity(), "the same clock went on");
+    }
+
+    #[test]
+    fn time_advances_after_a_later_publisher_has_restarted_its_clock() {
+        let mut rebase = Rebase::default();
+        rebase.map(Epoch(1), MediaTime(100));
+        rebase.map(Epoch(2), MediaTime(1_000_000));
+        let [first, second] = [0, 40].map(|it| rebase.map(Epoch(2), MediaTime(it)).wire());
+        assert_eq!(first, 101_u32.wrapping_sub(1_000_000));
+        assert_eq!(second - first, 40);
     }
 
     #[test]

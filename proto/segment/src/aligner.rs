@@ -14,15 +14,15 @@
 mod tests;
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use model::{Class, Frame, Kind, MediaTime};
 
 use crate::cut::Cut;
 use crate::limits::APART_MS;
 use crate::mapping::{Both, Mapping, Medium, is_media};
+use crate::silence::Silence;
 use crate::timeline::Reader;
-use crate::{silence, track};
+use crate::track;
 
 /// Where a variant has its video or its audio from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -99,7 +99,7 @@ enum What {
     /// Stands for a frame that is replaced, with the presentation time if it is a key frame.
     Marker(Medium, Option<i64>),
     Cut(Cut),
-    Shift(Mapping, Option<Range<u64>>),
+    Shift(Mapping, Option<Silence>),
 }
 
 /// Key frames match if they are shown this close together. Muxers shift a stream by the delay of its B-frames.
@@ -163,7 +163,7 @@ impl Aligner {
             None if frame.class != Class::Cut => Some(placed(frame)),
             None => Cut::read(&frame.payload).map(What::Cut).or_else(|| {
                 let mapping = Mapping::of_shift(&frame.payload)?;
-                Some(What::Shift(mapping, silence::times(frame)))
+                Some(What::Shift(mapping, Silence::read(frame)))
             }),
             Some(medium) => {
                 let main = self.timeline.ids().unwrap_or_default()[medium];
@@ -269,7 +269,7 @@ impl Aligner {
                 let silence = silence.filter(|_| self.has_main_audio(&mapping));
                 let (mapping, time) = (self.adapt(mapping), MediaTime(time));
                 let stamp = match silence {
-                    Some(times) => silence::stamp(&times, &mapping, time),
+                    Some(silence) => silence.stamp(&mapping, time),
                     None => mapping.frame(time),
                 };
                 self.emit((seq, stamp));

@@ -1,27 +1,26 @@
 //! Decides the timeline and the segments of a publish. The publisher's edge has one [`Cutter`] for each publish.
 
-mod clock;
+pub(crate) mod clock;
 mod filler;
 #[cfg(test)]
 mod tests;
 mod tracks;
 mod wall;
 
-use std::ops::Range;
-
 use model::{Class, Epoch, Frame, MediaTime};
 
-use self::clock::Clock;
+use self::clock::{Clock, Progress};
 use self::filler::Filler;
 use self::tracks::Tracks;
 use self::wall::Wall;
 use crate::cut::{Cut, Layout, target};
+use crate::data;
 use crate::limits::{
     CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, HELD_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS,
     TARGET_MS,
 };
 use crate::mapping::{Mapping, Medium};
-use crate::{data, silence};
+use crate::silence::Silence;
 
 /// Makes the stamps of a publish.
 ///
@@ -150,14 +149,14 @@ impl Cutter {
         let is_shifted = (std::mem::replace(&mut self.clock.mapping.ids, ids) != ids)
             | self.clock.adjust(medium, frame.time, arrived_ms);
         let (mapping, before) = (self.clock.mapping, self.clock.track(medium).copied());
-        let audio_missed = self.clock.track(Medium::Audio).map(|audio| audio.missed);
+        let audio = self.clock.track(Medium::Audio).copied();
         let time = self.clock.place(medium, frame.time, arrived_ms);
         if let Some(before) = before.filter(|_| medium == Medium::Video)
             && time - before.last < before.missed / 2
         {
             self.run_ms = self.run_ms.max(before.missed);
         }
-        let silent = self.fill(medium, time, audio_missed.unwrap_or_default());
+        let silent = audio.and_then(|audio| self.fill(medium, time, &audio));
         self.end_silent(medium.other());
         let (is_key, began) = (frame.class == Class::Key, *self.began.get_or_insert(time));
         let placed = Placed {
@@ -190,22 +189,22 @@ impl Cutter {
             }
         }
         let between = match silent {
-            Some(times) => Some(silence::stamp(&times, &mapping, frame.time)),
+            Some(silence) => Some(silence.stamp(&mapping, frame.time)),
             None => (cuts.is_empty() && is_shifted).then(|| mapping.frame(frame.time)),
         };
         let cuts = cuts.iter().map(|cut| cut.frame(frame.time));
         after_data.into_iter().chain(between).chain(cuts).collect()
     }
 
-    /// The silence before a frame. `missed` is how long video had gone on without audio before it: after a gap in both
+    /// The silence before a frame. `before` is the progress of audio before that frame: after a gap in both
     /// tracks, audio may come next.
-    fn fill(&mut self, medium: Medium, time: u64, missed: u64) -> Option<Range<u64>> {
+    fn fill(&mut self, medium: Medium, time: u64, before: &Progress) -> Option<Silence> {
         if medium == Medium::Audio {
-            return self.filler.end(time);
+            return self.filler.end(before, time);
         }
         let audio = self.clock.track(Medium::Audio)?;
-        if missed < PAUSE_MS + self.run_ms || !self.tracks.may_fill() {
-            self.filler = Filler::default();
+        if before.missed < PAUSE_MS + self.run_ms || !self.tracks.may_fill() {
+            self.filler.rest();
             return None;
         }
         self.filler.advance(audio, time)

@@ -12,6 +12,8 @@ pub(crate) struct Draft {
     pub(crate) number: u64,
     pub(crate) samples: Both<Vec<Sample>>,
     pub(crate) cues: Vec<Cue>,
+    /// Where its silence began, if audio that came late has displaced it.
+    pub(crate) displaced: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -41,6 +43,7 @@ impl Draft {
             number: self.number,
             samples: Both([video, audio]),
             cues: std::mem::take(&mut self.cues),
+            displaced: None,
         }
     }
 }

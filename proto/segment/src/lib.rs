@@ -36,6 +36,7 @@ mod name;
 mod packager;
 mod part;
 mod picture;
+mod pictureless;
 mod playlist;
 mod popular;
 mod recorded;

@@ -9,8 +9,9 @@ use model::{Class, Epoch, Frame, Kind, MediaTime};
 
 use crate::configured::Configured;
 use crate::cut::Cut;
+use crate::limits::JITTER_MS;
 use crate::segment::{Beginning, End, Open, Purpose, Segment};
-use crate::silence;
+use crate::silence::{self, HOLE_MS};
 use crate::track::is_carried;
 
 /// A recording segment as a segment of HLS.
@@ -65,10 +66,10 @@ fn pack<'a>(
     let mut silent: VecDeque<Range<u64>> = in_force.iter().filter_map(silence::times).collect();
     // Release 0.2.0 recorded the jumps of the publisher's clock, and cuts without a layout.
     let may_jump = cut.is_some_and(|cut| cut.layout.is_none());
-    let mut configured = None;
+    let (mut configured, mut filled) = (None, 0);
     // Parts have these numbers, which count the stamps of jumps. The bytes under a name must stay the same.
-    let frames_at = frames.iter().filter(|it| !it.is_boundary()).zip(1..);
-    for (frame, seq) in frames_at {
+    let mut frames_at = frames.iter().filter(|it| !it.is_boundary()).zip(1..);
+    while let Some((frame, seq)) = frames_at.next() {
         configs.note(frame, &Limits::DEFAULT);
         let configs = configs.frames();
         match frame.class {
@@ -87,7 +88,12 @@ fn pack<'a>(
                 if may_jump && configured.get_or_insert_with(new).jumps_at(frame) {
                     break;
                 }
-                fill(open, &mut silent, frame.time.0);
+                filled = filled.max(fill(open, &mut silent, frame.time.0));
+                let is_late = frame.kind == Kind::Audio && frame.time.0 + HOLE_MS < filled;
+                if is_late && precedes_pause(frame, frames_at.clone().map(|(it, _)| *it)) {
+                    // Silence stands in its place already.
+                    continue;
+                }
                 open.push(seq, frame, frame.time, configs);
             }
             Class::Config | Class::Data => open.iter_mut().for_each(|it| it.push_data(seq, frame)),
@@ -101,12 +107,25 @@ fn pack<'a>(
     open.close(end.map_or(End::LastFrame, End::Pause))
 }
 
-/// Adds the silence up to a time, and takes it from the list.
-fn fill(open: &mut Open, silent: &mut VecDeque<Range<u64>>, until: u64) {
+/// Whether an audio frame is one of the last few before a pause. `later` are the frames after it.
+fn precedes_pause<'a>(frame: &Frame, later: impl Iterator<Item = &'a Frame>) -> bool {
+    let audio = later.take(LOOKAHEAD).filter(|it| it.class == Class::Audio);
+    let mut times = audio.map(|it| it.time.0.saturating_sub(frame.time.0));
+    times.find(|step| *step > JITTER_MS) > Some(JITTER_MS + HOLE_MS)
+}
+
+/// Frames in which [`precedes_pause`] looks for the next audio.
+const LOOKAHEAD: usize = 64;
+
+/// Adds the silence up to a time, and takes it from the list. Returns where that silence ends, or 0.
+fn fill(open: &mut Open, silent: &mut VecDeque<Range<u64>>, until: u64) -> u64 {
+    let mut filled = 0;
     while let Some(times) = silent.pop_front_if(|times| times.start < until) {
-        open.fill(&(times.start..times.end.min(until)));
+        filled = times.end.min(until);
+        open.fill(&(times.start..filled));
         if until < times.end {
             silent.push_front(until..times.end);
         }
     }
+    filled
 }

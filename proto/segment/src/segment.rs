@@ -17,6 +17,8 @@ use crate::limits::{
 use crate::mapping::{Both, Medium};
 use crate::name::{Form, Name};
 use crate::part::Part;
+use crate::pictureless::Leading;
+use crate::silence::{HOLE_MS, Silence};
 use crate::track::{self, Track};
 use crate::tracks::Tracks;
 use crate::{silence, timeline};
@@ -156,6 +158,7 @@ pub(crate) struct Open {
     /// The times of the first frame and the newest one of each track.
     spans: Both<Option<(u64, u64)>>,
     draft: Draft,
+    leading: Leading,
     cue_bytes: usize,
     silent_frames: usize,
     /// The number of the last frame that was packed.
@@ -218,6 +221,7 @@ impl Open {
             described: Both(described),
             spans: Both::default(),
             draft: Draft::new(seq),
+            leading: Leading::default(),
             cue_bytes: 0,
             silent_frames: 0,
             last: seq,
@@ -247,9 +251,22 @@ impl Open {
 
     /// Adds the silence that a stamp announces, if it does.
     pub(crate) fn push_stamp(&mut self, seq: u64, stamp: &Frame) {
-        if let Some(times) = silence::times(stamp)
-            && self.fill(&times)
-        {
+        let Some(Silence {
+            mut times,
+            announced,
+        }) = Silence::read(stamp)
+        else {
+            return;
+        };
+        if let Some(announced) = announced {
+            let resumed = self.draft.displaced.take().unwrap_or(announced);
+            if resumed >= times.start + HOLE_MS {
+                // The late frames belong into an earlier part, which has silence in their place.
+                self.draft.samples[Medium::Audio].clear();
+                times.start = resumed;
+            }
+        }
+        if self.fill(&times) {
             self.note_packed(seq);
         }
     }
@@ -331,7 +348,10 @@ impl Open {
         let samples = &mut self.draft.samples[medium];
         if medium == Medium::Audio && self.silent_frames > 0 {
             // The audio was late, and not paused.
-            samples.truncate(samples.partition_point(|it| it.time < time));
+            let kept = samples.partition_point(|it| it.time < time);
+            let displaced = samples.get(kept).map(|it| it.time);
+            self.draft.displaced = self.draft.displaced.or(displaced);
+            samples.truncate(kept);
         }
         samples.push(Sample {
             time,
@@ -348,7 +368,7 @@ impl Open {
         if !self.wanted[medium] && !may_grow || !timeline::is_media(frame) {
             return None;
         }
-        let content = track::sample(frame)?;
+        let mut content = track::sample(frame)?;
         if self.spans[medium].is_none() || self.described[medium].is_none() {
             // The bytes of a segment must not depend on what an edge knows of earlier ones.
             let first = Some(frame).filter(|frame| frame.class != Class::Delta);
@@ -363,6 +383,9 @@ impl Open {
         let is_known = self.segment.cut.layout.is_some() && frame.class == Class::Delta;
         let is_known = is_known && self.wanted[medium] && track::is_carried(frame.codec);
         let is_packed = self.described[medium].is_some() || is_known;
+        if is_packed && medium == Medium::Video {
+            content.data = self.leading.join(frame.codec, content.data)?;
+        }
         is_packed.then_some((medium, content))
     }
 

@@ -13,23 +13,54 @@ use crate::limits::WITNESSED_GAP_MS;
 use crate::mapping::Mapping;
 use crate::track::{Track, silent};
 
-/// The stamp for silence at these times of the timeline. It goes before a frame with this mapping and this publisher's time.
-pub(crate) fn stamp(times: &Range<u64>, mapping: &Mapping, time: MediaTime) -> Frame {
-    mapping.frame_with(&[times.start, times.end].map(u64::cast_signed), time)
+/// Audio frames that are further apart have a hole between them that browsers do not play over.
+pub(crate) const HOLE_MS: u64 = 500;
+
+/// What a stamp for silence says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Silence {
+    pub(crate) times: Range<u64>,
+    /// Earlier stamps have announced the silence up to this time, and audio frames that came late have displaced some of it.
+    pub(crate) announced: Option<u64>,
+}
+
+impl Silence {
+    pub(crate) const fn new(times: Range<u64>) -> Self {
+        let announced = None;
+        Self { times, announced }
+    }
+
+    /// The silence of a stamp, if it has any.
+    pub(crate) fn read(stamp: &Frame) -> Option<Self> {
+        let (_, mut numbers) = Mapping::of_shift_with(&stamp.payload)?;
+        let (from, until) = (numbers.unsigned()?, numbers.unsigned()?);
+        (stamp.class == Class::Cut).then(|| Self {
+            times: from..until.min(from + WITNESSED_GAP_MS),
+            announced: numbers.unsigned(),
+        })
+    }
+
+    /// The stamp that goes before a frame with this mapping and this publisher's time.
+    pub(crate) fn stamp(&self, mapping: &Mapping, time: MediaTime) -> Frame {
+        let numbers = [self.times.start, self.times.end].into_iter();
+        let numbers: Vec<i64> = numbers
+            .chain(self.announced)
+            .map(u64::cast_signed)
+            .collect();
+        mapping.frame_with(&numbers, time)
+    }
 }
 
 /// The stamp for silence in a segment of a file. It stands among the configurations, before the first frame.
 #[must_use]
 pub fn stored(times: &Range<u64>, time: MediaTime) -> Frame {
-    stamp(times, &Mapping::default(), time)
+    Silence::new(times.clone()).stamp(&Mapping::default(), time)
 }
 
 /// The times that a stamp fills, if it does.
 #[must_use]
 pub fn times(stamp: &Frame) -> Option<Range<u64>> {
-    let (_, mut numbers) = Mapping::of_shift_with(&stamp.payload)?;
-    let (from, until) = (numbers.unsigned()?, numbers.unsigned()?);
-    (stamp.class == Class::Cut).then_some(from..until.min(from + WITNESSED_GAP_MS))
+    Silence::read(stamp).map(|silence| silence.times)
 }
 
 /// The silent frame of a track whose configuration says all about it.

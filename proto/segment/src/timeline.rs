@@ -8,9 +8,16 @@
 //! The `Clock` of a [`Cutter`](crate::Cutter) tells gaps from jumps. Frames keep the publisher's times, because RTMP viewers get those. What the clock
 //! has decided travels in stamps: in every [`Cut`], and in a stamp of its own before a frame that jumps. A [`Reader`]
 //! only applies the stamps, so it gives the same times wherever it begins.
+//!
+//! Outputs that outlast a publish, such as pushes, use [`Continuous`]. A program that gets no stamps uses a [`Line`].
+
+mod continuous;
+mod line;
 
 use model::{Class, Frame, MediaTime, Slot};
 
+pub use self::continuous::Continuous;
+pub use self::line::Line;
 use crate::cut::Cut;
 use crate::data::Interval;
 pub use crate::mapping::is_media;

@@ -236,7 +236,7 @@ fn the_bytes_of_files_change_only_with_the_revision() {
     for (format, is_planned) in LAYOUTS {
         let file = &export(format, is_planned, &timeline, &contents).files[0];
         let tag = Version::of(timeline.entries(), is_planned).tag(format, file);
-        assert!(tag.to_string().starts_with("\"2-"));
+        assert!(tag.to_string().starts_with("\"3-"));
         for byte in bytes(file, &timeline, &contents) {
             sum = sum.wrapping_mul(1_000_003).wrapping_add(byte.into());
         }

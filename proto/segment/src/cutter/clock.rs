@@ -10,7 +10,8 @@ use crate::mapping::{Both, Mapping, Medium};
 /// Decides the times of the frames of one video track and one audio track.
 ///
 /// * A step back of up to [`JITTER_MS`] only holds the track until it has caught up. A longer one is a jump.
-/// * A track that pauses while the other one goes on has a gap.
+/// * A track that pauses while the other one goes on has a gap, also if its last frames before the pause come late.
+/// * One frame with a wrong time moves no later frame for good, so the tracks stay in sync.
 /// * If both tracks were flowing, a step of [`LEAP_MS`] is a jump.
 /// * Any other step forward is a gap if as much time has passed at the edge. For a file, and for a publisher that is
 ///   faster than real time, it is a gap up to [`GAP_MS`], or [`SPARSE_GAP_MS`] if frames are rare.
@@ -21,6 +22,8 @@ use crate::mapping::{Both, Mapping, Medium};
 pub(crate) struct Clock {
     pub(crate) mapping: Mapping,
     tracks: Both<Option<Progress>>,
+    /// The offset before the newest frame of a track, if that frame was a jump.
+    former: Both<Option<i64>>,
 }
 
 /// How far a track has come. All times are on the timeline.
@@ -30,10 +33,14 @@ pub(crate) struct Progress {
     pub(crate) last: u64,
     /// The same before it was raised to keep the order.
     stamped: u64,
+    /// `stamped` of the frame before the newest one.
+    earlier: Option<u64>,
     /// The last two distances between frames, the newest first.
     steps: [Option<u64>; 2],
     /// How far the other track has advanced since the newest frame.
     pub(crate) missed: u64,
+    /// How far the other track had advanced before the newest frame came, without this track catching up.
+    behind: u64,
     pace: Option<Pace>,
 }
 
@@ -68,9 +75,17 @@ impl Progress {
     fn due(&self) -> u64 {
         let step = self.usual_step();
         self.last
-            + Some(self.missed)
+            + Some(self.missed + self.behind)
                 .filter(|it| *it >= PAUSE_MS)
                 .unwrap_or(step)
+    }
+
+    /// Whether a step back to `stamped` only shows that the newest frame was stamped too far ahead.
+    fn was_ahead(&self, stamped: i64, other: &Self) -> bool {
+        match self.earlier {
+            Some(earlier) => stamped > earlier.cast_signed(),
+            None => stamped.abs_diff(other.last.cast_signed()) <= PAUSE_MS,
+        }
     }
 }
 
@@ -93,6 +108,15 @@ impl Clock {
             own.filter(|own| (time + before).abs_diff(own.stamped.cast_signed()) <= PAUSE_MS);
         let due = steady.map_or(due, |own| (own.last + own.usual_step()).cast_signed());
         let distance = |offset: i64| (time + offset).abs_diff(due);
+        if let Some(former) = self.former[medium].take()
+            && (other.is_none() || shared != before)
+            && distance(former) <= JITTER_MS
+            && distance(before) > JITTER_MS
+        {
+            // Only the frame before this one has jumped.
+            self.mapping.offsets[medium] = former;
+            return true;
+        }
         let is_shared = other.is_some()
             && distance(shared) < distance(before)
             && (own.is_none() || distance(shared) < APART_MS);
@@ -101,7 +125,9 @@ impl Clock {
         let is_jump = match (own, u64::try_from(stamped - due)) {
             (Some(own), Ok(excess)) => !is_gap(&own, other.as_ref(), (stamped, excess), now_ms),
             (Some(own), Err(_)) => {
-                !is_shared && stamped + JITTER_MS.cast_signed() < own.stamped.cast_signed()
+                !is_shared
+                    && stamped + JITTER_MS.cast_signed() < own.stamped.cast_signed()
+                    && !other.is_some_and(|other| own.was_ahead(stamped, &other))
             }
             // A track that begins far from the other one has a clock of its own.
             (None, _) => {
@@ -109,6 +135,7 @@ impl Clock {
                 distance(offset) >= APART_MS + slack
             }
         };
+        self.former[medium] = (is_jump && own.is_some()).then_some(before);
         self.mapping.offsets[medium] = if is_jump { due - time } else { offset };
         self.mapping.offsets[medium] != before
     }
@@ -119,12 +146,18 @@ impl Clock {
         let last = self.mapping.place(medium, time);
         let before = self.tracks[medium];
         let step = before.map(|before| last - before.last);
-        if let Some(other) = &mut self.tracks[medium.other()] {
+        let mut behind = 0;
+        if let (Some(other), Some(before)) = (&mut self.tracks[medium.other()], before) {
+            let (step, owed) = (last - before.last, before.missed + before.behind);
             // The other track was there during a pause of this one.
-            let covered = before.map(|it| it.missed).filter(|it| *it >= PAUSE_MS);
-            other.missed += step
-                .unwrap_or_default()
-                .saturating_sub(covered.unwrap_or_default());
+            let covered = Some(if step >= PAUSE_MS {
+                owed
+            } else {
+                before.missed
+            });
+            let covered = covered.filter(|it| *it >= PAUSE_MS);
+            other.missed += step.saturating_sub(covered.unwrap_or_default());
+            behind = (owed.saturating_sub(step)).min(other.last.saturating_sub(last));
         }
         let pace = now_ms.map(|now| {
             let lead = last.cast_signed() - now.cast_signed();
@@ -139,6 +172,8 @@ impl Clock {
         self.tracks[medium] = Some(Progress {
             last,
             stamped,
+            earlier: before.map(|before| before.stamped),
+            behind,
             steps: [step, before.and_then(|before| before.steps[0])],
             missed: 0,
             pace,

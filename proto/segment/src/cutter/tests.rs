@@ -254,3 +254,48 @@ fn the_last_video_frame_before_a_pause_outlasts_its_segment() {
     let layout = publish.last().layout.unwrap();
     assert_eq!((layout.time.0, layout.shown_until.0), (6_499, 14_900));
 }
+
+#[test]
+fn one_wrong_timestamp_leaves_the_tracks_in_sync() {
+    const START: u64 = 1 << 30;
+    let errors = [300, 600, 2_000, 5_000, 20_000, 3_600_000];
+    for error in errors.into_iter().flat_map(|it: i64| [it, -it]) {
+        for (wrong, speed) in [(DELTA, 1), (DELTA, 50), (AUDIO, 1), (AUDIO, 50)] {
+            let mut publish = Publish::new(7, None);
+            for time in (0..9_000).step_by(100) {
+                for payload in [DELTA, AUDIO] {
+                    let is_wrong = (payload, time) == (wrong, 4_500);
+                    let stamped = (START + time).saturating_add_signed(error * i64::from(is_wrong));
+                    let placed = publish.send(payload, stamped, NOW + time / speed);
+                    let is_exact = placed == START + time;
+                    assert!(is_exact || (4_500..6_600).contains(&time), "{error} {time}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn one_frame_that_is_stamped_too_early_leaves_no_gap_in_a_single_track() {
+    for error in [400, 2_000, 9_000, 50_000] {
+        let mut publish = Publish::new(7, None);
+        for time in (60_000..62_000).step_by(20) {
+            let stamped = time - error * u64::from(time == 61_000);
+            assert_eq!(publish.send(AUDIO, stamped, NOW), time, "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_pause_of_audio_keeps_its_length_if_its_last_frames_come_late() {
+    for (late, end) in [(1, 10_000), (3, 10_000), (2, 5_500), (1, 30_000)] {
+        let mut publish = Publish::regular(4_000);
+        for time in (4_000..end + 2_000).step_by(100) {
+            assert_eq!(publish.send(DELTA, time, NOW + time), time);
+            let held = (0..late).map(|it| 4_000 + it * 100).filter(|_| time == end);
+            for stamped in held.chain((time >= end).then_some(time)) {
+                assert_eq!(publish.send(AUDIO, stamped, NOW + time), stamped);
+            }
+        }
+    }
+}

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use media::{Configs, Limits};
 use model::{Class, FourCc, Frame, Kind};
 
-use super::Excerpt;
 use super::limits::OMITTED_MAX;
+use super::{Excerpt, codecs};
+use crate::pictureless::is_needless;
 use crate::track::{self, Track, is_carried};
 
 /// The index of the video track in arrays with both tracks, which is called its lane.
@@ -149,6 +150,7 @@ impl Sources {
             }
             match current.clone() {
                 None => self.omit(frame, Omission::Configuration),
+                Some(it) if is_needless(it.codec, &content.data, || codecs::sets(&it.track)) => {}
                 Some(source) => samples.push(Sample {
                     index,
                     lane,
