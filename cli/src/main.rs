@@ -28,11 +28,11 @@ mod publish;
 mod record;
 mod remote;
 mod restore;
+mod rounds;
 mod scale;
 mod serve;
 mod so;
 mod tags;
-mod timeline;
 mod tracer;
 
 use std::process::ExitCode;

@@ -16,8 +16,8 @@ use tokio::sync::mpsc;
 use crate::exit::{self, Failure};
 use crate::pace::Pace;
 use crate::remote::seconds;
-use crate::tags::{Tags, frame};
-use crate::timeline::Timeline;
+use crate::rounds::Rounds;
+use crate::tags::Tags;
 use crate::tracer;
 
 /// The commands between peers.
@@ -391,7 +391,7 @@ async fn listen(
 /// A file that is sent in a loop.
 struct Media {
     tags: Tags,
-    line: Timeline,
+    rounds: Rounds,
     pace: Pace,
     next: Option<Message>,
     due: Option<Instant>,
@@ -401,7 +401,7 @@ impl Media {
     fn open(path: &std::path::Path) -> Result<Self, Failure> {
         let mut media = Self {
             tags: Tags::open(path)?,
-            line: Timeline::default(),
+            rounds: Rounds::default(),
             pace: Pace::new(Instant::now()),
             next: None,
             due: None,
@@ -422,11 +422,11 @@ impl Media {
         self.due = None;
         loop {
             let Some(tag) = self.tags.next()? else {
-                if !self.line.has_begun() {
+                if !self.rounds.has_begun() {
                     return Ok(());
                 }
                 self.tags.restart()?;
-                self.line.again();
+                self.rounds.again();
                 continue;
             };
             let kind = match tag.type_id {
@@ -434,15 +434,15 @@ impl Media {
                 9 => MessageKind::Video,
                 _ => continue,
             };
-            let time = match frame(&tag) {
-                Some(kind) => self.line.place(kind, tag.time, Duration::ZERO),
-                None => self.line.place_beside(tag.time, Duration::ZERO),
-            };
-            self.due = Some(self.pace.due(time));
+            let timed = self.rounds.place(&tag);
+            self.due = Some(match timed.is_frame {
+                true => self.pace.due(timed.played),
+                false => Instant::now(),
+            });
             self.next = Some(Message {
                 kind,
                 stream: StreamId::CONNECTION,
-                time: time.wire(),
+                time: timed.sent,
                 payload: tag.payload,
             });
             return Ok(());

@@ -4,7 +4,7 @@ mod several;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use client::{GroupSpec, Message, Options, Publisher, StreamId};
@@ -19,8 +19,8 @@ use crate::metadata;
 use crate::pace::Pace;
 use crate::progress::{Progress, clock};
 use crate::remote::{Remote, name, tell_fallback};
-use crate::tags::{Tags, frame};
-use crate::timeline::Timeline;
+use crate::rounds::Rounds;
+use crate::tags::Tags;
 
 /// Publish an FLV file as a live stream.
 #[derive(Clone, Debug, clap::Args)]
@@ -108,11 +108,11 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         To::Server(Box::new(publisher))
     };
     let mut progress = Progress::new(Instant::now(), flags.remote.quiet);
-    let mut line = Timeline::default();
+    let mut rounds = Rounds::default();
     let stream = name(&target);
     progress.say(&format!("publishing {stream}"));
     let outcome = tokio::select! {
-        outcome = send_all(flags, &mut tags, &mut to, &mut line, &mut progress) => outcome,
+        outcome = send_all(flags, &mut tags, &mut to, &mut rounds, &mut progress) => outcome,
         interrupted = exit::interrupted() => interrupted,
     };
     match outcome {
@@ -122,10 +122,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
                 To::Several(several) => several.close().await?,
                 To::Group(stream) => progress.say(&stream.close().await?),
             }
-            progress.say(&format!(
-                "published {stream} until {}",
-                clock(line.length())
-            ));
+            progress.say(&format!("published {stream} until {}", clock(rounds.end())));
             Ok(())
         }
         Err(failure) => {
@@ -141,7 +138,7 @@ async fn send_all(
     flags: &Flags,
     tags: &mut Tags,
     to: &mut To,
-    line: &mut Timeline,
+    rounds: &mut Rounds,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let mut pace = Pace::new(Instant::now());
@@ -153,7 +150,7 @@ async fn send_all(
         let Some(tag) = tag else {
             if flags.repeat {
                 tags.restart()?;
-                line.again();
+                rounds.again();
                 continue;
             }
             return to.flush().await;
@@ -161,18 +158,12 @@ async fn send_all(
         let Some((kind, payload)) = message(&tag, flags.group.is_none()) else {
             continue;
         };
-        let time = match frame(&tag) {
-            Some(kind) => {
-                let time = line.place(kind, tag.time, Duration::ZERO);
-                if flags.realtime {
-                    wait_until(pace.due(time), to).await?;
-                }
-                time
-            }
-            None => line.place_beside(tag.time, Duration::ZERO),
-        };
-        progress.count(Instant::now(), time, payload.len());
-        to.send(kind, time.wire(), payload).await?;
+        let timed = rounds.place(&tag);
+        if timed.is_frame && flags.realtime {
+            wait_until(pace.due(timed.played), to).await?;
+        }
+        progress.count(Instant::now(), timed.played, payload.len());
+        to.send(kind, timed.sent, payload).await?;
     }
 }
 

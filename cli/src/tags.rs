@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use bytes::BytesMut;
 use flv::file::{Damage, Gap, Piece, Repairer, Tag};
 use flv::{Error, Misbehaviour};
-use model::{Class, Kind};
 
 use crate::exit::Failure;
 
@@ -242,17 +241,6 @@ fn quoted(path: &Path) -> String {
     } else {
         format!("'{}'", path.replace('\'', r"'\''"))
     }
-}
-
-/// The kind of a tag with a duration: audio or video, but not a configuration.
-pub(crate) fn frame(tag: &Tag) -> Option<Kind> {
-    let kind = tag.kind()?;
-    let class = match kind {
-        Kind::Audio => flv::classify_audio(&tag.payload).class,
-        Kind::Video => flv::classify_video(&tag.payload).class,
-        Kind::Data => return None,
-    };
-    (class != Class::Config).then_some(kind)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod refusal;
 pub(crate) mod run;
 pub(crate) mod segments;
 pub(crate) mod tap;
+mod times;
 pub(crate) mod viewers;
 
 pub(crate) use self::reader::{Next, Reader, Readers};

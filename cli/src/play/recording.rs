@@ -1,13 +1,13 @@
 //! Converts messages to the tags of a recording that begins at 0.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
-use model::{Class, Kind, MediaTime};
+use model::{Class, FourCc, Frame, Kind, MediaTime, Slot, Unwrapper};
 use rtmp::{Message, MessageKind};
+use segment::timeline::Line;
 
 use crate::metadata::{self, Fields};
-use crate::timeline::Timeline;
 
 /// Assigns times to messages.
 ///
@@ -15,8 +15,10 @@ use crate::timeline::Timeline;
 /// own. The recording begins with the first audio or video frame after them.
 #[derive(Debug)]
 pub(crate) struct Recording {
-    line: Timeline,
-    last: Option<Instant>,
+    times: Unwrapper,
+    line: Line,
+    /// When the first message arrived.
+    began: Option<Instant>,
 }
 
 /// What is recorded of a message.
@@ -40,19 +42,20 @@ pub(crate) enum Placed {
 impl Recording {
     pub(crate) fn new() -> Self {
         Self {
-            line: Timeline::from_zero(),
-            last: None,
+            times: Unwrapper::default(),
+            line: Line::default(),
+            began: None,
         }
     }
 
     /// Whether there was audio or video.
     pub(crate) const fn has_begun(&self) -> bool {
-        self.line.has_begun()
+        self.line.first().is_some()
     }
 
     /// The duration of the recording.
     pub(crate) fn length(&self) -> MediaTime {
-        self.line.length()
+        MediaTime(self.line.length_ms())
     }
 
     /// What to record of a message that arrived at this time; `None` for other messages.
@@ -81,26 +84,25 @@ impl Recording {
         {
             return Some(Placed::Metadata(fields));
         }
-        let class = match kind {
-            Kind::Audio => flv::classify_audio(&payload).class,
-            Kind::Video => flv::classify_video(&payload).class,
-            Kind::Data => Class::Data,
-        };
-        let waited = self
-            .last
-            .replace(at)
-            .map_or(Duration::ZERO, |last| at.saturating_duration_since(last));
-        let time = match class {
-            Class::Config | Class::Clear | Class::Data | Class::Cut => {
-                self.line.place_beside(message.time, waited)
-            }
-            Class::Key | Class::Delta | Class::Audio => self.line.place(kind, message.time, waited),
-        };
+        let time = self.times.unwrap(message.time);
+        let frame = flv::frame(kind, time, payload.clone()).ok().flatten();
+        // Data that cannot be read is recorded, too.
+        let frame = frame.unwrap_or_else(|| Frame {
+            kind,
+            class: Class::Data,
+            slot: Slot(0),
+            codec: FourCc::NONE,
+            time,
+            payload: Bytes::new(),
+        });
+        let arrived = at.saturating_duration_since(*self.began.get_or_insert(at));
+        let time = self.line.place(&frame, arrived.as_millis().try_into().ok());
+        let time = MediaTime(time.0.saturating_sub(self.line.first().unwrap_or(time).0));
         Some(Placed::Tag {
             type_id,
             time,
             payload,
-            is_key: class == Class::Key,
+            is_key: frame.class == Class::Key,
         })
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use flv::Tracks;
 use media::{Backlog, Read, View};
-use model::{Frame, MediaTime, StreamKey};
+use model::{Frame, MediaTime, Sequenced, StreamKey};
 use node::budget::Short;
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::frame_traces::Arrived;
 use super::run::Run;
+use super::times::{Given, Times};
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::observe::trace::{Fault, RequestTrace, Spans};
@@ -43,6 +44,8 @@ pub(crate) struct Reader {
     changed: watch::Receiver<()>,
     view: View,
     tracks: Tracks,
+    /// Set if it reads [on the timeline](Self::on_timeline).
+    given: Option<Given>,
     /// What was read and not taken.
     found: VecDeque<Found>,
     /// It has read everything since the stream changed.
@@ -100,6 +103,8 @@ struct Shared {
 struct State {
     /// `None` until the stream has sent it: a view that reads an empty one would join there.
     backlog: Option<Backlog>,
+    /// Set once a reader wants the times of the timeline.
+    times: Option<Times>,
     /// What was read since the stream changed.
     bursts: Vec<Burst>,
     /// How often the stream has ended.
@@ -234,6 +239,7 @@ impl Reader {
             feed,
             view,
             tracks: Tracks::All,
+            given: None,
             found: VecDeque::new(),
             is_current: false,
             ends,
@@ -266,6 +272,21 @@ impl Reader {
     pub(crate) const fn with_tracks(mut self, tracks: Tracks) -> Self {
         self.tracks = tracks;
         self
+    }
+
+    /// Reads the first tracks with the times of the [timeline](segment::timeline), for an output whose clock must not jump.
+    ///
+    /// The `time` of each [`Next::Frame`] then counts from 0, never goes back within video or audio, and continues across
+    /// publishers. There are no [`Found::Run`]s. Call it before the first read.
+    #[must_use]
+    pub(crate) fn on_timeline(mut self) -> Self {
+        let mut state = lock(&self.feed.shared.state);
+        let State { backlog, times, .. } = &mut *state;
+        let times = times.get_or_insert_with(Times::new);
+        backlog.iter().for_each(|backlog| times.follow(backlog));
+        drop(state);
+        self.given = Some(Given::default());
+        self.with_tracks(Tracks::First)
     }
 
     /// Waits until there is a frame to read. Cancel safe.
@@ -341,6 +362,7 @@ impl Reader {
         let mut state = lock(&self.feed.shared.state);
         let State {
             backlog,
+            times,
             bursts,
             ends,
             is_unpublished,
@@ -351,8 +373,11 @@ impl Reader {
             return;
         };
         self.view.select_tracks(self.tracks, backlog);
-        while self.found.len() < FOUND_MAX {
-            if let Some((run, after)) = read_run(&self.view, backlog, bursts) {
+        let (mut timed, mut bytes) = (self.given.as_mut().zip(times.as_ref()), 0);
+        while self.found.len() < FOUND_MAX && bytes < BATCH_BYTES {
+            if timed.is_none()
+                && let Some((run, after)) = read_run(&self.view, backlog, bursts)
+            {
                 self.view = after;
                 self.found.push_back(Found::Run(run));
                 // Its client takes these first.
@@ -361,13 +386,20 @@ impl Reader {
             let next = match self.view.read(backlog) {
                 Read::InForce { frame, time, .. } => Next::Frame {
                     frame: self.view.present(frame).into_owned(),
-                    time,
+                    time: timed
+                        .as_ref()
+                        .map_or(time, |(given, _)| given.beside(frame)),
                 },
-                // A run has it.
-                Read::Frame(item) => Next::Frame {
-                    frame: self.view.present(&item.frame).into_owned(),
-                    time: item.frame.time,
-                },
+                Read::Frame(Sequenced { at, frame }) => {
+                    bytes += frame.payload.len();
+                    Next::Frame {
+                        frame: self.view.present(frame).into_owned(),
+                        time: match &mut timed {
+                            Some((given, times)) => given.place(times, *at, frame),
+                            None => frame.time,
+                        },
+                    }
+                }
                 Read::Skipped { .. } => Next::Skipped,
                 Read::Pending if *is_unpublished && self.ends < *ends => {
                     self.ends = *ends;
@@ -440,6 +472,7 @@ impl Feed {
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 backlog: None,
+                times: None,
                 bursts: Vec::new(),
                 ends: 0,
                 is_unpublished: false,
@@ -495,6 +528,7 @@ impl Output<Spans> for Shared {
             } => {
                 state.publish = publish;
                 backlog.set_limits(self.limits);
+                state.times.iter_mut().for_each(|it| it.follow(&backlog));
                 state.backlog = Some(*backlog);
             }
             Event::Media {
@@ -504,8 +538,12 @@ impl Output<Spans> for Shared {
                 ..
             } => {
                 state.traced.note(&items, &traced);
-                if let Some(backlog) = &mut state.backlog {
-                    items.iter().for_each(|it| it.add_to(backlog));
+                let State { backlog, times, .. } = &mut *state;
+                if let Some(backlog) = backlog {
+                    for item in items.iter() {
+                        item.add_to(backlog);
+                        times.iter_mut().for_each(|it| it.follow(backlog));
+                    }
                     state.short = self.charge.keep(backlog.bytes()).err();
                 }
                 if state.short.is_some() {
@@ -554,7 +592,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::{Class, Epoch, FourCc, Kind, Position, Sequenced, Slot, VhostName};
+    use model::{Class, Epoch, FourCc, Kind, Position, Slot, VhostName};
     use relay::{OutputId, Stream};
 
     use super::*;
@@ -609,7 +647,11 @@ mod tests {
         assert_eq!(read, expected);
         reader.look();
         assert!(reader.found.is_empty());
-        let other = readers.join(&Grant::play_as_server(key));
+        let mut other = readers.join(&Grant::play_as_server(key)).on_timeline();
+        for expected in [0, 0, 40] {
+            let next = other.next().await;
+            assert!(matches!(next, Next::Frame { time, .. } if time.0 == expected));
+        }
         assert!(
             Arc::ptr_eq(&other.feed, &reader.feed),
             "they share the stream"

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Error, MessageKind, Options, PublishMode, Publisher};
-use flv::Tracks;
 use futures_util::FutureExt as _;
-use jobs::Clock;
 use jobs::endpoint::Endpoint;
 use jobs::limits::{PUSH_LINGER, STALL};
 use jobs::wire::{Failure, State};
@@ -42,7 +40,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
         let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
         let grant = Grant::play_as_server(job.stream.clone()).of_rendition(rendition);
-        let join = || job.context.readers.join(&grant).with_tracks(Tracks::First);
+        let join = || job.context.readers.join(&grant).on_timeline();
         let mut waiting = join();
         match job.rule.definition.rendition.as_str() {
             "" => waiting.begin().await,
@@ -76,7 +74,7 @@ async fn send(
     mut reader: Reader,
     to: &mut Publisher,
 ) -> Result<(), Failure> {
-    let (began, mut clock) = (Instant::now(), Clock::default());
+    let (began, mut newest) = (Instant::now(), MediaTime(0));
     let failure = |error: Error| remote::failure(&error, endpoint, began.elapsed() < EARLY);
     let stalled = |_| remote::deaf(endpoint);
     let mut is_behind = false;
@@ -93,7 +91,7 @@ async fn send(
                 if ends.is_some_and(|ends| now >= ends) {
                     return Ok(());
                 } else if !std::mem::take(&mut is_flowing) {
-                    to.connection().ping(clock.now(Kind::Data));
+                    to.connection().ping(newest.wire());
                 }
                 continue;
             }
@@ -115,7 +113,9 @@ async fn send(
         (is_flowing, ends) = (true, None);
         for frame in frames {
             job.count(frame.payload.len());
-            let (kind, time, payload) = message(frame, time.unwrap_or(frame.time), &mut clock);
+            let time = time.unwrap_or(frame.time);
+            newest = newest.max(time);
+            let (kind, time, payload) = message(frame, time.wire());
             let mut sending = std::pin::pin!(to.send(kind, time, payload));
             // Nearly every frame is queued at once, and needs no timer.
             let sent = match sending.as_mut().now_or_never() {
@@ -145,11 +145,7 @@ async fn send(
     }
 }
 
-fn message(frame: &Frame, time: MediaTime, clock: &mut Clock) -> (MessageKind, u32, Bytes) {
-    let time = match frame.class {
-        Class::Key | Class::Delta | Class::Audio => clock.place(frame.kind, time),
-        Class::Config | Class::Clear | Class::Data | Class::Cut => clock.now(frame.kind),
-    };
+fn message(frame: &Frame, time: u32) -> (MessageKind, u32, Bytes) {
     match (frame.kind, frame.class) {
         (Kind::Audio, _) => (MessageKind::Audio, time, frame.payload.clone()),
         (Kind::Video, _) => (MessageKind::Video, time, frame.payload.clone()),

@@ -27,7 +27,6 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
-mod clock;
 pub mod compat;
 pub mod demand;
 pub mod endpoint;
@@ -48,7 +47,6 @@ pub mod via;
 pub mod wire;
 
 pub use catalog::Catalog;
-pub use clock::Clock;
 pub use retries::Retries;
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
 pub use runner::{Runner, Standing, Step};

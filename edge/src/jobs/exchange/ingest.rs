@@ -15,7 +15,7 @@ use tracing::debug;
 
 use super::membership::Membership;
 use super::pace::Pace;
-use super::past::{Clock, Past, SILENCE_MAX, Shown};
+use super::past::{Past, SILENCE_MAX, Shown, Splice};
 use super::{Interruption, Setup};
 use crate::access::Grant;
 use crate::egress::Reader;
@@ -55,7 +55,7 @@ struct Published<'a> {
     publisher: Source,
     /// Extends the 32 bits of the group's times.
     times: Unwrapper,
-    clock: Clock,
+    splice: Splice,
     pace: Pace,
 }
 
@@ -205,7 +205,7 @@ impl<'a> Published<'a> {
             job,
             publisher,
             times: Unwrapper::default(),
-            clock: Clock::default(),
+            splice: Splice::default(),
             pace: Pace::default(),
         }
     }
@@ -213,11 +213,11 @@ impl<'a> Published<'a> {
     /// Publishes what viewers lack. `None` if the stream has ended there.
     async fn resume(publisher: Source, standby: &Standby<'a>) -> Result<Option<Self>, Over> {
         let mut this = Self::begin(standby.job, publisher);
-        let (clock, messages) = standby.past.after(&standby.shown);
+        let (splice, messages) = standby.past.after(&standby.shown);
         for message in messages {
             this.put(message).await?;
         }
-        this.clock = clock;
+        this.splice = splice;
         if standby.past.has_ended() {
             this.publisher.close().await;
             return Ok(None);
@@ -226,7 +226,7 @@ impl<'a> Published<'a> {
     }
 
     async fn send(&mut self, message: Message) -> Result<(), Over> {
-        let message = self.clock.set(message);
+        let message = self.splice.set(message);
         self.put(message).await
     }
 

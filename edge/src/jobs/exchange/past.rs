@@ -17,6 +17,9 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// encoders.
 const KEPT: Duration = Duration::from_secs(20);
 
+/// No video frame that is repeated is older than this, in milliseconds.
+const REPEATED_MAX_MS: u32 = 30_000;
+
 /// Bytes of them: 20 s of 13 Mbit/s.
 const BYTES_MAX: usize = 32 << 20;
 
@@ -50,12 +53,12 @@ pub(super) struct Shown {
     time: Option<u32>,
 }
 
-/// The times under which a stream is published.
+/// Joins the messages of the group to what viewers have had from the edge before. Jumps of the member's clock pass through it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Clock {
+pub(super) struct Splice {
     /// Added to the times in the group. The edge before may have played another publisher's clock.
     shift: u32,
-    /// Pictures are later than this, until they are so by themselves.
+    /// Repeated video frames get times just after this one, until video has passed it by itself.
     floor: Option<u32>,
 }
 
@@ -106,16 +109,16 @@ impl Past {
         is_live && (!self.has_ended || lacks_end())
     }
 
-    /// What is published next, and the clock for everything behind it.
+    /// What is published next, and the splice for everything after it.
     ///
     /// A publish begins with a key frame. So if viewers lack the end of a group of pictures, they get its beginning again,
     /// in a few milliseconds of the stream's time. Without anything to go on from, it begins with the newest key frame.
-    pub(super) fn after(&self, shown: &Shown) -> (Clock, Vec<Message>) {
+    pub(super) fn after(&self, shown: &Shown) -> (Splice, Vec<Message>) {
         let last = self.find(shown);
-        let mut clock = Clock::default();
+        let mut splice = Splice::default();
         if let Some((last, time)) = last {
-            clock.shift = time.wrapping_sub(self.kept[last].message.time);
-            clock.floor = shown.time;
+            splice.shift = time.wrapping_sub(self.kept[last].message.time);
+            splice.floor = shown.time;
         }
         let begin = self.begin(last.map(|(last, _)| last));
         let mut configs = self.configs.clone();
@@ -133,11 +136,11 @@ impl Past {
         });
         let mut messages = Vec::new();
         for kept in configs {
-            messages.push(clock.set(kept.message));
+            messages.push(splice.set(kept.message));
         }
         for (index, kept) in self.kept.iter().enumerate().skip(begin) {
             let is_repeated = last.is_some_and(|(last, _)| index <= last);
-            let time = kept.message.time.wrapping_add(clock.shift);
+            let time = kept.message.time.wrapping_add(splice.shift);
             let is_heard = || matches!(&shown.sound, Some((_, last)) if !is_after(time, *last));
             let is_left_out = match kept.class {
                 Class::Audio => last.is_some() && is_heard(),
@@ -145,10 +148,10 @@ impl Past {
                 Class::Config | Class::Clear | Class::Key | Class::Delta => false,
             };
             if !is_left_out {
-                messages.push(clock.set(kept.message.clone()));
+                messages.push(splice.set(kept.message.clone()));
             }
         }
-        (clock, messages)
+        (splice, messages)
     }
 
     /// The message that viewers have had last, and its time there: a picture, if there are any.
@@ -220,7 +223,7 @@ impl Shown {
     }
 }
 
-impl Clock {
+impl Splice {
     /// Gives a message its time.
     pub(super) fn set(&mut self, message: Message) -> Message {
         let mut time = message.time.wrapping_add(self.shift);
@@ -228,6 +231,13 @@ impl Clock {
             return Message { time, ..message };
         };
         let class = classify(&message).map(|(class, _)| class);
+        if matches!(class, Some(Class::Key | Class::Delta))
+            && is_after(floor, time.wrapping_add(REPEATED_MAX_MS))
+        {
+            // The frame is no repetition: the member's clock has stepped back.
+            self.floor = None;
+            return Message { time, ..message };
+        }
         if class != Some(Class::Audio) {
             let is_late = is_after(time, floor);
             if !is_late {
@@ -341,7 +351,7 @@ mod tests {
     #[test]
     fn a_stream_goes_on_with_the_pictures_that_viewers_lack() {
         for ahead in [0, 70_000] {
-            let (mut clock, messages) = past(0..6).after(&shown(3250, ahead));
+            let (mut splice, messages) = past(0..6).after(&shown(3250, ahead));
             let (pictures, sounds) = frames(&messages);
             // Viewers have had 32 pictures; the group of the last two begins again.
             let mut expected = vec![(30, 3211), (31, 3212), (32, 3213)];
@@ -354,7 +364,7 @@ mod tests {
             assert_eq!(first, [Some((Class::Config, Slot(0))); 2]);
             assert_eq!(messages[0].time, 3211 + ahead, "the clock goes on");
             let next = film(6).remove(2);
-            assert_eq!(clock.set(next).time, 6000 + ahead);
+            assert_eq!(splice.set(next).time, 6000 + ahead);
         }
     }
 

@@ -13,7 +13,8 @@ use client::{
     Connection, Ended, Error, Fallback, Item, MessageKind, Options, PlayRequest, PlayStart,
     PublishMode,
 };
-use model::{AppInstance, InstanceName};
+use media::Rebase;
+use model::{AppInstance, Epoch, InstanceName, MediaTime, Unwrapper};
 use script::Event;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -83,7 +84,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(300);
 pub(super) const ATTEMPTS: u32 = 20;
 
 /// The time between two sources, in milliseconds: that of a picture.
-const STEP_MS: u32 = 40;
+const STEP_MS: u64 = 40;
 
 /// What servers say when a source begins.
 const STARTED: [&str; 2] = ["NetStream.Play.Reset", "NetStream.Play.Start"];
@@ -184,7 +185,7 @@ pub(super) async fn run(
         playing: None,
         publisher: None,
         time,
-        clock: Clock::default(),
+        playlist: Playlist::new(),
         failures: 0,
         // The same publisher may return after its edge was lost.
         token: format!("{:016x}", crate::chance()),
@@ -205,34 +206,42 @@ struct Relay {
     publisher: Option<Sink>,
     /// How far it has got, for the script.
     time: Arc<AtomicU32>,
-    clock: Clock,
+    playlist: Playlist,
     tracks: Tracks,
     /// In a row.
     failures: u32,
     token: String,
 }
 
-/// Continues the times of a stream from source to source.
-#[derive(Default)]
-struct Clock {
-    /// The last time that was published.
-    last: u32,
-    /// The first time of the source, and what that became.
-    begin: Option<(u32, u32)>,
+/// Puts the sources of a playlist one after the other. Each keeps its own steps and jumps.
+struct Playlist {
+    /// Counts the sources.
+    source: Epoch,
+    times: Unwrapper,
+    rebase: Rebase,
 }
 
-impl Clock {
+impl Playlist {
+    /// The stream begins at 0.
+    fn new() -> Self {
+        let (source, mut rebase) = (Epoch(0), Rebase::default());
+        rebase.map(source, MediaTime(0));
+        Self {
+            source,
+            times: Unwrapper::default(),
+            rebase,
+        }
+    }
+
     fn next(&mut self, time: u32) -> u32 {
-        let (first, base) = *self.begin.get_or_insert((time, self.last));
-        let time = base.wrapping_add(time.saturating_sub(first));
-        self.last = self.last.max(time);
-        time
+        let time = self.times.unwrap(time);
+        self.rebase.map(self.source, time).wire()
     }
 
     /// Another source follows.
-    const fn change(&mut self) {
-        self.begin = None;
-        self.last = self.last.wrapping_add(STEP_MS);
+    fn change(&mut self) {
+        (self.source.0, self.times) = (self.source.0 + 1, Unwrapper::default());
+        self.rebase.pause(STEP_MS);
     }
 }
 
@@ -279,7 +288,8 @@ impl Relay {
                     return false;
                 }
                 if let Some(publisher) = &mut self.publisher {
-                    let _ = publisher.send_data(self.clock.last, &method, args).await;
+                    let time = self.playlist.rebase.latest().wire();
+                    let _ = publisher.send_data(time, &method, args).await;
                 }
                 true
             }
@@ -352,7 +362,7 @@ impl Relay {
         };
         match piece.from.play(&self.pipes, &piece.name, request).await {
             Ok(player) => {
-                self.clock.change();
+                self.playlist.change();
                 if piece.is_first {
                     self.say("NetStream.Play.Reset", "status", &piece.name);
                 }
@@ -377,7 +387,7 @@ impl Relay {
         match item {
             Ok(Item::Message(arrival)) => {
                 self.failures = 0;
-                let time = self.clock.next(arrival.message.time);
+                let time = self.playlist.next(arrival.message.time);
                 self.time.store(time, Ordering::Relaxed);
                 let kind = arrival.message.kind;
                 if kind == MessageKind::DataAmf0
@@ -452,10 +462,12 @@ mod tests {
 
     #[test]
     fn times_go_on_from_source_to_source() {
-        let mut clock = Clock::default();
-        let mut times: Vec<u32> = [5000, 5040, 5020].map(|time| clock.next(time)).to_vec();
-        clock.change();
-        times.extend([0, 40].map(|time| clock.next(time)));
-        assert_eq!(times, [0, 40, 20, 80, 120]);
+        let mut playlist = Playlist::new();
+        let mut times = Vec::new();
+        for source in [&[5000, 5040, 5020][..], &[0, 40], &[u32::MAX - 9, 30]] {
+            playlist.change();
+            times.extend(source.iter().map(|time| playlist.next(*time)));
+        }
+        assert_eq!(times, [40, 80, 60, 120, 160, 200, 240]);
     }
 }

@@ -1,4 +1,4 @@
-//! The runner, the scheduler, and the clock of a push.
+//! The runner and the scheduler.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test needs one instant to count from"
@@ -7,11 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use model::MediaTime;
 use selvage_jobs::ladder::Renditions;
 use selvage_jobs::via::Via;
 use selvage_jobs::wire::{JobId, Report, Status};
-use selvage_jobs::{Clock, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
+use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -237,24 +236,4 @@ fn a_job_finds_itself_among_the_newest_hops() {
     let pass = |via: Via, cluster| Via::parse(&via.flash_ver("LNX 9,0,124,2", cluster, "r"));
     let via = (1..=20).fold(Via::default(), pass);
     assert!(via.has(20, "r") && via.has(9, "r") && !via.has(8, "r") && !via.has(20, "other"));
-}
-
-#[test]
-fn a_push_begins_at_0_and_closes_jumps_of_both_tracks_alike() {
-    let mut clock = Clock::default();
-    let (video, audio) = (model::Kind::Video, model::Kind::Audio);
-    let frames = [
-        (video, 50_000),
-        (audio, 49_990),
-        (video, 50_040),
-        (video, 80),
-        (audio, 50_030),
-        (audio, 100),
-        (video, 120),
-        (video, 110),
-    ];
-    assert_eq!(
-        frames.map(|(kind, time)| clock.place(kind, MediaTime(time))),
-        [0, 0, 40, 41, 30, 61, 81, 81]
-    );
 }
