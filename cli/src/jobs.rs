@@ -90,6 +90,9 @@ pub(crate) struct Pull {
     /// Do not convert the audio of RTSP, HLS and SRT to AAC.
     #[arg(long)]
     copy_audio: bool,
+    /// Publish the stream without the source's audio.
+    #[arg(long, conflicts_with = "copy_audio")]
+    drop_audio: bool,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -127,9 +130,13 @@ impl Arguments for Pull {
     const KIND: &'static str = "pull";
 
     fn fields(&self) -> Result<Value, Failure> {
-        Ok(
-            json!({"url": url_of(&self.url)?, "on_demand": self.on_demand, "copy_audio": self.copy_audio}),
-        )
+        Ok(json!({
+            "url": url_of(&self.url)?,
+            "on_demand": self.on_demand,
+            "copy_audio": self.copy_audio,
+            // A server of 0.3.0 refuses fields that it does not know.
+            "drop_audio": self.drop_audio.then_some(true),
+        }))
     }
 }
 

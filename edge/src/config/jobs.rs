@@ -75,8 +75,10 @@ pub struct Pull {
     /// The authorities for RTMPS and HTTPS.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// Whether FFmpeg leaves the audio as it is, instead of converting it to AAC.
+    /// Whether the audio stays as it is, instead of being converted to AAC.
     pub copy_audio: bool,
+    /// Whether the stream is published without the source's audio.
+    pub drop_audio: bool,
 }
 
 /// The variants of streams in HLS.
@@ -326,6 +328,7 @@ impl Pull {
             ca: self.ca.clone(),
             on_demand: self.on_demand,
             copy_audio: self.copy_audio,
+            drop_audio: self.drop_audio,
             ..Definition::default()
         }))
     }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use jobs::endpoint::Host;
 use jobs::limits::TRIAL_PAUSE;
 use jobs::memory::Price;
 use jobs::via::Via;
@@ -73,6 +74,8 @@ pub(super) struct Job {
 struct Progress {
     status: Status,
     via: Via,
+    /// The worker's `jobs.hosts`; `None` for a rule of the configuration, to which they do not apply.
+    hosts: Option<Arc<[String]>>,
     /// From the beginning of a connection to its first media.
     span: Option<Phase>,
     /// The last failure is in the log, and no media has flowed since.
@@ -122,8 +125,14 @@ impl Context {
 }
 
 impl Job {
-    /// `None` if the offer names no stream.
-    pub(super) fn new(offer: Offer, rule: Rule, context: Arc<Context>) -> Option<Self> {
+    /// `hosts` are the worker's `jobs.hosts`. Returns `None` if the offer names no stream.
+    pub(super) fn new(
+        offer: Offer,
+        rule: Rule,
+        hosts: &Arc<[String]>,
+        context: Arc<Context>,
+    ) -> Option<Self> {
+        let hosts = offer.stored.is_some().then(|| hosts.clone());
         let Offer { id, role, via, .. } = offer;
         Some(Self {
             is_for_viewers: offer.is_for_viewers.into(),
@@ -139,6 +148,7 @@ impl Job {
                     ..Status::default()
                 },
                 via,
+                hosts,
                 span: None,
                 is_logged: false,
                 publish: None,
@@ -251,6 +261,13 @@ impl Job {
         permits.child(what, price, self.is_for_viewers())
     }
 
+    /// Whether the job may connect to a host that a redirect or a playlist names.
+    #[allow(dead_code, reason = "for sources that follow redirects")]
+    pub(super) fn may_reach(&self, host: &Host) -> bool {
+        let hosts = &self.progress().hosts;
+        hosts.as_ref().is_none_or(|hosts| host.is_in(hosts))
+    }
+
     fn is_for_viewers(&self) -> bool {
         // A leader of 0.3.0 does not say so.
         self.rule.about.on_demand || self.is_for_viewers.load(Ordering::Relaxed)
@@ -283,8 +300,9 @@ impl Job {
     }
 
     /// The job is offered again.
-    pub(super) fn update(&self, offer: Offer) {
+    pub(super) fn update(&self, offer: Offer, hosts: &Arc<[String]>) {
         let mut progress = self.progress();
+        progress.hosts = offer.stored.is_some().then(|| hosts.clone());
         progress.via = offer.via;
         self.is_for_viewers
             .store(offer.is_for_viewers, Ordering::Relaxed);

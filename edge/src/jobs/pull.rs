@@ -1,42 +1,52 @@
 //! Publishes a stream of another server, a camera or an SRT encoder.
 
+mod external;
+mod rtmp;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::{Item, MessageKind, Options, PlayRequest, PlayStart, Player};
-use flv::file::Tag;
-use jobs::endpoint::Endpoint;
+use futures_util::TryStreamExt as _;
+use futures_util::stream::BoxStream;
+use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::STALL;
-use jobs::memory::Price;
 use jobs::wire::{Failure, State};
-use model::{Frame, Kind, Unwrapper};
-use tokio::io::AsyncWriteExt as _;
+use model::{Frame, Kind};
 use tokio::time::{Instant, sleep};
 
-use super::ffmpeg::{Ffmpeg, Launch, Tags};
 use super::job::{Attempt, Job};
-use super::remote;
 use crate::access::Grant;
 use crate::ingest;
+
+/// The frames of one source, with the source's own times and its own audio codec. The stream ends when the source has
+/// ended in order. Dropping the stream disconnects.
+pub(super) type Frames<'a> = BoxStream<'a, Result<Frame, Failure>>;
+
+/// Connects to a source.
+async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
+    endpoint.check_options().map_err(|expected| {
+        let why = format!(
+            "{endpoint} is not opened; add the rule again with another URL: expected {expected}"
+        );
+        Failure::new("ffmpeg", &why)
+    })?;
+    #[allow(clippy::match_same_arms, reason = "one line for each protocol")]
+    match endpoint.scheme {
+        Scheme::Rtmp | Scheme::Rtmps => rtmp::open(job, endpoint).await,
+
+        Scheme::Http | Scheme::Https => external::open(job, endpoint).await,
+
+        Scheme::Srt => external::open(job, endpoint).await,
+
+        Scheme::Rtsp | Scheme::Rtsps => external::open(job, endpoint).await,
+    }
+}
 
 /// How long a source may take for its first frame. FFmpeg reads some seconds of it before it writes.
 const FIRST_FRAME: Duration = Duration::from_secs(15);
 
 /// A source that has sent media for this long is tried again at once when it ends.
 const WORKED: Duration = Duration::from_secs(5);
-
-enum Input {
-    Rtmp(Box<Player>),
-    Ffmpeg(Box<Ffmpeg>, Tags),
-}
-
-/// Reads the frames of one source.
-struct Reader<'a> {
-    endpoint: &'a Endpoint,
-    input: Input,
-    times: Unwrapper,
-    has_begun: bool,
-}
 
 /// Publishes the first source that sends media, until that ends.
 pub(super) fn attempt(job: &Job) -> Attempt<'_> {
@@ -51,7 +61,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 State::Connecting
             });
             match begin(job, endpoint).await {
-                Ok((reader, first)) => return publish(job, reader, first).await,
+                Ok((reader, first)) => return publish(job, endpoint, reader, first).await,
                 Err(failure) => result = Err(failure),
             }
         }
@@ -60,17 +70,14 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
 }
 
 /// Reads up to the first video or audio. So a source without the stream does not take the name.
-async fn begin<'a>(job: &Job, endpoint: &'a Endpoint) -> Result<(Reader<'a>, Vec<Frame>), Failure> {
-    let input = open(job, endpoint).await?;
-    let mut reader = Reader {
-        endpoint,
-        input,
-        times: Unwrapper::default(),
-        has_begun: false,
-    };
+async fn begin<'a>(
+    job: &'a Job,
+    endpoint: &'a Endpoint,
+) -> Result<(Frames<'a>, Vec<Frame>), Failure> {
+    let mut reader = open(job, endpoint).await?;
     let mut first = Vec::new();
     let read = async {
-        while let Some(frame) = reader.next().await? {
+        while let Some(frame) = reader.try_next().await? {
             let is_media = frame.kind != Kind::Data;
             // Only the newest data of each name.
             first.retain(|it: &Frame| it.slot != frame.slot || is_media);
@@ -92,56 +99,15 @@ async fn begin<'a>(job: &Job, endpoint: &'a Endpoint) -> Result<(Reader<'a>, Vec
             return Err(Failure::new("absent", &why));
         }
     }
-    reader.has_begun = true;
     Ok((reader, first))
 }
 
-async fn open(job: &Job, endpoint: &Endpoint) -> Result<Input, Failure> {
-    let definition = &job.rule.definition;
-    endpoint.check_options().map_err(|expected| {
-        let why = format!(
-            "{endpoint} is not opened; add the rule again with another URL: expected {expected}"
-        );
-        Failure::new("ffmpeg", &why)
-    })?;
-    if !endpoint.scheme.is_native() {
-        let arguments =
-            |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, definition.copy_audio, pipes[0]);
-        let launch = Launch {
-            permit: job.child_permit("FFmpeg".to_owned(), Price::PULL)?,
-            has_ceiling: true,
-            outputs: 1,
-        };
-        let (ffmpeg, mut input, mut outputs) = Ffmpeg::start(
-            &job.context.settings,
-            job.wrong_passphrases.clone(),
-            launch,
-            arguments,
-        )?;
-        let source = jobs::ffmpeg::source(endpoint, &job.stream, definition.ca.as_deref());
-        // If FFmpeg has ended already, reading says why.
-        let _ = input.write_all(source.as_bytes()).await;
-        return Ok(Input::Ffmpeg(Box::new(ffmpeg), outputs.remove(0)));
-    }
-    let play = async {
-        let (connection, name) = remote::connect(job, endpoint, Options::player()).await?;
-        connection
-            .play(
-                &name,
-                PlayRequest {
-                    start: PlayStart::Live,
-                    ..PlayRequest::default()
-                },
-            )
-            .await
-    };
-    let player = play
-        .await
-        .map_err(|error| remote::failure(&error, endpoint, true))?;
-    Ok(Input::Rtmp(Box::new(player)))
-}
-
-async fn publish(job: &Job, mut reader: Reader<'_>, first: Vec<Frame>) -> Result<(), Failure> {
+async fn publish(
+    job: &Job,
+    endpoint: &Endpoint,
+    mut reader: Frames<'_>,
+    first: Vec<Frame>,
+) -> Result<(), Failure> {
     let grant = Grant::publish_as_pull(&job.context.gate, job.stream.clone());
     job.set_publish(grant.trace().place());
     let mut to = job
@@ -153,12 +119,12 @@ async fn publish(job: &Job, mut reader: Reader<'_>, first: Vec<Frame>) -> Result
     for frame in first {
         to.push(frame).await?;
     }
-    let (began, endpoint) = (Instant::now(), reader.endpoint);
+    let began = Instant::now();
     let (mut checks, mut heard) = (tokio::time::interval(STALL / 10), began);
     let failure = loop {
         tokio::select! {
             biased;
-            next = reader.next() => match next {
+            next = reader.try_next() => match next {
                 Ok(Some(frame)) => {
                     job.count(frame.payload.len());
                     let is_media = frame.kind != Kind::Data;
@@ -166,10 +132,6 @@ async fn publish(job: &Job, mut reader: Reader<'_>, first: Vec<Frame>) -> Result
                     if is_media {
                         heard = Instant::now();
                     }
-                }
-                // FFmpeg ends in the same way whether its source has ended or is lost, so viewers wait.
-                Ok(None) if matches!(reader.input, Input::Ffmpeg(..)) => {
-                    break Failure::new("broken", &format!("{endpoint} has ended the stream"));
                 }
                 Ok(None) => {
                     to.close().await;
@@ -188,86 +150,4 @@ async fn publish(job: &Job, mut reader: Reader<'_>, first: Vec<Frame>) -> Result
     }
     job.fail(failure);
     Ok(())
-}
-
-impl Reader<'_> {
-    /// The next frame; `None` when the source has ended the stream. Cancel safe.
-    async fn next(&mut self) -> Result<Option<Frame>, Failure> {
-        let endpoint = self.endpoint;
-        loop {
-            let (kind, time, payload) = match &mut self.input {
-                Input::Ffmpeg(ffmpeg, tags) => match next_tag(ffmpeg, tags).await? {
-                    Some(tag) => (tag.kind(), tag.time, tag.payload),
-                    None => {
-                        let ended = ffmpeg.ended(|text| endpoint.redact(text)).await;
-                        return ended.map(|()| None).map_err(|it| {
-                            Failure::new(&it.code, &format!("{endpoint}: {}", it.message))
-                        });
-                    }
-                },
-                Input::Rtmp(player) => match player.next().await {
-                    Ok(Item::Message(arrival)) => (
-                        kind_of(arrival.message.kind),
-                        arrival.message.time,
-                        arrival.message.payload,
-                    ),
-                    Ok(Item::Status(status)) if status.code != "NetStream.Play.UnpublishNotify" => {
-                        continue;
-                    }
-                    Ok(Item::Ended(client::Ended::Failed(code))) => {
-                        let why = format!(
-                            "{endpoint} has refused the stream: {}",
-                            endpoint.redact(&code)
-                        );
-                        return Err(Failure::new("refused", &why));
-                    }
-                    Ok(Item::Status(_) | Item::Ended(_)) => return Ok(None),
-                    Err(error) => return Err(remote::failure(&error, endpoint, !self.has_begun)),
-                },
-            };
-            // These are meant for this connection, not for viewers.
-            let is_own = |name: &[u8]| {
-                kind == Some(Kind::Data) && payload.get(3..).is_some_and(|it| it.starts_with(name))
-            };
-            if payload.is_empty()
-                || is_own(b"|RtmpSampleAccess")
-                || is_own(b"onStatus")
-                || is_own(b"onPlayStatus")
-            {
-                continue;
-            }
-            // Data may have the time 0 whenever it is sent.
-            let mut times = self.times;
-            let time = if kind == Some(Kind::Data) {
-                times.unwrap(time)
-            } else {
-                self.times.unwrap(time)
-            };
-            if let Some(Ok(Some(frame))) = kind.map(|kind| flv::frame(kind, time, payload)) {
-                return Ok(Some(frame));
-            }
-        }
-    }
-}
-
-/// [`Tags::next`], for as long as the worker can afford FFmpeg. Cancel safe.
-async fn next_tag(ffmpeg: &mut Ffmpeg, tags: &mut Tags) -> Result<Option<Tag>, Failure> {
-    tokio::select! {
-        biased;
-        refusal = ffmpeg.outgrown() => Err(refusal),
-        tag = tags.next() => tag,
-    }
-}
-
-const fn kind_of(kind: MessageKind) -> Option<Kind> {
-    match kind {
-        MessageKind::Audio => Some(Kind::Audio),
-        MessageKind::Video => Some(Kind::Video),
-        MessageKind::DataAmf0 | MessageKind::DataAmf3 => Some(Kind::Data),
-        MessageKind::UserControl
-        | MessageKind::CommandAmf0
-        | MessageKind::CommandAmf3
-        | MessageKind::SharedObjectAmf0
-        | MessageKind::SharedObjectAmf3 => None,
-    }
 }

@@ -353,11 +353,14 @@ impl Worker {
                 entry.job.rule.about.kind.name()
             );
         }
+        let hosts: Arc<[String]> = self.report.hosts.as_slice().into();
         let mut running = self.running.lock();
         for (id, (rule, offer)) in offers {
             if let Some(entry) = running.get(&id) {
-                entry.job.update(offer);
-            } else if let Some(job) = Job::new(offer, rule, self.context.clone()).map(Arc::new) {
+                entry.job.update(offer, &hosts);
+            } else if let Some(job) =
+                Job::new(offer, rule, &hosts, self.context.clone()).map(Arc::new)
+            {
                 let task = node::task::spawn(run(job.clone()));
                 running.insert(
                     id,

@@ -47,8 +47,10 @@ pub struct Definition {
     pub ca: Option<PathBuf>,
     /// A pull runs only while it has viewers.
     pub on_demand: bool,
-    /// FFmpeg does not convert the audio of a pull.
+    /// The audio of a pull is not converted to AAC.
     pub copy_audio: bool,
+    /// A pull publishes no audio. A worker of 0.3.0 ignores this.
+    pub drop_audio: bool,
     /// A push sends this rendition instead of the source.
     pub rendition: String,
     /// For [`Kind::Renditions`].
@@ -190,6 +192,11 @@ impl Rule {
                 is_pull || !it.copy_audio,
                 "copy_audio",
                 "it only for a pull",
+            ),
+            (
+                !it.drop_audio || is_pull && !it.copy_audio,
+                "drop_audio",
+                "it only for a pull, and not together with copy_audio",
             ),
             (
                 it.rendition.is_empty() || is_push && ladder::is_name(&it.rendition),
