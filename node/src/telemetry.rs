@@ -216,7 +216,9 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
         }
     };
     // The spans of gRPC calls would begin every line of an origin.
-    let is_for_people = filter_fn(|it| !it.is_span() || it.fields().field("otel.name").is_none());
+    let is_call =
+        |it: &tracing::Metadata<'_>| it.is_span() && it.fields().field("otel.name").is_some();
+    let is_for_people = filter_fn(move |it| !is_call(it) && !it.target().starts_with(RTSP_CLIENT));
     let filter = filter.and(is_for_people.with_max_level_hint(LevelFilter::TRACE));
     tracing_subscriber::registry()
         .with(lines.with_filter(filter))
@@ -279,6 +281,9 @@ impl Drop for Guard {
     }
 }
 
+/// The records of this library quote URLs and a camera's headers, so they are in no log and no span.
+const RTSP_CLIENT: &str = "retina";
+
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -321,6 +326,7 @@ where
             "opentelemetry",
             "opentelemetry_sdk",
             "opentelemetry_otlp",
+            RTSP_CLIENT,
             UNTRACED,
         ]
         .map(|target| (target, LevelFilter::OFF)),

@@ -373,6 +373,7 @@ impl Job {
             bytes: self.bytes.load(Ordering::Relaxed),
             is_behind: self.is_behind.load(Ordering::Relaxed),
             is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
+            lost_audio: None,
             is_unproven: about.on_demand && about.streams.only().is_none(),
             skips: status.skips,
             failures: status.failures,

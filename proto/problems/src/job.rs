@@ -49,6 +49,8 @@ pub struct Progress<'a> {
     pub has_timed_out: bool,
     /// Whether a pull uses another URL than its first.
     pub is_on_fallback: bool,
+    /// Why a pull publishes its stream without the source's audio.
+    pub lost_audio: Option<&'a str>,
     /// Whether a viewer has chosen its stream, so that the name may not exist.
     pub is_unproven: bool,
     /// SRT handshakes that have failed for a wrong or missing passphrase.
@@ -99,11 +101,15 @@ impl Watch {
         let still = self.bytes.still_for(progress.bytes, inspection);
         let on_fallback = progress.is_on_fallback && progress.activity == Activity::Running;
         let cause = "The pull uses a fallback, because its first URL has failed.";
+        let lost_audio = progress
+            .lost_audio
+            .filter(|_| progress.activity == Activity::Running);
         let found = [
             self.judge_encoder(progress, inspection),
             self.judge_failures(progress, still, inspection),
             self.judge_flow(progress, still, inspection),
             on_fallback.then_some((Code::OnFallback, cause, Duration::ZERO)),
+            lost_audio.map(|cause| (Code::AudioLost, cause, Duration::ZERO)),
         ];
         // The first is the most specific, and the others are its consequences.
         if let Some((code, cause, lasted)) = found.into_iter().flatten().next() {
