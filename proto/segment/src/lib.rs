@@ -47,7 +47,7 @@ mod stamp;
 pub mod timeline;
 mod track;
 mod tracks;
-mod transport;
+pub mod transport;
 
 pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
@@ -57,4 +57,4 @@ pub use playlist::{Latency, suffix};
 pub use popular::Popular;
 pub use recorded::Whole;
 pub use request::{QUERY, Refusal, Request, Response};
-pub use track::{Presentation, id as track_id, is_carried};
+pub use track::{Presentation, elementary, id as track_id, is_carried};

@@ -3,6 +3,7 @@
 mod aac;
 mod audio;
 mod dolby;
+pub mod elementary;
 mod mp3;
 mod nal;
 mod presentation;

@@ -2,8 +2,8 @@
 
 use super::Bits;
 
-/// 1.6.3.4.
-const RATES: [u32; 13] = [
+/// The sample rates of AAC by their index (1.6.3.4).
+pub const RATES: [u32; 13] = [
     96_000, 88_200, 64_000, 48_000, 44_100, 32_000, 24_000, 22_050, 16_000, 12_000, 11_025, 8_000,
     7_350,
 ];
@@ -42,16 +42,22 @@ pub(super) fn format(config: &[u8]) -> Option<Format> {
 }
 
 /// An ADTS header (1.A.2.2). A raw frame cannot be taken for one: its first bits would end the frame.
-struct Adts {
-    config: [u8; 2],
-    header_len: usize,
-    /// With the header.
-    len: usize,
-    frames: u32,
+#[derive(Clone, Copy, Debug)]
+pub struct Adts {
+    /// The `AudioSpecificConfig` that the header stands for.
+    pub config: [u8; 2],
+    /// Bytes of the header.
+    pub header_len: usize,
+    /// Bytes of the header and its frames.
+    pub len: usize,
+    /// The number of raw frames after the header.
+    pub frames: u32,
 }
 
 impl Adts {
-    fn read(data: &[u8]) -> Option<Self> {
+    /// Reads the header at the beginning of `data`.
+    #[must_use]
+    pub fn read(data: &[u8]) -> Option<Self> {
         if !matches!(data, [0xff, second, _, _, _, _, _, ..] if second & 0xf6 == 0xf0) {
             return None;
         }

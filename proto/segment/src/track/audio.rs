@@ -192,7 +192,8 @@ fn opus(config: &[u8]) -> Option<Track> {
 }
 
 /// RFC 6716, 3.1: the length of a packet at 48 kHz.
-fn opus_samples(packet: &[u8]) -> u32 {
+#[must_use]
+pub fn opus_samples(packet: &[u8]) -> u32 {
     let Some((toc, rest)) = packet.split_first() else {
         return 960;
     };

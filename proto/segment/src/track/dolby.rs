@@ -15,12 +15,12 @@ pub(super) struct Format {
     bit_rate_code: Option<u32>,
 }
 
-struct Header {
-    format: Format,
+pub(super) struct Header {
+    pub(super) format: Format,
     /// Bytes of the frame.
-    len: usize,
+    pub(super) len: usize,
     /// 0 for a substream that adds channels or programmes to the first one.
-    samples: u32,
+    pub(super) samples: u32,
 }
 
 const RATES: [u32; 3] = [48_000, 44_100, 32_000];
@@ -33,7 +33,7 @@ const BIT_RATES: [u32; 19] = [
 const BLOCK_SAMPLES: u32 = 256;
 const FRAME_SAMPLES: u32 = 6 * BLOCK_SAMPLES;
 
-fn header(frame: &[u8]) -> Option<Header> {
+pub(super) fn header(frame: &[u8]) -> Option<Header> {
     let [0x0b, 0x77, _, _, _, stream, _, ..] = *frame else {
         return None;
     };

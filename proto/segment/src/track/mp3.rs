@@ -26,7 +26,7 @@ const BIT_RATES: [[u32; 15]; 3] = [
 const FRAME_BYTES_MAX: usize = 2_881;
 
 /// The format of a frame and its length in bytes, which is unknown at a free bit rate.
-fn header(data: &[u8]) -> Option<(Format, Option<usize>)> {
+pub(super) fn header(data: &[u8]) -> Option<(Format, Option<usize>)> {
     if !matches!(data, [0xff, 0xe0..=0xff, _, _, ..]) {
         return None;
     }

@@ -5,17 +5,22 @@ use model::FourCc;
 
 /// The codec, which decides the header of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub enum Syntax {
+    /// ITU-T H.264.
     H264,
+    /// ITU-T H.265.
     Hevc,
 }
 
 /// The parameter sets before the first slice.
 #[derive(Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Sets {
-    pub(super) vps: Vec<Vec<u8>>,
-    pub(super) sps: Vec<Vec<u8>>,
-    pub(super) pps: Vec<Vec<u8>>,
+pub struct Sets {
+    /// Video parameter sets, which only HEVC has.
+    pub vps: Vec<Vec<u8>>,
+    /// Sequence parameter sets.
+    pub sps: Vec<Vec<u8>>,
+    /// Picture parameter sets.
+    pub pps: Vec<Vec<u8>>,
 }
 
 const START_CODE: [u8; 3] = [0, 0, 1];
@@ -131,8 +136,8 @@ fn until_start_code<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     &unit[..unit.len() - zeros]
 }
 
-/// Takes a length and its unit.
-fn by_length<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+/// Takes a length of four bytes and its unit.
+pub fn by_length<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, data) = rest.split_first_chunk()?;
     let (unit, after) = data.split_at_checked(u32::from_be_bytes(*len) as usize)?;
     *rest = after;

@@ -134,7 +134,7 @@ fn hvc1(config: &[u8]) -> Option<Video> {
     Some((SampleEntry::Hvc1(entry), size))
 }
 
-fn from_sets(syntax: Syntax, Sets { vps, sps, pps }: &Sets) -> Option<Video> {
+pub(super) fn from_sets(syntax: Syntax, Sets { vps, sps, pps }: &Sets) -> Option<Video> {
     let length_size = h264::LengthSize::FourBytes;
     let size = |visual: &VisualSampleEntryFields| (visual.width, visual.height);
     match syntax {

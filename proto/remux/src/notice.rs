@@ -1,0 +1,91 @@
+//! What a reader or a writer leaves out, for the log and the status.
+
+use std::fmt;
+
+use model::FourCc;
+
+use crate::limits::{FRAME_BYTES_MAX, NOTICES_MAX};
+
+/// Something that is left out. A reader or writer reports each notice once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// The PMT lists a stream that is not read: an unsupported codec, data, or one track too many.
+    SkippedPid {
+        /// The stream's PID.
+        pid: u16,
+        /// Its type in the PMT.
+        stream_type: u8,
+    },
+    /// The packets of this PID are scrambled.
+    Scrambled(u16),
+    /// Many bytes have arrived, but no PAT and PMT.
+    NoProgram,
+    /// An MP4 track with this sample entry is not read.
+    SkippedTrack(FourCc),
+    /// Key frames are dropped, because the parameter sets are missing or invalid.
+    NoParameterSets,
+    /// A frame was dropped for its size.
+    TooLarge,
+    /// The writer cannot put this codec, or this configuration of it, into MPEG-TS.
+    NotCarried(FourCc),
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::SkippedPid { pid, stream_type } => {
+                let content = match stream_type {
+                    0x01 | 0x02 => "MPEG-2 video",
+                    0x03 | 0x04 | 0x0f | 0x11 | 0x81 | 0x87 => "a further audio track",
+                    0x05 | 0x06 => "private data",
+                    0x10 => "MPEG-4 video",
+                    0x15 => "metadata",
+                    0x1b | 0x24 => "a further video track",
+                    0x86 => "SCTE-35",
+                    _ => "unknown content",
+                };
+                write!(
+                    f,
+                    "PID {pid} is skipped: {content} (stream type {stream_type:#04x})"
+                )
+            }
+            Self::Scrambled(pid) => write!(f, "PID {pid} is skipped: it is scrambled"),
+            Self::NoProgram => f.write_str("the data is not MPEG-TS, or has no PAT and PMT"),
+            Self::SkippedTrack(entry) => write!(f, "an MP4 track of type {entry} is skipped"),
+            Self::NoParameterSets => {
+                f.write_str("video is skipped: its parameter sets are missing or invalid")
+            }
+            Self::TooLarge => write!(
+                f,
+                "a frame is skipped: it has more than {} MiB, or too many slices",
+                FRAME_BYTES_MAX.div_ceil(1 << 20)
+            ),
+            Self::NotCarried(codec) => write!(
+                f,
+                "a track is skipped: MPEG-TS cannot carry this {}",
+                flv::codec_name(codec)
+            ),
+        }
+    }
+}
+
+/// Passes each notice on once.
+#[derive(Debug, Default)]
+pub(crate) struct Notices {
+    all: Vec<Notice>,
+    polled: usize,
+}
+
+impl Notices {
+    pub(crate) fn add(&mut self, notice: Notice) {
+        if self.all.len() < NOTICES_MAX && !self.all.contains(&notice) {
+            self.all.push(notice);
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Notice> {
+        let notice = *self.all.get(self.polled)?;
+        self.polled += 1;
+        Some(notice)
+    }
+}
