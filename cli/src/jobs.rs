@@ -70,7 +70,7 @@ pub(crate) struct Named {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Push {
-    /// rtmp://HOST/APP/KEY or rtmps://…; - reads it from standard input, which keeps it out of the process list.
+    /// rtmp://HOST/APP/KEY, rtmps://… or srt://HOST:PORT?streamid=ID; - reads it from standard input, which keeps it out of the process list.
     url: String,
     /// File with the stream key, for a URL without one.
     #[arg(long, value_name = "FILE")]

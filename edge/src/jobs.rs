@@ -12,6 +12,7 @@ mod pull;
 mod push;
 pub(crate) mod reloading;
 mod remote;
+mod srt;
 mod transcode;
 pub(crate) mod worker;
 

@@ -1,4 +1,4 @@
-//! MediaMTX: another vendor's server for RTMP, RTMPS, RTSP and HLS.
+//! MediaMTX: another vendor's server for RTMP, RTMPS, RTSP, HLS and SRT.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,12 +21,17 @@ pub struct MediaMtx {
     pub rtsp: SocketAddr,
     /// HLS, with transport streams.
     pub hls: SocketAddr,
+    /// SRT. The path `live/encrypted` needs [`PASSPHRASE`].
+    pub srt: SocketAddr,
     process: Process,
     folder: TempDir,
 }
 
 /// With characters that URLs and FFmpeg's lists must escape.
 pub const PASSWORD: &str = "s3cret#of@the!camera";
+
+/// See [`MediaMtx::srt`].
+pub const PASSPHRASE: &str = "phrase-of-mediamtx";
 
 impl MediaMtx {
     /// Starts it at free ports.
@@ -38,9 +43,9 @@ impl MediaMtx {
     pub fn start() -> Self {
         let (folder, addrs) = (
             tempfile::tempdir().expect("a temporary folder"),
-            ports::free(4),
+            ports::free(5),
         );
-        let [rtmp, rtmps, rtsp, hls] = [0, 1, 2, 3].map(|index| addrs[index]);
+        let [rtmp, rtmps, rtsp, hls, srt] = [0, 1, 2, 3, 4].map(|index| addrs[index]);
         let key = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
         for own in [
             "-subj /CN=authority -keyout ca.key -out ca.pem".to_owned(),
@@ -62,8 +67,9 @@ impl MediaMtx {
         let at = |name: &str| folder.path().join(name).display().to_string();
         let config = format!(
             "rtmpAddress: {rtmp}\nrtmpsAddress: {rtmps}\nrtmpEncryption: optional\nrtmpServerKey: {}\nrtmpServerCert: {}\n\
-             rtspAddress: {rtsp}\nrtspTransports: [tcp]\nhlsAddress: {hls}\nhlsVariant: mpegts\nwebrtc: no\nsrt: no\n\
-             readTimeout: 60s\npaths: {{all_others: }}\nauthInternalUsers:\n\
+             rtspAddress: {rtsp}\nrtspTransports: [tcp]\nhlsAddress: {hls}\nhlsVariant: mpegts\nwebrtc: no\nsrtAddress: {srt}\n\
+             readTimeout: 60s\npaths:\n  all_others:\n  \
+             live/encrypted: {{srtPublishPassphrase: {PASSPHRASE}, srtReadPassphrase: {PASSPHRASE}}}\nauthInternalUsers:\n\
              - {{user: any, permissions: [{{action: publish, path: '~^live/'}}, {{action: read, path: '~^live/[^l]'}}]}}\n\
              - {{user: viewer, pass: '{PASSWORD}', permissions: [{{action: read}}]}}\n",
             at("server.key"),
@@ -86,6 +92,7 @@ impl MediaMtx {
             rtmps,
             rtsp,
             hls,
+            srt,
             process,
             folder,
         }

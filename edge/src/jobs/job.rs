@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::exchange::Exchanges;
-use super::permits::{ChildPermit, Permits};
+use super::permits::{BufferPermit, ChildPermit, Permits};
 use crate::access::Gate;
 use crate::cluster::streams;
 use crate::config::Jobs;
@@ -86,6 +86,8 @@ struct Progress {
     has_begun: bool,
     /// The number of the last failure that was a timeout, although its code does not say so.
     timeout: Option<u64>,
+    /// The statistics of its SRT connection, while it has one.
+    link: Option<srt::Stats>,
 }
 
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
@@ -154,6 +156,7 @@ impl Job {
                 publish: None,
                 has_begun: false,
                 timeout: None,
+                link: None,
             }),
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
@@ -253,6 +256,11 @@ impl Job {
                 never = work.wait(role), if is_idle => match never {},
             }
         }
+    }
+
+    /// A permit for buffers that can outgrow the price of an attempt.
+    pub(super) fn buffer_permit(&self) -> BufferPermit {
+        self.context.permits.buffers(self.is_for_viewers())
     }
 
     /// The permit for a child process of this job. `what` names the child in a refusal.
@@ -416,6 +424,16 @@ impl Job {
             false => Happening::JobEnded { name, kind, stream },
         };
         self.context.problems.record(&happening, Tracing::default());
+    }
+
+    pub(super) fn set_link(&self, link: Option<srt::Stats>) {
+        self.progress().link = link;
+    }
+
+    /// The statistics of the job's SRT connection, at most a second old.
+    #[allow(dead_code, reason = "for the status of jobs")]
+    pub(super) fn link(&self) -> Option<srt::Stats> {
+        self.progress().link
     }
 
     pub(super) fn set_lag(&self, ms: u64) {

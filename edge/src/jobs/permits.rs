@@ -9,6 +9,9 @@ use node::budget::{Budget, Need, Payer, Permit};
 /// A child's permit grows in steps of this many bytes.
 const STEP: u64 = 4 << 20;
 
+/// A permit for buffers grows in steps of this many bytes.
+const BUFFER_STEP: usize = 512 << 10;
+
 /// The budget as the jobs of one worker use it. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Permits {
@@ -25,6 +28,13 @@ pub(super) struct ChildPermit {
     price: Price,
     /// The usual price, and then each [`STEP`] that the child has grown by.
     parts: Vec<(u64, Permit)>,
+}
+
+/// Proof that the worker can afford the buffers of an attempt, as far as [`memory::ATTEMPT`] does not cover them.
+pub(super) struct BufferPermit {
+    permits: Permits,
+    is_for_viewers: bool,
+    parts: Vec<Permit>,
 }
 
 impl Permits {
@@ -60,6 +70,15 @@ impl Permits {
         Ok(permit)
     }
 
+    /// A permit for buffers, which covers nothing yet.
+    pub(super) fn buffers(&self, is_for_viewers: bool) -> BufferPermit {
+        BufferPermit {
+            permits: self.clone(),
+            is_for_viewers,
+            parts: Vec::new(),
+        }
+    }
+
     fn take(&self, bytes: u64, is_for_viewers: bool) -> Option<Permit> {
         let payer = match is_for_viewers {
             true => Payer::Viewers,
@@ -74,6 +93,26 @@ impl Permits {
 
     fn children(&self) -> MutexGuard<'_, Children> {
         self.children.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl BufferPermit {
+    /// Follows the bytes that the buffers hold. The permit of the attempt covers the first [`BUFFER_STEP`].
+    ///
+    /// # Errors
+    /// The worker cannot afford that much, and the attempt must end.
+    pub(super) fn cover(&mut self, held: usize) -> Result<(), Failure> {
+        let (permits, is_for_viewers) = (&self.permits, self.is_for_viewers);
+        let needed = held / BUFFER_STEP;
+        // One part is spared, so that a buffer near a step does not ask the budget for each frame.
+        self.parts.truncate(needed + 1);
+        while self.parts.len() < needed {
+            let part = permits.take(BUFFER_STEP as u64, is_for_viewers);
+            let refusal =
+                || memory::refusal("the job", held as u64, is_for_viewers, permits.limit());
+            self.parts.push(part.ok_or_else(refusal)?);
+        }
+        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod external;
 mod rtmp;
+mod srt;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -36,6 +37,7 @@ async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Fa
 
         Scheme::Http | Scheme::Https => external::open(job, endpoint).await,
 
+        Scheme::Srt if endpoint.is_native_srt() => srt::open(job, endpoint).await,
         Scheme::Srt => external::open(job, endpoint).await,
 
         Scheme::Rtsp | Scheme::Rtsps => external::open(job, endpoint).await,

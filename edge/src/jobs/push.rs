@@ -1,11 +1,13 @@
-//! Sends a stream to another RTMP server.
+//! Sends a stream to another server, over RTMP or SRT.
+
+mod srt;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Error, MessageKind, Options, PublishMode, Publisher};
 use futures_util::FutureExt as _;
-use jobs::endpoint::Endpoint;
+use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::{PUSH_LINGER, STALL};
 use jobs::wire::{Failure, State};
 use model::{Class, Frame, Kind, MediaTime};
@@ -14,6 +16,7 @@ use tokio::time::{Instant, interval, timeout};
 
 use super::job::{Attempt, Job};
 use super::remote;
+use super::srt::Link;
 use crate::access::Grant;
 use crate::egress::reader::Found;
 use crate::egress::{Next, Reader, frame_traces};
@@ -50,6 +53,12 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         }
         job.set_publish(waiting.publish());
         job.enter(State::Connecting);
+        if endpoint.scheme == Scheme::Srt {
+            let link = Link::open(job, endpoint).await?;
+            let reader = join();
+            drop(waiting);
+            return srt::send(job, reader, link).await;
+        }
         let publish = async {
             let (connection, name) = remote::connect(job, endpoint, Options::publisher()).await?;
             connection.publish(&name, PublishMode::Live).await

@@ -47,7 +47,7 @@ pub struct Endpoint {
     login: Secret,
     /// Path and query.
     rest: Secret,
-    /// The stream name of RTMP, if it is given apart from the URL.
+    /// The stream name of RTMP or the stream ID of SRT, if it is given apart from the URL.
     key: Secret,
 }
 
@@ -124,8 +124,8 @@ impl Endpoint {
         if scheme.is_native() && url::without_query(rest).trim_matches('/').is_empty() {
             return Err("an application after the host, such as rtmp://example.com/live");
         }
-        if !scheme.is_native() && !key.is_empty() {
-            return Err("no key beside a URL that is not RTMP");
+        if !scheme.is_native() && scheme != Scheme::Srt && !key.is_empty() {
+            return Err("no key beside a URL that is neither RTMP nor SRT");
         }
         Ok(Self {
             scheme,
@@ -143,6 +143,12 @@ impl Endpoint {
         let (rest, key) = (self.rest.expose(), self.key.expose());
         let lacks_name = self.scheme.is_native() && split(rest).1.is_none();
         has(rest) || has(key) || lacks_name && key.is_empty() && !rest.contains('#')
+    }
+
+    /// Whether it can be the destination of a push.
+    pub(crate) fn takes_push(&self) -> bool {
+        matches!(self.scheme, Scheme::Rtmp | Scheme::Rtmps)
+            || self.is_native_srt() && !self.is_listener()
     }
 
     /// Whether it waits for an SRT encoder to connect.
@@ -189,9 +195,24 @@ impl Endpoint {
     /// What was expected. It repeats nothing of the URL.
     pub fn check_options(&self) -> Result<(), &'static str> {
         match self.scheme == Scheme::Srt {
-            true => crate::srt::check(self.login.expose(), self.rest.expose()),
+            true => crate::srt::check(self.login.expose(), self.rest.expose(), self.key.expose()),
             false => Ok(()),
         }
+    }
+
+    /// The options of an SRT URL for a stream.
+    ///
+    /// # Errors
+    /// What was expected. It repeats nothing of the URL.
+    pub fn srt(&self, stream: &StreamKey) -> Result<crate::srt::Options, &'static str> {
+        let fill = |template: &str| fill(template, stream, crate::srt::escape_name);
+        crate::srt::Options::parse(self.rest.expose(), self.key.expose(), &fill)
+    }
+
+    /// Whether it is an SRT URL whose options Selvage can follow without FFmpeg.
+    #[must_use]
+    pub fn is_native_srt(&self) -> bool {
+        self.scheme == Scheme::Srt && !crate::srt::needs_ffmpeg(self.rest.expose())
     }
 
     /// A message of the other server or of FFmpeg without the secrets of this URL, and without control characters.

@@ -41,7 +41,7 @@ mod retries;
 mod rule;
 mod runner;
 mod scheduler;
-mod srt;
+pub mod srt;
 pub mod transcoder;
 pub mod via;
 pub mod wire;

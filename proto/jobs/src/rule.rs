@@ -151,7 +151,7 @@ impl Rule {
             field: "url",
             expected,
         })?;
-        let is_native = endpoints.iter().all(|it| it.scheme.is_native());
+        let is_native = (endpoints.iter()).all(|it| it.scheme.is_native() || it.is_native_srt());
         let is_per_stream = endpoints.iter().all(Endpoint::is_per_stream);
         let is_one = streams.only().is_some();
         let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
@@ -167,9 +167,9 @@ impl Rule {
                 "one for a push or a pull, and none for renditions",
             ),
             (
-                !is_push || is_native && endpoints.len() == 1,
+                !is_push || matches!(&endpoints[..], [it] if it.takes_push()),
                 "url",
-                "rtmp:// or rtmps:// for a push",
+                "rtmp://, rtmps://, or srt:// as a caller in live mode, for a push",
             ),
             (endpoints.len() <= LIST_MAX, "fallback", "at most 7 URLs"),
             (

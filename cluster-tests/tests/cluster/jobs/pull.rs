@@ -171,7 +171,7 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
             scope.spawn(move || plays_with_audio(site, &format!("live/{name}")));
         }
     });
-    assert!(site.children().len() >= 4);
+    assert!(site.children().len() >= 2);
     caller.terminate();
     site.until_job("listener", |it| it["state"] == "idle");
     let _caller = call();
@@ -182,7 +182,8 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
 fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     let main = Site::start(1, 1);
     let _publisher = peer::publish(Fixture::H264, &main.cluster.url(0, "live", "a"));
-    let listener = format!("srt://{}?mode=listener", ports::free(1)[0]);
+    // Only FFmpeg can do without dropping late packets.
+    let listener = format!("srt://{}?mode=listener&tlpktdrop=0", ports::free(1)[0]);
     let rules = pull("a", "live/a", &main.cluster.url(0, "live", "a"), "")
         + &pull("waits", "live/b", &listener, "");
     let mut site = Site::start_with(1, 3, &(with(Ffmpeg::Modern) + &rules));

@@ -9,3 +9,4 @@ mod exchanges;
 mod machines;
 mod rules;
 mod secrets;
+mod srt_urls;

@@ -126,7 +126,7 @@ fn a_rule_that_makes_no_sense_names_its_field() {
     for (definition, field) in [
         (rule(Kind::Push, "", "rtmp://a/b/c"), "streams"),
         (rule(Kind::Push, "live/a", ""), "url"),
-        (rule(Kind::Push, "live/a", "srt://a:1"), "url"),
+        (rule(Kind::Push, "live/a", "srt://a:1?mode=listener"), "url"),
         (rule(Kind::Pull, "live/*", "rtmp://a/{stream}"), "streams"),
         (
             Definition {

@@ -58,7 +58,7 @@ fn unknown_and_misplaced_srt_options_are_refused() {
         let why = check(rest).unwrap_err();
         assert!(why.contains(expected), "{rest}: {why}");
     }
-    let valid = "host:1?passphrase=a b=?&streamid=#!::r=live/a,m=request&latency=200000";
+    let valid = "host:1?passphrase=a b=?56789&streamid=#!::r=live/a,m=request&latency=200000";
     assert_eq!(check(valid), Ok(()));
 }
 

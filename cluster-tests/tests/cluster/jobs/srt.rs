@@ -1,0 +1,154 @@
+//! Pulls and pushes over SRT, with FFmpeg (libsrt) and MediaMTX (gosrt) at the other end.
+
+use std::path::Path;
+
+use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSPHRASE};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::process::PLANTED;
+use selvage_cluster_tests::lab::raw::{Raw, kind};
+use selvage_cluster_tests::lab::{PLAYER, Process, ports, until};
+
+use super::stage::{Site, encoder};
+
+/// Options with which the sender changes its key several times in a few seconds.
+const REFRESH: &str = "kmrefreshrate=60&kmpreannounce=25";
+
+/// A rule for the stream `live/STREAM`.
+fn rule(kind: &str, name: &str, stream: &str, url: &str) -> String {
+    format!("[[{kind}]]\nname = '{name}'\nstreams = 'live/{stream}'\nurl = '{url}'\n")
+}
+
+fn pull(name: &str, url: &str) -> String {
+    rule("pull", name, name, url)
+}
+
+/// FFmpeg sends the fixture, again and again.
+fn send(url: &str) -> Process {
+    let file = Fixture::H264.path();
+    let input = format!("-re -stream_loop -1 -i {}", file.display());
+    encoder(Ffmpeg::Modern, &format!("{input} -c copy -f mpegts {url}"))
+}
+
+/// Checks that each URL has the video frames of the fixture, and audio.
+fn show_the_fixture(urls: &[String]) {
+    let file = peer::decode_file(Ffmpeg::Modern, &Fixture::H264.path());
+    std::thread::scope(|scope| {
+        for url in urls {
+            scope.spawn(|| {
+                let decoded = peer::decode(Ffmpeg::Modern, url, 3);
+                assert!(decoded.video.len() > 25 && decoded.audio.len() > 25);
+                decoded.but_the_last(3).shows(&file);
+            });
+        }
+    });
+}
+
+#[test]
+fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
+    let (addrs, secret) = (ports::free(3), format!("passphrase={PLANTED}-of-srt"));
+    let [own, server, guarded] = [addrs[0], addrs[1], addrs[2]];
+    let _servers = [server, guarded]
+        .map(|addr| send(&format!("srt://{addr}?mode=listener&{secret}&{REFRESH}")));
+    let rules = [
+        // The encoder calls another address than the one from which the system would answer.
+        pull(
+            "listener",
+            &format!(
+                "srt://0.0.0.0:{}?mode=listener&{secret}&pbkeylen=24",
+                own.port()
+            ),
+        ),
+        pull(
+            "caller",
+            &format!("srt://{server}?{secret}&pbkeylen=32&latency=1000000"),
+        ),
+        pull("wrong", &format!("srt://{guarded}?{secret}-not")),
+    ];
+    let site = Site::start_with(1, 1, &rules.concat());
+    let call = format!("srt://{own}?{secret}&{REFRESH}&connect_timeout=30000");
+    let mut first = send(&call);
+    let why = site.until_error("wrong", "refused");
+    assert!(why.contains("wrong passphrase (SRT reason 10)"), "{why}");
+    site.until_running("listener");
+    site.until_running("caller");
+    // A second encoder does not disturb the first.
+    assert!(!send(&call).wait(PLAYER).status.success());
+    show_the_fixture(&["listener", "caller"].map(|name| site.cluster.url(0, "live", name)));
+    assert!(site.children().is_empty());
+    assert!(site.jobs("listener").unwrap()[0]["error"].is_null());
+
+    first.terminate();
+    site.until_job("listener", |it| it["state"] == "idle");
+    let _second = send(&call);
+    site.until_running("listener");
+}
+
+#[test]
+fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
+    let (server, player) = (MediaMtx::start(), ports::free(1)[0]);
+    let mediamtx = format!("srt://{}?passphrase={PASSPHRASE}&{REFRESH}", server.srt);
+    let ffmpeg = format!("srt://{player}?passphrase=phrase-of-ffmpeg");
+    let rules = [
+        "[jobs]\nhosts = ['*']\n".to_owned(),
+        rule("push", "gosrt", "a", &mediamtx) + "key = 'publish:live/encrypted'\n",
+        rule(
+            "push",
+            "refused",
+            "a",
+            &format!("{mediamtx}&streamid=publish:{PLANTED}"),
+        ),
+    ];
+    let site = Site::start_with(1, 1, &rules.concat());
+    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    site.until_running("gosrt");
+    let why = site.until_error("refused", "refused");
+    assert!(why.contains("(SRT reason 2)"), "{why}");
+
+    until("MediaMTX has the stream", PLAYER, || {
+        server.publishes("live/encrypted") == 1
+    });
+    for command in [
+        format!("pull add live/back {mediamtx}&streamid=read:live/encrypted --name back"),
+        format!("push add live/a {ffmpeg}&{REFRESH}&connect_timeout=30000 --name libsrt"),
+    ] {
+        site.cli(&command).well("add");
+    }
+    let short = site.cli(&format!("push add live/a srt://{player}?passphrase=short"));
+    assert!(short.stderr.contains("10 to 80 bytes"), "{}", short.stderr);
+    site.until_running("back");
+    show_the_fixture(&[
+        site.cluster.url(0, "live", "back"),
+        format!("{ffmpeg}&mode=listener"),
+    ]);
+    assert_eq!(server.publishes("live/encrypted"), 1);
+}
+
+/// Three steps forward in the file stand for a day. Its last 80 video frames cross the point at which the 33 bits of MPEG-TS
+/// have gone round once.
+#[test]
+fn the_times_of_an_encoder_advance_after_26_hours() {
+    let addr = ports::free(1)[0];
+    let site = Site::start_with(1, 1, &pull("a", &format!("srt://{addr}?mode=listener")));
+    let mut viewer = Raw::connect(site.public(0), "live").unwrap();
+    let stream = viewer.create_stream().unwrap();
+    viewer.play(stream, "a").unwrap();
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("media/ts-clock-comes-round.ts");
+    let _encoder = encoder(
+        Ffmpeg::Modern,
+        &format!(
+            "-f data -raw_packet_size 1316 -i {} -map 0 -c copy -flush_packets 1 -f data \
+             srt://{addr}?connect_timeout=30000&linger=10&maxbw=30000",
+            file.display()
+        ),
+    );
+    let mut times = Vec::new();
+    while times.len() < 120 {
+        let message = viewer.read().unwrap();
+        if message.kind == kind::VIDEO && message.body[1] == 1 {
+            times.push(message.time);
+        }
+    }
+    let steps: Vec<_> = times[40..].windows(2).map(|it| it[1] - it[0]).collect();
+    assert_eq!(steps, [100; 79]);
+}
