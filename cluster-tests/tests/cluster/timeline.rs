@@ -7,4 +7,5 @@ mod matrix;
 mod needs_system;
 mod probe;
 mod properties;
+mod pushes;
 mod releases;
