@@ -8,6 +8,7 @@
 mod events;
 mod figures;
 mod meter;
+pub(crate) mod scripts;
 mod tasks;
 mod uncarried;
 

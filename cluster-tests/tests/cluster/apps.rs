@@ -13,6 +13,7 @@ mod input;
 mod neighbours;
 mod order;
 mod peers;
+mod publishing;
 mod samples;
 mod scripts;
 mod served;

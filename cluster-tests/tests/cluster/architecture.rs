@@ -141,6 +141,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "recording",
             "rtmfp",
             "rtmp",
+            "segment",
             "session",
         ],
     ),

@@ -244,10 +244,17 @@ impl Parts {
             link.clone(),
             addresses.clone(),
             clients,
-            (
-                Arc::new(move || tunnels.enter_ours()),
-                witness.into_answers(),
-            ),
+            apps::Hooks {
+                connector: Arc::new(move || tunnels.enter_ours()),
+                publisher: ingest::scripts::Publishers {
+                    ingests: ingests.clone(),
+                    permits: permits.clone(),
+                    account: gate.budget().account(node::budget::Payer::Operator),
+                    streams_max: config.limits.streams,
+                }
+                .into_hook(),
+                witness: witness.into_answers(),
+            },
             Box::new(move |names| scripts.learn_scripts(names)),
         );
         tasks.spawn(node::task::boxed(apps_task.run()));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric::v1::{EdgeAnswer, EdgeQuestion, to_app};
+use fabric::v1::{EdgeAnswer, EdgeQuestion, IngestRequest, to_app};
 use model::AppInstance;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::dismissal::Dismissal;
 use self::link::{FromLink, Links};
+pub(crate) use self::pipe::Client;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
 pub(crate) use self::visitors::{Verdict, Visitor};
@@ -39,6 +40,17 @@ pub(crate) type Witness =
 
 /// Opens the connection of a script to this edge; `None` if there is no room for it.
 pub(crate) type Connector = Arc<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
+
+/// Publishes the stream of a script that an origin asks for, until it is over.
+pub(crate) type Publisher =
+    Arc<dyn Fn(Client, IngestRequest) -> node::task::Boxed<'static, ()> + Send + Sync>;
+
+/// The parts of the edge that origins use through their links.
+pub(crate) struct Hooks {
+    pub(crate) connector: Connector,
+    pub(crate) publisher: Publisher,
+    pub(crate) witness: Witness,
+}
 
 /// Is told the applications that have a script, whenever an origin reports them.
 pub(crate) type OnScripts = Box<dyn Fn(BTreeSet<String>) + Send>;
@@ -194,12 +206,12 @@ impl Task {
         setup: LinkSetup,
         addresses: watch::Receiver<Addresses>,
         clients: Shards<ClientEvent>,
-        (connector, witness): (Connector, Witness),
+        hooks: Hooks,
         on_scripts: OnScripts,
     ) -> Self {
         Self {
             table: Table::new(PATIENCE),
-            links: Links::new(setup, addresses, connector, witness),
+            links: Links::new(setup, addresses, hooks),
             inbox,
             clients,
             on_scripts,

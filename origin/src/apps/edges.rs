@@ -101,6 +101,7 @@ fn size(action: &Action) -> usize {
             folders.read.len() + folders.write.len()
         }
         Action::Inserted(inserted) => inserted.name.len() + inserted.data.len(),
+        Action::Publish(request) => prost::Message::encoded_len(request),
         Action::Closed(_) | Action::Moved(_) | Action::Pipe(_) | Action::Limit(_) => 0,
     }
 }

@@ -4,8 +4,10 @@
 
 mod address;
 mod calls;
+mod compat;
 mod ends;
 mod groups;
+mod ingest;
 mod multicast;
 mod objects;
 mod proxies;

@@ -1,4 +1,5 @@
-//! Connections of scripts to their own cluster. An edge takes them in like clients.
+//! Connections of scripts to their own cluster. The origin asks an edge for a call: `Apps.Ingest` to publish, and `Apps.Pipe` for
+//! a session like that of a client.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,11 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use fabric::v1::PipeData;
 use fabric::v1::from_app::Action;
+use fabric::v1::ingest_report::Report;
+use fabric::v1::{IngestFrame, IngestReport, IngestRequest, PipeData};
 use futures_util::Stream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::EdgeLink;
@@ -25,25 +28,56 @@ const PIPE: usize = 256 * 1024;
 /// Bytes of one message.
 const READ: usize = 64 * 1024;
 
+/// Frames that wait for HTTP/2. Beyond them, the script's stream waits.
+const FRAMES_AHEAD: usize = 2;
+
 /// The ways to edges. Clones are the same.
 #[derive(Clone, Default)]
 pub(crate) struct Pipes(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    links: Mutex<BTreeMap<u64, EdgeLink>>,
-    /// Those that were asked for.
-    asked: Mutex<HashMap<u64, oneshot::Sender<DuplexStream>>>,
+    links: Mutex<BTreeMap<u64, Edge>>,
+    pipes: Asked<DuplexStream>,
+    ingests: Asked<IngestCall>,
     last: AtomicU64,
+}
+
+#[derive(Clone)]
+struct Edge {
+    link: EdgeLink,
+    /// See `ToApps.ingests`.
+    has_ingest: bool,
+}
+
+/// The calls that edges were asked for, by their numbers.
+type Asked<T> = Mutex<HashMap<u64, oneshot::Sender<T>>>;
+
+/// The origin's end of `Apps.Ingest`.
+pub(super) struct IngestCall {
+    pub(super) frames: mpsc::Sender<Result<IngestFrame, Status>>,
+    pub(super) reports: Streaming<IngestReport>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Gives a call to the script that has asked for it.
+fn hand_over<T>(asked: &Asked<T>, number: u64, call: T) -> Result<(), Status> {
+    let asked = lock(asked).remove(&number);
+    let taken = asked.and_then(|asked| asked.send(call).ok());
+    taken.ok_or_else(|| Status::not_found("no script waits for this call"))
+}
+
+async fn first_message<T>(incoming: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
+    first.map_err(|_| Status::deadline_exceeded("no first message"))?
+}
+
 impl Pipes {
-    pub(crate) fn add(&self, link: EdgeLink) {
-        lock(&self.0.links).insert(link.number, link);
+    pub(crate) fn add(&self, link: EdgeLink, has_ingest: bool) {
+        lock(&self.0.links).insert(link.number, Edge { link, has_ingest });
     }
 
     pub(crate) fn remove(&self, link: &EdgeLink) {
@@ -52,39 +86,80 @@ impl Pipes {
 
     /// Connects to one of the edges; `None` if none answers.
     pub(super) async fn open(&self) -> Option<DuplexStream> {
-        let links: Vec<EdgeLink> = lock(&self.0.links).values().cloned().collect();
+        self.ask(&self.0.pipes, |_| true, Action::Pipe).await
+    }
+
+    /// Asks one of the edges to publish a stream; `None` if none answers.
+    pub(super) async fn open_ingest(&self, request: &IngestRequest) -> Option<IngestCall> {
+        let action = |number| {
+            Action::Publish(IngestRequest {
+                number,
+                ..request.clone()
+            })
+        };
+        self.ask(&self.0.ingests, |edge| edge.has_ingest, action)
+            .await
+    }
+
+    /// Whether one of the edges lacks `Apps.Ingest`.
+    pub(super) fn has_edge_without_ingest(&self) -> bool {
+        lock(&self.0.links).values().any(|edge| !edge.has_ingest)
+    }
+
+    /// Asks the edges that are able for a call, one after the other.
+    async fn ask<T>(
+        &self,
+        asked: &Asked<T>,
+        is_able: fn(&Edge) -> bool,
+        action: impl Fn(u64) -> Action,
+    ) -> Option<T> {
+        let edges: Vec<Edge> = lock(&self.0.links)
+            .values()
+            .filter(|edge| is_able(edge))
+            .cloned()
+            .collect();
         let first = self.0.last.fetch_add(1, Ordering::Relaxed);
-        for turn in 0..links.len() {
+        for turn in 0..edges.len() {
             let place = usize::try_from(first)
                 .unwrap_or_default()
                 .wrapping_add(turn);
             let number = self.0.last.fetch_add(1, Ordering::Relaxed) + 1;
             let (answer, answered) = oneshot::channel();
-            lock(&self.0.asked).insert(number, answer);
-            links[place % links.len()].send(Vec::new(), Action::Pipe(number));
+            lock(asked).insert(number, answer);
+            edges[place % edges.len()]
+                .link
+                .send(Vec::new(), action(number));
             let answered = tokio::time::timeout(PATIENCE, answered).await;
-            lock(&self.0.asked).remove(&number);
-            if let Ok(Ok(pipe)) = answered {
-                return Some(pipe);
+            lock(asked).remove(&number);
+            if let Ok(Ok(call)) = answered {
+                return Some(call);
             }
         }
         None
     }
 
-    /// An edge calls. Returns what the script says to it.
+    /// An edge calls `Apps.Ingest`. Returns the frames of the script.
+    pub(crate) async fn accept_ingest(
+        &self,
+        mut reports: Streaming<IngestReport>,
+    ) -> Result<ReceiverStream<Result<IngestFrame, Status>>, Status> {
+        let first = first_message(&mut reports).await?.and_then(|it| it.report);
+        let Some(Report::Number(number)) = first else {
+            return Err(Status::invalid_argument("the first report has no number"));
+        };
+        let (frames, outgoing) = mpsc::channel(FRAMES_AHEAD);
+        hand_over(&self.0.ingests, number, IngestCall { frames, reports })?;
+        Ok(ReceiverStream::new(outgoing))
+    }
+
+    /// An edge calls `Apps.Pipe`. Returns what the script says to it.
     pub(crate) async fn accept(
         &self,
         mut incoming: Streaming<PipeData>,
     ) -> Result<impl Stream<Item = Result<PipeData, Status>> + use<>, Status> {
-        let hello = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
-        let hello = hello.map_err(|_| Status::deadline_exceeded("no first message"))??;
-        let number = hello.map_or(0, |hello| hello.pipe);
-        let asked = lock(&self.0.asked).remove(&number);
+        let number = first_message(&mut incoming).await?.map_or(0, |it| it.pipe);
         let (ours, theirs) = tokio::io::duplex(PIPE);
-        let taken = asked.is_some_and(|asked| asked.send(theirs).is_ok());
-        if !taken {
-            return Err(Status::not_found("nobody waits for this connection"));
-        }
+        hand_over(&self.0.pipes, number, theirs)?;
         let (read, mut write) = tokio::io::split(ours);
         node::task::spawn(async move {
             while let Ok(Some(PipeData { data, .. })) = incoming.message().await {

@@ -10,7 +10,7 @@ use fabric::v1::apps_server::{Apps as AppsService, AppsServer};
 use fabric::v1::to_app::Event;
 use fabric::v1::{
     self, AppDeployed, AppDeployment, AppList, AppReload, AppReloaded, AppsQuery, AppsReport,
-    EdgeAnswer, EdgeQuestion, FromApps, PipeData, ToApp, ToApps,
+    EdgeAnswer, EdgeQuestion, FromApps, IngestFrame, IngestReport, PipeData, ToApp, ToApps,
 };
 use model::{AppInstance, AppName, InstanceName, NameError, VhostName};
 use node::metrics::Metrics;
@@ -91,16 +91,22 @@ impl Service {
     /// Passes on what clients do, until the edge is gone.
     async fn read(&self, link: EdgeLink, mut incoming: Streaming<ToApps>) {
         let mut inboxes: HashMap<u64, Inbox> = HashMap::new();
-        self.apps.pipes().add(link.clone());
+        let mut is_known = false;
         loop {
             let message = tokio::select! {
                 biased;
                 () = link.overrun() => break,
                 message = incoming.message() => message,
             };
-            let Ok(Some(ToApps { events, .. })) = message else {
+            let Ok(Some(ToApps {
+                events, ingests, ..
+            })) = message
+            else {
                 break;
             };
+            if !std::mem::replace(&mut is_known, true) {
+                self.apps.pipes().add(link.clone(), ingests);
+            }
             for ToApp { client, event } in events {
                 if let Some(event) = event {
                     self.handle(&link, &mut inboxes, client, event);
@@ -158,6 +164,7 @@ fn instance(at: v1::AppInstance) -> Result<AppInstance, NameError> {
 impl AppsService for Service {
     type ServeStream = Pin<Box<dyn Stream<Item = Result<FromApps, Status>> + Send>>;
     type AttendStream = Pin<Box<dyn Stream<Item = Result<EdgeQuestion, Status>> + Send>>;
+    type IngestStream = Pin<Box<dyn Stream<Item = Result<IngestFrame, Status>> + Send>>;
     type PipeStream = Pin<Box<dyn Stream<Item = Result<PipeData, Status>> + Send>>;
 
     async fn pipe(
@@ -166,6 +173,18 @@ impl AppsService for Service {
     ) -> Result<Response<Self::PipeStream>, Status> {
         let outgoing = self.apps.pipes().accept(request.into_inner()).await?;
         Ok(Response::new(Box::pin(outgoing)))
+    }
+
+    async fn ingest(
+        &self,
+        request: Request<Streaming<IngestReport>>,
+    ) -> Result<Response<Self::IngestStream>, Status> {
+        let frames = self
+            .apps
+            .pipes()
+            .accept_ingest(request.into_inner())
+            .await?;
+        Ok(Response::new(Box::pin(frames)))
     }
 
     async fn serve(

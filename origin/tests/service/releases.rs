@@ -156,6 +156,7 @@ async fn an_edge_of_0_2_0_loses_all_its_links_until_it_is_updated() {
     });
     let directory = PeersClient::new(channel.clone()).keep(greeting).await;
     let named = open_with(v1::ToApps {
+        ingests: false,
         edge: "edge-0".into(),
         events: Vec::new(),
     });

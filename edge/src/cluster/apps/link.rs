@@ -15,12 +15,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::{Level, warn};
 
-use super::Connector;
-use super::Held;
-use super::Witness;
 use super::attending;
 use super::pipe::{self, Client};
 use super::table::{Known, LinkId};
+use super::{Connector, Held, Hooks, Publisher, Witness};
 use crate::cluster::link::LinkSetup;
 
 /// Messages in front of HTTP/2. What waits behind a short queue leaves together.
@@ -89,6 +87,7 @@ struct Shared {
     numbers: Arc<AtomicU64>,
     events: mpsc::Sender<Event>,
     connector: Connector,
+    publisher: Publisher,
     witness: Witness,
 }
 
@@ -96,16 +95,16 @@ impl Links {
     pub(super) fn new(
         setup: LinkSetup,
         addresses: watch::Receiver<Addresses>,
-        connector: Connector,
-        witness: Witness,
+        hooks: Hooks,
     ) -> Self {
         let (sender, events) = mpsc::channel(64);
         let setup = Shared {
             setup,
             numbers: Arc::default(),
             events: sender,
-            connector,
-            witness,
+            connector: hooks.connector,
+            publisher: hooks.publisher,
+            witness: hooks.witness,
         };
         let mut links = Self {
             addresses: PerAddress::new(addresses),
@@ -185,6 +184,7 @@ impl Links {
                 }
                 link.bytes -= bytes;
                 room.send(ToApps {
+                    ingests: false,
                     // The first message had it.
                     edge: String::new(),
                     events,
@@ -217,7 +217,9 @@ fn action_size(action: &FromApp) -> usize {
             it.description.len() + it.application.len() + it.redirect.len()
         }
         Some(Action::Closed(closed)) => closed.description.len(),
-        Some(Action::Moved(_) | Action::Pipe(_) | Action::Limit(_)) | None => 0,
+        Some(Action::Moved(_) | Action::Pipe(_) | Action::Publish(_) | Action::Limit(_)) | None => {
+            0
+        }
     };
     (EVENT_COST + content).saturating_mul(action.clients.len())
 }
@@ -285,6 +287,7 @@ async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure
     let hello = ToApps {
         edge: setup.edge.to_string(),
         events: Vec::new(),
+        ingests: true,
     };
     out.send(hello).await?;
     let response = client.serve(ReceiverStream::new(outgoing)).await?;
@@ -325,6 +328,8 @@ async fn serve(shared: &Shared, address: &Address, connected: Connected) -> Resu
             for action in &actions {
                 if let Some(Action::Pipe(number)) = action.action {
                     node::task::spawn(pipe::open(client.clone(), shared.connector.clone(), number));
+                } else if let Some(Action::Publish(request)) = &action.action {
+                    node::task::spawn((shared.publisher)(client.clone(), request.clone()));
                 }
             }
             pass_on(shared, id, &room, actions).await?;

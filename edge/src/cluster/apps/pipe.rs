@@ -1,4 +1,4 @@
-//! A connection of a script to this cluster: RTMP inside gRPC.
+//! A connection with which a script calls or plays in this cluster: RTMP inside gRPC.
 
 use bytes::BytesMut;
 use fabric::v1::PipeData;
@@ -12,7 +12,7 @@ use tracing::debug;
 use super::Connector;
 
 /// Calls to an origin.
-pub(super) type Client = AppsClient<Timed<Channel>>;
+pub(crate) type Client = AppsClient<Timed<Channel>>;
 
 /// Bytes of one message.
 const READ: usize = 64 * 1024;

@@ -387,7 +387,7 @@ impl Table {
                     data: inserted.data.clone(),
                 },
                 // It is for no client.
-                Action::Pipe(_) => continue,
+                Action::Pipe(_) | Action::Publish(_) => continue,
                 Action::Limit(limit) => Wish::Limit(*limit),
                 Action::Closed(closed) => {
                     Wish::Close(Dismissal::from_origin(&closed.cause, &closed.description))

@@ -8,8 +8,11 @@ use client::{
     Error, Item, Message, MessageKind, NetGroup, NetStream, NetStreamEvents, PlayRequest, Player,
     PublishMode, Publisher, StreamEvent, StreamId,
 };
+use model::Kind;
 
+use super::compat;
 use super::groups::Member;
+use super::ingest::Ingest;
 use super::relay::Place;
 use crate::apps::pipes::Pipes;
 
@@ -27,6 +30,8 @@ pub(super) enum Source {
 
 /// A stream that is published.
 pub(super) enum Sink {
+    /// In this cluster.
+    Ingest(Box<Ingest>),
     Server(Box<Publisher>),
     Group(InGroup),
 }
@@ -68,13 +73,15 @@ impl End {
         token: &str,
     ) -> Result<Sink, Error> {
         match self {
+            Self::Server(place) if place.is_own => {
+                match Ingest::open(place, pipes, name, mode, token).await? {
+                    Some(ingest) => Ok(Sink::Ingest(Box::new(ingest))),
+                    None => compat::publish(place, pipes, name, mode, token).await,
+                }
+            }
             Self::Server(place) => {
-                let name = match place.is_own {
-                    true => format!("{name}?publisher={token}"),
-                    false => name.to_owned(),
-                };
                 let connection = place.connect(pipes, place.stream_options()).await?;
-                let publisher = connection.publish(&name, mode).await?;
+                let publisher = connection.publish(name, mode).await?;
                 Ok(Sink::Server(Box::new(publisher)))
             }
             Self::Group(member) => {
@@ -129,14 +136,13 @@ impl Sink {
         if let Some("|RtmpSampleAccess" | "onStatus" | "onPlayStatus") = name {
             return Ok(());
         }
+        let for_server = |payload| match name {
+            Some("onMetaData") => marked(&payload),
+            Some(_) | None => payload,
+        };
         match self {
-            Self::Server(publisher) => {
-                let payload = match name {
-                    Some("onMetaData") => marked(&payload),
-                    Some(_) | None => payload,
-                };
-                publisher.send(kind, time, payload).await
-            }
+            Self::Ingest(ingest) => ingest.send(kind_of(kind), time, for_server(payload)).await,
+            Self::Server(publisher) => publisher.send(kind, time, for_server(payload)).await,
             Self::Group(group) => {
                 let stream = StreamId::CONNECTION;
                 let message = Message {
@@ -157,6 +163,12 @@ impl Sink {
         args: Vec<Value>,
     ) -> Result<(), Error> {
         match self {
+            Self::Ingest(ingest) => {
+                let values: Vec<Value> = std::iter::once(handler.into()).chain(args).collect();
+                let payload =
+                    amf::amf0::write_all(&values).map_err(session::client::Error::Unwritable)?;
+                ingest.send(Kind::Data, time, payload).await
+            }
             Self::Server(publisher) => publisher.send_data(time, handler, args).await,
             Self::Group(group) => group.stream.send(time, handler, args).await,
         }
@@ -165,6 +177,7 @@ impl Sink {
     /// Waits until it fails. Cancel-safe.
     pub(super) async fn idle(&mut self) -> Error {
         match self {
+            Self::Ingest(ingest) => ingest.ended().await,
             Self::Server(publisher) => match publisher.idle().await {
                 Err(error) => error,
             },
@@ -179,9 +192,21 @@ impl Sink {
     pub(super) async fn close(self) {
         // What has failed is closed, too.
         let _ = match self {
+            Self::Ingest(ingest) => return ingest.close().await,
             Self::Server(publisher) => publisher.close().await,
             Self::Group(group) => group.stream.close().await,
         };
+    }
+}
+
+/// The kind of a message that a player has got.
+pub(super) fn kind_of(kind: MessageKind) -> Kind {
+    if kind == MessageKind::Audio {
+        Kind::Audio
+    } else if kind == MessageKind::Video {
+        Kind::Video
+    } else {
+        Kind::Data
     }
 }
 

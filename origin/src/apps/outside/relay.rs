@@ -13,15 +13,15 @@ use client::{
     Connection, Ended, Error, Fallback, Item, MessageKind, Options, PlayRequest, PlayStart,
     PublishMode,
 };
-use media::Rebase;
-use model::{AppInstance, Epoch, InstanceName, MediaTime, Unwrapper};
+use media::{Configs, Limits, Rebase};
+use model::{AppInstance, Epoch, InstanceName, Kind, MediaTime, Unwrapper};
 use script::Event;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::debug;
 
 use super::address::Allowed;
-use super::ends::{End, Sink, Source};
+use super::ends::{End, Sink, Source, kind_of};
 use super::reporter::{Reporter, status};
 use super::tracks::Tracks;
 use crate::apps::pipes::Pipes;
@@ -186,6 +186,7 @@ pub(super) async fn run(
         publisher: None,
         time,
         playlist: Playlist::new(),
+        configs: Configs::new(),
         failures: 0,
         // The same publisher may return after its edge was lost.
         token: format!("{:016x}", crate::chance()),
@@ -207,6 +208,8 @@ struct Relay {
     /// How far it has got, for the script.
     time: Arc<AtomicU32>,
     playlist: Playlist,
+    /// The configurations in force. A publish that replaces a lost one begins with them.
+    configs: Configs,
     tracks: Tracks,
     /// In a row.
     failures: u32,
@@ -314,7 +317,17 @@ impl Relay {
                 _ => PublishMode::Live,
             };
             match to.publish(&self.pipes, name, mode, &self.token).await {
-                Ok(publisher) => {
+                Ok(mut publisher) => {
+                    let time = self.playlist.rebase.latest().wire();
+                    for config in self.configs.frames().iter() {
+                        let kind = match config.kind {
+                            Kind::Audio => MessageKind::Audio,
+                            Kind::Video => MessageKind::Video,
+                            Kind::Data => MessageKind::DataAmf0,
+                        };
+                        // A publisher that fails here reports that while it is idle.
+                        let _ = publisher.send(kind, time, config.payload.clone()).await;
+                    }
                     self.publisher = Some(publisher);
                     self.say("NetStream.Publish.Start", "status", &self.target.name);
                 }
@@ -397,6 +410,13 @@ impl Relay {
                     self.reporter.say_or_drop(Event::Metadata { stream, value });
                 }
                 let payloads = self.tracks.pass(kind, arrival.message.payload);
+                for payload in payloads.iter().flatten() {
+                    if let Ok(Some(frame)) =
+                        flv::frame(kind_of(kind), MediaTime(0), payload.clone())
+                    {
+                        self.configs.note(&frame, &Limits::DEFAULT);
+                    }
+                }
                 let Some(publisher) = &mut self.publisher else {
                     return self.publish().await;
                 };
