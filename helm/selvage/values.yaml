@@ -124,7 +124,7 @@ edge:
       annotations: {}
       # Allowed networks of encoders. Default: those of the other edges.
       loadBalancerSourceRanges: []
-      # Node port for the first of rtmpPorts and for RTMFP; 0 lets Kubernetes choose.
+      # Node port for the first of rtmpPorts and for UDP; 0 lets Kubernetes choose.
       nodePort: 0
     # Resource requests and limits. Default: those of the other edges.
     resources: {}
@@ -137,7 +137,7 @@ edge:
   # Ports of the pods. Services map the well-known ports to them, so edges need no privilege to bind
   # ports below 1024.
   ports:
-    # RTMP (TCP) and, if rtmfp.enabled, RTMFP (UDP).
+    # RTMP (TCP), and RTMFP and SRT (UDP).
     rtmp: 1935
     # RTMPS (TCP), if tls.enabled.
     rtmps: 1936
@@ -149,6 +149,10 @@ edge:
   rtmfp:
     # Whether edges accept RTMFP (UDP).
     enabled: true
+  srt:
+    # Whether SRT encoders and players reach the edges, at the UDP port of RTMFP. Default: as
+    # rtmfp.enabled. Its other settings go into config: {srt: {latency: 500ms}}.
+    enabled: null
   # Whether the load balancer sends PROXY protocol v1 or v2 on TCP: true, or the networks of the
   # load balancer, such as [10.0.0.0/8]. With true, the header of any sender is trusted. Connections
   # without a header are refused, also those from inside the cluster.
@@ -209,11 +213,11 @@ edge:
     udp:
       # Type of the UDP Service, if split. Default: that of the TCP Service.
       type: ""
-      # External port for RTMFP.
+      # External port for RTMFP and SRT.
       port: 1935
       # Annotations.
       annotations: {}
-      # Node port for RTMFP; 0 lets Kubernetes choose.
+      # Node port for RTMFP and SRT; 0 lets Kubernetes choose.
       nodePort: 0
   autoscaling:
     # Whether the number of edges follows their load. Turning it on keeps the existing edges.

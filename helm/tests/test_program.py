@@ -111,7 +111,7 @@ def test_the_program_accepts_the_configuration_of_the_chart(case, role, tmp_path
     node = f"demo-selvage-{role}-0"
     assert lines and all(line.startswith(f"listening node={node} ") for line in lines), said
     what = {re.search(r"what=(\S+)", line).group(1) for line in lines}
-    expected = {"grpc", "http"} if role == "origin" else {"rtmp", "rtmfp", "http"} | ({"rtmps"} if "listen.rtmps" in text else set())
+    expected = {"grpc", "http"} if role == "origin" else {"rtmp", "rtmfp", "srt", "http"} | ({"rtmps"} if "listen.rtmps" in text else set())
     assert what == expected | ({"admin"} if "SELVAGE_ADMIN__LISTEN" in {each["name"] for each in container["env"]} else set())
 
 

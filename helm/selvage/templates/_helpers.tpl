@@ -153,6 +153,12 @@ metrics: {{ toJson (dict "streams" (int64 .)) }}
 {{- end }}
 {{- end }}
 
+{{/* "true" if clients reach the edges by SRT. The argument is the values of an edge. */}}
+{{- define "selvage.hasSrt" -}}
+{{- $enabled := dig "srt" "enabled" nil . -}}
+{{- if ternary $enabled .rtmfp.enabled (kindIs "bool" $enabled) }}true{{ end -}}
+{{- end }}
+
 {{- define "selvage.edgeConfig" -}}
 {{- $values := .Values -}}
 {{- $listen := $values.listenAddress -}}
@@ -170,6 +176,11 @@ listen:
   {{- end }}
 rtmfp:
   enabled: {{ $values.edge.rtmfp.enabled }}
+{{- /* The images of 0.3.0 do not know this key, so it is only set on request. */}}
+{{- if eq (toString (dig "srt" "enabled" nil $values.edge)) "false" }}
+srt:
+  enabled: false
+{{- end }}
 {{- if $values.edge.tls.enabled }}
 tls:
   cert: /etc/selvage/tls/tls.crt
