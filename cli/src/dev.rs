@@ -33,7 +33,7 @@ pub(crate) struct Flags {
     /// Address to listen on.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1")]
     bind: IpAddr,
-    /// Port of edge 0 for RTMP and RTMFP [default: 1935].
+    /// Port of edge 0 for RTMP, SRT and RTMFP [default: 1935].
     #[arg(long, value_name = "PORT")]
     rtmp_port: Option<u16>,
     /// Port of edge 0 for RTMPS, with a self-signed certificate [default: 19350].

@@ -37,7 +37,7 @@ pub(crate) struct Flags {
     /// Folder for keys, shared objects, recordings and the admin token [default: selvage-data].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Address for RTMP, RTMFP and HTTP clients; port 0 takes a free port [default: 0.0.0.0:1935].
+    /// Address for RTMP, SRT, RTMFP and HTTP clients; port 0 takes a free port [default: 0.0.0.0:1935].
     #[arg(long, value_name = "ADDR")]
     rtmp: Option<String>,
     /// Address for probes and metrics [default: 127.0.0.1:8080].

@@ -40,7 +40,7 @@ use crate::cluster::channels::{Channels, Dialling};
 use crate::cluster::leases;
 use crate::cluster::library::Library;
 use crate::cluster::{origins, streams};
-use crate::config::{Config, Exchange, Unusable, load_exchanges};
+use crate::config::{Config, Exchange, PassphraseError, Unusable, load_exchanges};
 use crate::egress::segments::Lives;
 use crate::egress::{Readers, Recordings};
 use crate::http::{
@@ -76,6 +76,8 @@ pub struct Edge {
     pub rtmps_addr: Option<SocketAddr>,
     /// Address for RTMFP.
     pub rtmfp_addr: Option<SocketAddr>,
+    /// Address for SRT.
+    pub srt_addr: Option<SocketAddr>,
     /// Address for probes and metrics.
     pub http_addr: SocketAddr,
     /// Address for operators.
@@ -83,6 +85,7 @@ pub struct Edge {
     config: Config,
     link_tls: Option<Mutual>,
     sockets: Sockets,
+    srt_passphrase: Option<srt::Passphrase>,
     http: Server,
     admin: Option<Server>,
     public_admin: Option<Router>,
@@ -151,6 +154,9 @@ pub enum BuildError {
     /// The keys for RTMFP could not be made.
     #[error("cannot serve rtmfp")]
     Rtmfp(#[source] rtmfp::Error),
+    /// The passphrase for SRT is unusable.
+    #[error(transparent)]
+    Passphrase(#[from] PassphraseError),
     /// A shard's thread could not be started.
     #[error("cannot start a shard")]
     Shard(#[source] io::Error),
@@ -175,6 +181,7 @@ impl Edge {
         let entries = entries(&config, origins)?;
         let link_tls = config.link.tls.load().map_err(BuildError::LinkTls)?;
         config.link.check_secret()?;
+        let srt_passphrase = config.srt.passphrase()?;
         let sockets = Sockets::bind(&config)?;
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
@@ -251,7 +258,9 @@ impl Edge {
             id,
             rtmp_addr: sockets.rtmp.1,
             rtmps_addr: sockets.rtmps.as_ref().map(|(_, addr, _)| *addr),
-            rtmfp_addr: sockets.rtmfp.as_ref().map(|(_, addr)| *addr),
+            rtmfp_addr: sockets.udp.rtmfp,
+            srt_addr: sockets.udp.srt,
+            srt_passphrase,
             http_addr: http.addr(),
             admin_addr: admin.as_ref().map(Server::addr),
             addresses,
@@ -301,6 +310,7 @@ impl Edge {
         let mut addrs = vec![("rtmp", self.rtmp_addr)];
         addrs.extend(self.rtmps_addr.map(|addr| ("rtmps", addr)));
         addrs.extend(self.rtmfp_addr.map(|addr| ("rtmfp", addr)));
+        addrs.extend(self.srt_addr.map(|addr| ("srt", addr)));
         addrs.push(("http", self.http_addr));
         addrs.extend(self.admin_addr.map(|addr| ("admin", addr)));
         Listeners {
@@ -334,7 +344,7 @@ impl Edge {
             rtmp,
             rtmps,
             identity,
-            rtmfp,
+            udp,
         } = self.sockets;
         let gate = self.gate;
         let is_local = rtmp.1.ip().is_loopback();
@@ -353,6 +363,7 @@ impl Edge {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             rtmp_port: self.rtmp_addr.port().into(),
             rtmps_port: self.rtmps_addr.map_or(0, |addr| addr.port().into()),
+            srt_port: self.srt_addr.map_or(0, |addr| addr.port().into()),
             public_url: self.config.http.public_url.clone().unwrap_or_default(),
             trace_url: self.config.admin.trace_url.clone().unwrap_or_default(),
             ..EdgeSite::default()
@@ -407,7 +418,8 @@ impl Edge {
             origins: self.origins,
             streams: self.streams,
             apps: self.apps,
-            rtmfp: rtmfp.map_or_else(Vec::new, |(sockets, _)| sockets),
+            udp,
+            srt_passphrase: self.srt_passphrase,
             pass,
             door: self.rtmfp_addr.map(exchange::reachable),
         })?;

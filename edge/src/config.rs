@@ -6,6 +6,7 @@ mod groups;
 mod jobs;
 mod name;
 mod proxy;
+mod srt;
 mod validation;
 mod warnings;
 
@@ -24,6 +25,8 @@ pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};
 pub use self::jobs::{Jobs, Pull, Push, Renditions, Rung, Transcode};
 pub use self::proxy::Trust;
+pub(crate) use self::srt::LATENCY_MAX as SRT_LATENCY_MAX;
+pub use self::srt::{PassphraseError, Srt};
 
 /// The configuration of an edge. Every key except `origins` has a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,6 +50,8 @@ pub struct Config {
     pub http: Http,
     /// RTMFP clients.
     pub rtmfp: Rtmfp,
+    /// SRT clients.
+    pub srt: Srt,
     /// Streams that are exchanged with RTMFP groups.
     pub groups: Vec<Group>,
     /// How this edge runs pushes, pulls and transcodes.
@@ -98,6 +103,8 @@ pub struct Listen {
     pub rtmpe: bool,
     /// RTMFP, over UDP; the address of RTMP if absent.
     pub rtmfp: Option<SocketAddr>,
+    /// SRT, over UDP; the address of RTMP if absent. It may be that of RTMFP.
+    pub srt: Option<SocketAddr>,
     /// HTTP: probes, metrics, and streams if `http.streams` is `true`.
     pub http: SocketAddr,
 }
@@ -280,6 +287,7 @@ impl Default for Config {
             tls: Tls::default(),
             http: Http::default(),
             rtmfp: Rtmfp::default(),
+            srt: Srt::default(),
             groups: Vec::new(),
             jobs: Jobs::default(),
             push: Vec::new(),
@@ -309,6 +317,7 @@ impl Default for Listen {
             trusted_proxies: Vec::new(),
             rtmpe: false,
             rtmfp: None,
+            srt: None,
             http: ([127, 0, 0, 1], 8080).into(),
         }
     }
@@ -386,6 +395,14 @@ impl Config {
     pub(crate) fn settle_name(&mut self) {
         if self.id.is_empty() {
             self.id = name::default_name(self.listen.rtmp);
+        }
+    }
+
+    /// The number of shards.
+    pub(crate) fn shard_count(&self) -> usize {
+        match self.shards {
+            0 => std::thread::available_parallelism().map_or(1, usize::from),
+            count => count,
         }
     }
 

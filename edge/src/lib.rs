@@ -18,7 +18,7 @@
 //! | `http` | HTTP-FLV, HLS, recordings and pages |
 //! | `egress` | outputs of a stream: viewers, readers, HLS segments |
 //! | `ingest` | the way of a stream into the cluster, whatever its source is |
-//! | `transport` | listeners, TLS, PROXY headers, tunnels and RTMFP |
+//! | `transport` | listeners, TLS, PROXY headers, tunnels, the UDP port and RTMFP |
 //! | `access` | the gate, whose grants open streams, recordings and objects |
 //! | `cluster` | links to origins: streams, the replica of the log, applications, recordings, peers |
 //! | `observe`, `runtime`, `config`, `limits` | used by all |

@@ -7,6 +7,9 @@ pub(crate) const CONNECTION: u64 = 24 << 10;
 /// A connection with TLS or RTMFP. A viewer of HTTP/2 over TLS takes 55 kB with its requests.
 pub(crate) const ENCRYPTED_CONNECTION: u64 = 48 << 10;
 
+/// An SRT connection with its keys, and the state of its MPEG-TS. The packets and frames that it holds are charged by their size.
+pub(crate) const SRT_CONNECTION: u64 = 48 << 10;
+
 /// A client in a WebSocket or in RTMPT, with its pipe.
 pub(crate) const TUNNEL: u64 = 96 << 10;
 

@@ -1,6 +1,10 @@
-//! RTMP sessions, whichever transport carries them, and the threads that serve them.
+//! Clients with a connection, and the threads that serve them.
+//!
+//! [`neutral`] is what all protocols share. [`client`] adapts RTMP to it, whichever transport carries that, and [`srt`] adapts SRT.
 
 pub(crate) mod client;
 pub(crate) mod context;
+pub(crate) mod neutral;
 pub(crate) mod shard;
+pub(crate) mod srt;
 mod strangers;

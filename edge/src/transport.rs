@@ -5,7 +5,9 @@
 //! task waits for room when its socket is full.
 
 pub(crate) mod accept;
+pub(crate) mod batch;
 mod charge;
+pub(crate) mod datagrams;
 mod outbox;
 mod pages;
 pub(crate) mod permits;
@@ -15,6 +17,7 @@ mod rtmpe;
 mod shared;
 mod socket;
 pub(crate) mod tunnel;
+pub(crate) mod udp;
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -218,6 +221,7 @@ impl Transport {
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut BytesMut,
+        most: usize,
     ) -> Poll<io::Result<usize>> {
         let Self::Bytes(stream) = self else {
             return Poll::Pending;
@@ -225,7 +229,7 @@ impl Transport {
         buffer.clear();
         buffer.extend_from_slice(&stream.unparsed);
         buffer.reserve(READ_BUFFER);
-        stream.socket.poll_read(cx, buffer)
+        stream.socket.poll_read(cx, buffer, most)
     }
 
     /// Parses what was read. Messages may be slices of the buffer, and must be gone before the next
@@ -387,7 +391,7 @@ impl Transport {
         ready!(stream.socket.poll_shutdown(cx))?;
         buffer.clear();
         buffer.reserve(READ_BUFFER);
-        let read = ready!(stream.socket.poll_read(cx, buffer))?;
+        let read = ready!(stream.socket.poll_read(cx, buffer, usize::MAX))?;
         if read == 0 {
             return Poll::Ready(Ok(()));
         }

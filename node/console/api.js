@@ -98,7 +98,7 @@ export function pathOf(name) {
 
 /**
  * How viewers and encoders reach the cluster. Without `http.public_url`, an edge is assumed on the console's host.
- * @returns {Promise<{web: string, rtmp: string, rtmps: string | null}>}
+ * @returns {Promise<{web: string, rtmp: string, rtmps: string | null, srt: string | null}>}
  */
 export async function site() {
   /** @type {Json[]} */
@@ -108,5 +108,6 @@ export async function site() {
   const beside = location.pathname.endsWith("/selvage/admin/") ? new URL("../..", location.href).href : null;
   const web = (edge.public_url ?? beside ?? `http://${location.hostname}:${port}`).replace(/\/+$/, "");
   const host = new URL(web).hostname;
-  return { web, rtmp: `rtmp://${host}:${port}`, rtmps: edge.rtmps_port ? `rtmps://${host}:${edge.rtmps_port}` : null };
+  const srt = edge.srt_port ? `srt://${host}:${edge.srt_port}` : null;
+  return { web, rtmp: `rtmp://${host}:${port}`, rtmps: edge.rtmps_port ? `rtmps://${host}:${edge.rtmps_port}` : null, srt };
 }

@@ -18,6 +18,12 @@ function picture(video) {
   return parts.filter(Boolean).join(", ") || null;
 }
 
+/** @param {Json} srt The network path of an SRT client. */
+function network(srt) {
+  const roundTrip = srt.round_trip_ms === null ? "" : `, round trip ${srt.round_trip_ms} ms`;
+  return `latency ${srt.latency_ms} ms${roundTrip}; packets: ${srt.lost_packets} lost, ${srt.repaired_packets} repaired, ${srt.dropped_packets} dropped`;
+}
+
 /** @param {Json} answer A page of streams. */
 export function streamTable(answer) {
   const cells = (/** @type {Json} */ it) => [
@@ -39,7 +45,7 @@ function clientTable(answer) {
     it.address,
     it.plays_recording ? "viewer of the recording" : it.role,
     link(it.plays_recording ? "recordings" : "streams", it.stream),
-    it.protocol,
+    it.srt ? h("span", {}, it.protocol, h("br"), h("small", { class: "dim" }, network(it.srt))) : it.protocol,
     it.key ?? it.sub,
     it.edge,
     duration(it.seconds),
@@ -89,6 +95,8 @@ function encoder(name, live) {
       ["Bit rate", scaled(live.bitrate, "bit/s")],
       ["Live for", duration(live.seconds)],
       ["Publisher", from && `${from.address}, ${from.protocol}${from.key ? `, key ${from.key}` : ""}`],
+      ["Skipped", live.skipped?.join("; ") || null],
+      ["SRT", from?.srt && network(from.srt)],
       ["Viewers", `${live.viewers}${protocols.length > 0 ? ` (${protocols.join(", ")})` : ""}`],
       ["Trace", live.trace_url ? h("a", { href: live.trace_url, target: "_blank" }, "Open in Jaeger") : live.trace_id],
     ]),
@@ -100,7 +108,7 @@ function encoder(name, live) {
  * @returns {Promise<Page>}
  */
 export async function stream(name) {
-  const [{ web, rtmp, rtmps }, { keys }] = await Promise.all([site(), get("/keys")]);
+  const [{ web, rtmp, rtmps, srt }, { keys }] = await Promise.all([site(), get("/keys")]);
   const [path, target] = [pathOf(name), encodeURIComponent(name)];
   const [app, ...rest] = name.split("/");
   const own = keys.find((/** @type {Json} */ it) => it.as === name);
@@ -109,6 +117,7 @@ export async function stream(name) {
     ["Server", copyable(`${rtmps ?? rtmp}/${encodeURIComponent(app)}`)],
     ["Stream key", own ? h("span", {}, "the secret of the ", h("a", { href: "#/keys" }, `key ${own.name}`)) : h("code", {}, `${rest.join("/")}?key=KEY`)],
     ["Keyframe interval", "2 s"],
+    ["Or by SRT", srt && h("code", {}, `${srt}?streamid=${own ? `${app}/KEY` : `${name}?key=KEY`}`)],
   ]);
   const embed = `<iframe src="${web}/${path}" width="640" height="360" allow="autoplay; fullscreen"></iframe>`;
   const addresses = facts([
@@ -118,6 +127,7 @@ export async function stream(name) {
     ["WebSocket", copyable(`${web.replace(/^http/, "ws")}/${path}.flv`)],
     ["RTMP", copyable(`${rtmp}/${path}`)],
     ["RTMPS", rtmps && copyable(`${rtmps}/${path}`)],
+    ["SRT", srt && copyable(`${srt}?streamid=read:${name}`)],
     ["Embed", copyable(embed)],
   ]);
   const player = h("iframe", { src: `${web}/${path}`, title: "Player", allow: "autoplay; fullscreen" });

@@ -104,6 +104,16 @@ impl Cluster {
         Self::start_with(origins, edges, &Settings::LOSSLESS)
     }
 
+    /// The SRT address of an edge.
+    ///
+    /// # Panics
+    /// The edge does not serve SRT.
+    #[track_caller]
+    pub fn srt(&mut self, edge: usize) -> SocketAddr {
+        let Node { id, process, .. } = &mut self.edges[edge];
+        process.listening(id, "srt")
+    }
+
     /// The RTMFP address of an edge.
     ///
     /// # Panics

@@ -32,12 +32,21 @@ impl Obs {
     /// It is missing or does not start.
     #[track_caller]
     pub fn publish(edge: SocketAddr, app: &str, key: &str, login: Option<(&str, &str)>) -> Self {
+        Self::publish_to(&format!("rtmp://{edge}/{app}"), key, login)
+    }
+
+    /// As [`Self::publish`], with any server. For SRT, the key is the stream ID, and the password is the passphrase.
+    ///
+    /// # Panics
+    /// It is missing or does not start.
+    #[track_caller]
+    pub fn publish_to(server: &str, key: &str, login: Option<(&str, &str)>) -> Self {
         let home = tempfile::tempdir().expect("a temporary folder");
         let (user, password) = login.unwrap_or_default();
         let service = serde_json::json!({
             "type": "rtmp_custom",
             "settings": {
-                "server": format!("rtmp://{edge}/{app}"),
+                "server": server,
                 "key": key,
                 "use_auth": login.is_some(),
                 "username": user,

@@ -25,6 +25,7 @@ mod recordings;
 mod releases;
 mod rtmfp;
 mod secrets;
+mod srt;
 mod streams;
 mod timeline;
 mod transports;

@@ -24,6 +24,9 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
     if let Some(address) = listen.rtmfp.filter(|_| config.rtmfp.enabled) {
         findings.udp_port("listen.rtmfp", address);
     }
+    if let Some(address) = listen.srt.filter(|_| config.srt.enabled) {
+        findings.udp_port("listen.srt", address);
+    }
     findings.errors.extend(config.unusable());
 
     config.link.tls.load().map_err(BuildError::LinkTls)?;
@@ -31,6 +34,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
     if listen.rtmps.is_some() {
         sockets::identity(config).map_err(BuildError::Tls)?;
     }
+    config.srt.passphrase()?;
     load_exchanges(&config.groups)?;
     let rules = config.load_rules()?;
     Gate::load(

@@ -1,6 +1,6 @@
 //! The threads and tasks of a running edge.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::BuildError;
+use super::sockets::Udp;
 use crate::access::Gate;
 use crate::admin::decisions::Decisions;
 use crate::admin::status::{Status, Witness};
@@ -37,8 +38,10 @@ use crate::runtime::mailbox::Shards;
 use crate::runtime::rates::AddressRate;
 use crate::session::context;
 use crate::session::shard::{self, Inbox, ShardHandle, ToShard};
+use crate::session::srt;
 use crate::transport::permits::Permits;
 use crate::transport::rtmfp::{self, Forwarding};
+use crate::transport::udp::Port;
 
 /// How long shards may take to close their clients.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,8 +74,8 @@ pub(super) struct Setup {
     pub(super) origins: Origins,
     pub(super) streams: (streams::Handle, mpsc::UnboundedReceiver<streams::Message>),
     pub(super) apps: (Apps, apps::Inbox),
-    /// One socket for each shard, or none.
-    pub(super) rtmfp: Vec<UdpSocket>,
+    pub(super) udp: Udp,
+    pub(super) srt_passphrase: Option<::srt::Passphrase>,
     /// See [`context::Settings::pass`].
     pub(super) pass: Arc<Secret>,
     /// See [`context::Settings::door`].
@@ -122,12 +125,13 @@ impl Parts {
             origins,
             streams: (streams, streams_inbox),
             apps: (apps, apps_inbox),
-            rtmfp,
+            udp,
+            srt_passphrase,
             pass,
             door,
         } = setup;
         let seed = seed();
-        let count = shard_count(&config);
+        let count = config.shard_count();
         let tunnels = web.tunnels.clone();
         let (shards, inboxes): (Vec<_>, Vec<_>) = (0..count).map(shard::channel).unzip();
         // The runtime of each shard opens five descriptors of its own, and its viewers a `PageFile`.
@@ -149,7 +153,7 @@ impl Parts {
         places.connect(replica.downgrade());
         let (peers, peers_inbox) = peers::channel();
 
-        let datagrams = if rtmfp.is_empty() {
+        let rtmfp = if udp.rtmfp.is_none() {
             None
         } else {
             let forwarding = Forwarding::new(shards.iter().cloned().collect(), count);
@@ -164,6 +168,14 @@ impl Parts {
             );
             Some(shared.map_err(BuildError::Rtmfp)?)
         };
+        let srt = udp.srt.map(|_| {
+            srt::Shared::new(
+                &config,
+                srt_passphrase,
+                permits.clone(),
+                web.readers.clone(),
+            )
+        });
         let (load, reported) = watch::channel(fabric::v1::Load::default());
         let link = LinkSetup {
             edge: id.clone(),
@@ -195,10 +207,11 @@ impl Parts {
                 replica: replica.clone(),
                 apps: apps.clone(),
                 metrics: edge_metrics.clone(),
+                rtmfp,
+                srt,
                 count,
             },
-            datagrams.as_ref(),
-            rtmfp,
+            udp.ports,
         )?;
 
         let mut tasks = JoinSet::new();
@@ -339,15 +352,12 @@ impl Threads {
     fn start(
         inboxes: Vec<Inbox>,
         setup: &shard::Setup,
-        datagrams: Option<&rtmfp::Shared>,
-        sockets: Vec<UdpSocket>,
+        ports: Vec<Vec<Port>>,
     ) -> Result<Self, BuildError> {
-        let mut sockets = sockets.into_iter();
         let mut threads = Vec::with_capacity(inboxes.len());
         let (sender, alive) = mpsc::channel(1);
-        for inbox in inboxes {
-            let datagrams = datagrams.cloned().zip(sockets.next());
-            let thread = shard::start(inbox, setup.clone(), datagrams, sender.clone());
+        for (inbox, ports) in inboxes.into_iter().zip(ports) {
+            let thread = shard::start(inbox, setup.clone(), ports, sender.clone());
             threads.push(thread.map_err(BuildError::Shard)?);
         }
         Ok(Self { threads, alive })
@@ -381,7 +391,7 @@ fn client_settings(
         live_only: config.live_only().unwrap_or_default().into(),
         chunk_size: config.play.chunk_size,
         ingest,
-        publications_max: config.limits.streams.div_ceil(shard_count(config)),
+        publications_max: config.limits.streams.div_ceil(config.shard_count()),
         objects: Arc::new(config.objects.clone()),
         gate,
         recordings,
@@ -419,14 +429,6 @@ fn ingest_setup(
             every: config.trace.frames,
         },
         uncarried: ingest::UncarriedTracks::default(),
-    }
-}
-
-/// The number of shards.
-pub(super) fn shard_count(config: &Config) -> usize {
-    match config.shards {
-        0 => std::thread::available_parallelism().map_or(1, usize::from),
-        count => count,
     }
 }
 

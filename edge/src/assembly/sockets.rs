@@ -8,11 +8,12 @@ use std::time::Duration;
 use node::tls::Identity;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::TlsAcceptor;
+use tracing::warn;
 
 use super::BuildError;
-use super::parts::shard_count;
 use crate::config::Config;
 use crate::limits::ACCEPT_QUEUE;
+use crate::transport::udp::Port;
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_CHECK: Duration = Duration::from_secs(5);
@@ -23,8 +24,16 @@ pub(super) struct Sockets {
     pub(super) rtmps: Option<(TcpListener, SocketAddr, TlsAcceptor)>,
     /// The certificate for RTMPS.
     pub(super) identity: Option<Arc<Identity>>,
-    /// One for each shard.
-    pub(super) rtmfp: Option<(Vec<UdpSocket>, SocketAddr)>,
+    pub(super) udp: Udp,
+}
+
+/// The sockets for RTMFP and SRT.
+#[derive(Default)]
+pub(super) struct Udp {
+    /// The ports of each shard.
+    pub(super) ports: Vec<Vec<Port>>,
+    pub(super) rtmfp: Option<SocketAddr>,
+    pub(super) srt: Option<SocketAddr>,
 }
 
 impl Sockets {
@@ -42,20 +51,76 @@ impl Sockets {
                 Some((listener, addr, acceptor))
             }
         };
-        let rtmfp = if config.rtmfp.enabled {
-            let addr = config.listen.rtmfp.unwrap_or(config.listen.rtmp);
-            let bound = bind_datagrams(addr, shard_count(config));
-            let what = "rtmfp";
-            Some(bound.map_err(|source| BuildError::Listen { what, addr, source })?)
-        } else {
-            None
-        };
         Ok(Self {
             rtmp,
             rtmps,
             identity,
-            rtmfp,
+            udp: Udp::bind(config)?,
         })
+    }
+}
+
+impl Udp {
+    fn bind(config: &Config) -> Result<Self, BuildError> {
+        let listen = &config.listen;
+        let rtmfp = config
+            .rtmfp
+            .enabled
+            .then(|| listen.rtmfp.unwrap_or(listen.rtmp));
+        let srt = config
+            .srt
+            .enabled
+            .then(|| listen.srt.unwrap_or(listen.rtmp));
+        // Without `listen.srt`, SRT follows an address of RTMFP that differs from RTMP's only in its host.
+        let is_shared = rtmfp.zip(srt).is_some_and(|(rtmfp, srt)| {
+            rtmfp == srt || listen.srt.is_none() && rtmfp.port() == srt.port()
+        });
+        let mut udp = Self::default();
+        udp.ports.resize_with(config.shard_count(), Vec::new);
+        if let Some(addr) = rtmfp {
+            let port = |socket| Port {
+                socket,
+                has_rtmfp: true,
+                has_srt: is_shared,
+            };
+            udp.rtmfp = Some(udp.add("rtmfp", addr, port)?);
+            udp.srt = udp.rtmfp.filter(|_| is_shared);
+        }
+        if let Some(addr) = srt.filter(|_| !is_shared) {
+            let port = |socket| Port {
+                socket,
+                has_rtmfp: false,
+                has_srt: true,
+            };
+            match udp.add("srt", addr, port) {
+                Ok(addr) => udp.srt = Some(addr),
+                // A configuration of 0.3.0 may have turned RTMFP off because another program has this port.
+                Err(error) if listen.srt.is_none() => {
+                    let error = node::failure::chain(&error);
+                    warn!(
+                        error,
+                        "SRT is not served: set listen.srt to a free port, or srt.enabled = false"
+                    );
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(udp)
+    }
+
+    /// Gives each shard a socket at this address. Returns the address with its port.
+    fn add(
+        &mut self,
+        what: &'static str,
+        addr: SocketAddr,
+        port: impl Fn(UdpSocket) -> Port,
+    ) -> Result<SocketAddr, BuildError> {
+        let bound = bind_datagrams(addr, self.ports.len());
+        let (sockets, addr) = bound.map_err(|source| BuildError::Listen { what, addr, source })?;
+        for (ports, socket) in self.ports.iter_mut().zip(sockets) {
+            ports.push(port(socket));
+        }
+        Ok(addr)
     }
 }
 

@@ -28,6 +28,7 @@ impl Validate for Config {
         self.validate_origins()?;
         self.validate_access()?;
         self.validate_groups()?;
+        self.srt.validate()?;
         jobs::validate((&self.push, &self.pull, &self.renditions))?;
         self.pages()?;
         self.live_only()?;

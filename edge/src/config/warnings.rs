@@ -17,11 +17,13 @@ impl Config {
             tls,
             http,
             rtmfp,
+            srt,
             admin,
             ..
         } = self;
         let no_tls = (listen.rtmps.is_none(), "without listen.rtmps");
         let no_rtmfp = (!rtmfp.enabled, "with rtmfp.enabled = false");
+        let no_srt = (!srt.enabled, "with srt.enabled = false");
         let no_http = (http.streams == Some(false), "with http.streams = false");
         let no_admin = (
             admin.listen.is_none() && !admin.public,
@@ -36,6 +38,8 @@ impl Config {
                 rtmfp.developer_key.is_some(),
                 no_rtmfp,
             ),
+            ("listen.srt", listen.srt.is_some(), no_srt),
+            ("srt.passphrase_file", srt.passphrase_file.is_some(), no_srt),
             ("http.pages", !http.pages.is_empty(), no_http),
             ("admin.public", admin.public, no_http),
             ("admin.token_file", admin.token_file.is_some(), no_admin),

@@ -31,10 +31,12 @@ pub(crate) enum Protocol {
     Rtmpe,
     /// RTMP over a WebSocket.
     WebSocket,
+    /// SRT.
+    Srt,
 }
 
 impl Protocol {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Rtmp,
         Self::Rtmps,
         Self::Rtmfp,
@@ -43,6 +45,7 @@ impl Protocol {
         Self::Rtmpt,
         Self::Rtmpe,
         Self::WebSocket,
+        Self::Srt,
     ];
 
     /// Its name in labels and span attributes.
@@ -56,6 +59,7 @@ impl Protocol {
             Self::Rtmpt => "rtmpt",
             Self::Rtmpe => "rtmpe",
             Self::WebSocket => "websocket",
+            Self::Srt => "srt",
         }
     }
 }

@@ -2,14 +2,19 @@
 
 use std::collections::HashMap;
 
-use problems::encoder::Watch;
-use problems::{Code, Inspection, Subject};
+use problems::{Code, Inspection, Subject, encoder, link};
 
 use super::sessions::Sessions;
 
 /// The watch of each publish, by the number of its session.
 #[derive(Default)]
 pub(crate) struct Publishes(HashMap<u64, Watch>);
+
+#[derive(Default)]
+struct Watch {
+    encoder: encoder::Watch,
+    link: link::Watch,
+}
 
 impl Publishes {
     /// `is_cut_off` says that the edge has lost all origins.
@@ -39,8 +44,23 @@ impl Publishes {
             } else {
                 let watch = self.0.entry(number).or_default();
                 session.with_progress(|progress, format| {
-                    watch.inspect(progress, format, &path, inspection);
+                    watch.encoder.inspect(progress, format, &path, inspection);
                 });
+                if let Some(notice) = session.skipped_media() {
+                    inspection.find(
+                        Code::TrackSkipped,
+                        Subject::stream(&path()),
+                        &format!("{notice}."),
+                    );
+                }
+                if let Some(it) = session.link() {
+                    let figures = link::Figures {
+                        latency_ms: it.latency_ms,
+                        round_trip_ms: it.round_trip_ms,
+                        dropped_packets: it.dropped_packets,
+                    };
+                    watch.link.inspect(figures, &path, inspection);
+                }
             }
         }
     }

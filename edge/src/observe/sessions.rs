@@ -8,12 +8,13 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
 use model::{Epoch, Frame, StreamKey};
 use node::clock::now_ms;
 use problems::encoder::{Format, Progress};
+use remux::Notice;
 use tracing::info;
 
 /// The sessions that have begun, by number. Clones are the same.
@@ -59,12 +60,16 @@ pub(crate) struct Session {
     is_held: AtomicBool,
     /// Only a publish has it.
     measured: Option<Box<Mutex<Measured>>>,
+    /// Only a client of SRT has it.
+    link: OnceLock<Box<Mutex<v1::LinkFigures>>>,
 }
 
 #[derive(Debug, Default)]
 struct Measured {
     encoder: Encoder,
     progress: Progress,
+    /// What is left out of the source.
+    skipped: Vec<Notice>,
 }
 
 #[derive(Debug)]
@@ -82,6 +87,7 @@ impl Sessions {
             measured: about.is_publish.then(Box::default),
             about,
             began: OnceLock::new(),
+            link: OnceLock::new(),
             epoch: OnceLock::new(),
             bytes: AtomicU64::new(0),
             is_recorded: AtomicBool::new(false),
@@ -261,6 +267,50 @@ impl Session {
         }
     }
 
+    /// `dropped_frames` are those that the connection itself does not count.
+    pub(crate) fn set_link(&self, stats: &srt::Stats, is_encrypted: bool, dropped_frames: u64) {
+        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        *lock(self.link.get_or_init(Box::default)) = v1::LinkFigures {
+            latency_ms: millis(stats.latency),
+            round_trip_ms: stats.round_trip.map_or(0, |time| millis(time).max(1)),
+            lost_packets: stats.lost,
+            repaired_packets: stats.repaired,
+            dropped_packets: stats.dropped,
+            dropped_frames: stats.dropped_frames + dropped_frames,
+            is_encrypted,
+        };
+    }
+
+    /// A part of what a publisher sends is left out. The demuxer limits the number of notices.
+    pub(crate) fn note_skipped(&self, notice: Notice) {
+        if let Some(measured) = &self.measured {
+            lock(measured).skipped.push(notice);
+        }
+    }
+
+    /// The first notice that a track of media is left out for good.
+    pub(super) fn skipped_media(&self) -> Option<Notice> {
+        let is_media = |notice: &&Notice| {
+            matches!(
+                notice,
+                Notice::Scrambled(_)
+                    | Notice::SkippedPid {
+                        stream_type: 0x01 | 0x02 | 0x10,
+                        ..
+                    }
+            )
+        };
+        lock(self.measured.as_ref()?)
+            .skipped
+            .iter()
+            .find(is_media)
+            .copied()
+    }
+
+    pub(super) fn link(&self) -> Option<v1::LinkFigures> {
+        self.link.get().map(|figures| *lock(figures))
+    }
+
     /// Counts a frame of a publish.
     pub(crate) fn note(&self, frame: &Frame) {
         if let Some(measured) = &self.measured {
@@ -293,7 +343,9 @@ impl Session {
     /// Calls `judge` with what a publish has sent.
     pub(super) fn with_progress(&self, judge: impl FnOnce(&Progress, Format<'_>)) {
         if let Some(measured) = &self.measured {
-            let Measured { encoder, progress } = &*lock(measured);
+            let Measured {
+                encoder, progress, ..
+            } = &*lock(measured);
             let format = Format {
                 video: &encoder.video,
                 audio: &encoder.audio,
@@ -307,9 +359,16 @@ impl Session {
     fn describe(&self) -> Option<v1::Session> {
         let (about, began) = (&self.about, self.began.get()?);
         let encoder = self.measured.as_ref().map(|measured| {
-            let encoder = lock(measured).encoder.clone();
+            let Measured {
+                encoder, skipped, ..
+            } = &*lock(measured);
             let age_ms = now_ms().saturating_sub(encoder.measured_ms.max(began.wall_ms));
-            Encoder { age_ms, ..encoder }
+            let skipped = skipped.iter().map(Notice::to_string).collect();
+            Encoder {
+                age_ms,
+                skipped,
+                ..encoder.clone()
+            }
         });
         Some(v1::Session {
             number: began.number,
@@ -327,6 +386,7 @@ impl Session {
                 .unwrap_or(u64::MAX),
             recorded: self.is_recorded.load(Relaxed),
             encoder,
+            link: self.link(),
         })
     }
 }

@@ -1,9 +1,10 @@
-//! A connected client: its transport, its session, and what it publishes, plays and shares.
+//! An RTMP client: its transport, its session, and what it publishes, plays and shares.
 //!
 //! The client's task sleeps until its socket has input or, after it was full, room, or until a deadline.
 //! Media is written by the shard ([`Viewer::flush`]) without waking the task.
 
 mod access;
+mod adapter;
 mod admission;
 mod application;
 mod charging;
@@ -18,58 +19,33 @@ mod spans;
 mod state;
 mod waiting;
 
-use std::cell::{Cell, RefCell};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
 use ::access::Peer;
 use ledger::replica::SubscriberId;
-use session::{Notice, Refusal};
-use tokio::sync::Notify;
+use session::Notice;
 use tracing::debug;
 
-pub(crate) use self::access::Target;
 pub(crate) use self::figures::{ClientsReport, millis};
 pub(crate) use self::objects::EncodedUpdate;
 use self::state::{Ending, Role, State};
 use crate::cluster::replica::Request;
 use crate::egress::viewers::{SourceChange, Viewer, WatchedStream};
 use crate::limits::WRITE_STALL;
-use crate::observe::metrics::{Connected, Protocol};
-use crate::observe::tally::{Meter, Traffic};
+use crate::observe::metrics::Protocol;
+use crate::observe::tally::Traffic;
 use crate::observe::trace::{Arrival, Fault};
 use crate::session::context::Context;
+use crate::session::neutral::{self, Arrived};
 use crate::transport::rtmfp::{FlowEvent, Flows, NewClient};
 use crate::transport::{Accepted, Admitted, HttpSocket, Opened, Spoken, Transport};
 
-/// A client.
-pub(crate) struct Client {
-    number: u64,
-    peer: Peer,
-    protocol: Protocol,
-    /// It is the script of an application, which may do everything.
-    is_ours: bool,
-    context: Rc<Context>,
-    /// Wakes the client's task.
-    wake: Notify,
-    /// The socket is full, and the client's task waits for room.
-    is_blocked: Cell<bool>,
-    /// Updates of objects are queued, and the shard will flush them.
-    is_updated: Cell<bool>,
-    /// The client was asked for a sign of life.
-    is_asked: Cell<bool>,
-    /// Notified when it gives one.
-    heard: Notify,
-    /// What it has sent and received.
-    meter: Meter,
-    state: RefCell<State>,
-    admitted: Admitted,
-    _connected: Connected,
-}
+/// An RTMP client.
+pub(crate) type Client = neutral::Client<State>;
 
 /// Who has connected.
 pub(crate) enum Newcomer {
@@ -117,11 +93,16 @@ pub(crate) async fn run(client: &Rc<Client>) {
         tokio::select! {
             biased;
             () = client.wake.notified() => {}
-            () = std::future::poll_fn(|cx| {
-                let polled = client.poll_socket(cx);
-                turns = if polled.is_ready() { turns.wrapping_add(1) } else { 0 };
-                polled
-            }) => {
+            () = async {
+                if client.state.borrow().awaits_turn {
+                    return client.read_in_turn().await;
+                }
+                std::future::poll_fn(|cx| {
+                    let polled = client.poll_socket(cx, false);
+                    turns = if polled.is_ready() { turns.wrapping_add(1) } else { 0 };
+                    polled
+                }).await;
+            } => {
                 // A client that always has input must not keep the thread from the others.
                 if turns.is_multiple_of(READS_IN_A_ROW) {
                     tokio::task::yield_now().await;
@@ -165,13 +146,16 @@ impl Client {
         )
         .await?;
         Ok(match opened {
-            Opened::Rtmp(transport) => Newcomer::Client(Self::new(
-                context,
-                transport,
-                (peer, is_ours),
-                admitted,
-                seed,
-            )),
+            Opened::Rtmp(transport) => {
+                let arrived = Arrived {
+                    peer,
+                    protocol: transport.protocol(),
+                    is_ours,
+                    admitted,
+                };
+                let state = State::new(transport, context, seed, Instant::now());
+                Newcomer::Client(Self::with_state(context, arrived, state))
+            }
             Opened::Http(socket) => Newcomer::Visitor(Visitor {
                 socket,
                 peer: peer.address,
@@ -183,58 +167,28 @@ impl Client {
     /// Takes over an RTMFP session.
     pub(crate) fn with_flows(context: &Rc<Context>, new: NewClient) -> Rc<Self> {
         let transport = Transport::Flows(Box::new(new.flows));
-        Self::new(
-            context,
-            transport,
-            (Peer::direct(new.peer), false),
-            new.admitted,
-            new.seed,
-        )
-    }
-
-    fn new(
-        context: &Rc<Context>,
-        transport: Transport,
-        (peer, is_ours): (Peer, bool),
-        admitted: Admitted,
-        seed: u64,
-    ) -> Rc<Self> {
-        let number = context.draw_number();
-        debug!(client = number, %peer, "connected");
-        let protocol = transport.protocol();
-        Rc::new(Self {
-            number,
-            peer,
-            protocol,
-            is_ours,
-            context: context.clone(),
-            wake: Notify::new(),
-            is_blocked: Cell::new(false),
-            is_updated: Cell::new(false),
-            is_asked: Cell::new(false),
-            heard: Notify::new(),
-            meter: Meter::default(),
-            state: RefCell::new(State::new(transport, context, seed, Instant::now())),
-            admitted,
-            _connected: context.edge_metrics.connected(protocol),
-        })
-    }
-
-    /// Its address.
-    pub(crate) const fn address(&self) -> IpAddr {
-        self.peer.ip()
-    }
-
-    /// Its number at this edge.
-    pub(crate) const fn number(&self) -> u64 {
-        self.number
+        let arrived = Arrived {
+            peer: Peer::direct(new.peer),
+            protocol: transport.protocol(),
+            is_ours: false,
+            admitted: new.admitted,
+        };
+        let state = State::new(transport, context, new.seed, Instant::now());
+        Self::with_state(context, arrived, state)
     }
 
     // ----- the client's task
 
+    /// Waits for the shard's turn, and reads what has arrived.
+    async fn read_in_turn(self: &Rc<Self>) {
+        let _turn = self.context.strangers.turn().await;
+        self.state.borrow_mut().awaits_turn = false;
+        let _ = self.poll_socket(&mut task::Context::from_waker(task::Waker::noop()), true);
+    }
+
     /// Reads while the session may take more, and writes when a full socket has room again. Ready when
     /// something was done.
-    fn poll_socket(self: &Rc<Self>, cx: &mut task::Context<'_>) -> Poll<()> {
+    fn poll_socket(self: &Rc<Self>, cx: &mut task::Context<'_>, has_turn: bool) -> Poll<()> {
         if self.is_blocked.get() {
             self.pump(Some(cx));
             if !self.is_blocked.get() || self.is_over() {
@@ -246,7 +200,7 @@ impl Client {
         }
         let mut buffer = self.context.read_buffer.borrow_mut();
         let mut state = self.state.borrow_mut();
-        let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer) else {
+        let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer, has_turn) else {
             return Poll::Pending;
         };
         let read = *outcome.as_ref().unwrap_or(&0);
@@ -330,8 +284,8 @@ impl Client {
             let why = "the client does not receive the end of its session";
             state.end(Ending::Broken(why.into()));
         }
-        if state.grants.review_at().is_some_and(|at| at <= now) {
-            state.review_grants(self, now);
+        if state.grants.watched.review_at().is_some_and(|at| at <= now) {
+            self.review(&mut state, now);
         }
         state.handle_publish_timeouts(self, now);
         state
@@ -347,7 +301,7 @@ impl Client {
     fn deadline(&self) -> Option<Instant> {
         let state = self.state.borrow();
         let publishes = state.streams.values().filter_map(|role| match role {
-            Role::Publishing(publish) => publish.ingest.deadline(),
+            Role::Publishing(publish) => publish.publication.ingest.deadline(),
             Role::Recorded(play) if state.pace.deadline().is_none() => play.deadline(),
             Role::Playing(_) | Role::Recorded(_) => None,
         });
@@ -361,7 +315,7 @@ impl Client {
             .chain(state.waiting.deadline())
             .chain(state.session.deadline())
             .chain(state.pace.deadline())
-            .chain(state.grants.review_at())
+            .chain(state.grants.watched.review_at())
             .min()
     }
 
@@ -460,38 +414,6 @@ impl Client {
         }
         // The client's own task writes responses, so that a busy client does not keep the listener from the
         // others.
-        self.wake.notify_one();
-    }
-
-    /// The edge drains: asks the client to connect elsewhere, if it can.
-    pub(crate) fn request_reconnect(self: &Rc<Self>) {
-        self.update(|state, now| {
-            state.session.request_reconnect(None, now);
-        });
-    }
-
-    /// Rules, keys or bans have changed.
-    pub(crate) fn review_grants(self: &Rc<Self>) {
-        self.update(|state, now| state.review_grants(self, now));
-    }
-
-    /// The edge ends: closes the connection with a status.
-    pub(crate) fn close(self: &Rc<Self>) {
-        self.update(|state, now| {
-            if !state.transport.is_open() {
-                state.end(Ending::Broken("the server is shutting down".into()));
-            }
-            state.session.close(Refusal::AppShutdown, now);
-        });
-    }
-
-    /// Changes the state, acts on what the session puts out, and wakes the client's task.
-    fn update(self: &Rc<Self>, change: impl FnOnce(&mut State, Instant)) {
-        let now = Instant::now();
-        let mut state = self.state.borrow_mut();
-        change(&mut state, now);
-        state.settle(self, now);
-        drop(state);
         self.wake.notify_one();
     }
 

@@ -110,6 +110,11 @@ impl Context {
         }
     }
 
+    /// Whether new clients are accepted.
+    pub(crate) const fn is_accepting(&self) -> bool {
+        !self.is_draining.get() && !self.is_closing.get()
+    }
+
     /// A number for a client.
     pub(crate) fn draw_number(&self) -> u64 {
         self.numbers.draw()

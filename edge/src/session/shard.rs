@@ -7,12 +7,14 @@ mod inbox;
 mod objects;
 mod query;
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use node::moderation;
 use node::shutdown::Drain;
 use relay::PublicationId;
@@ -35,7 +37,10 @@ use crate::observe::trace::DeliverySpan;
 use crate::runtime::timer::sleep_until;
 use crate::session::client::{self, Client, ClientsReport, Newcomer, Visitor};
 use crate::session::context::{self, Context};
+use crate::session::neutral::{Host, Served};
+use crate::session::srt::{self, Calls};
 use crate::transport::rtmfp::{self as listener, Clients, Listener, NewClient};
+use crate::transport::udp::{self, Claimant, Port};
 use crate::transport::{Accepted, Shared, WeakShared};
 
 /// What all shards of an edge are given.
@@ -53,12 +58,13 @@ pub(crate) struct Setup {
     pub(crate) apps: Apps,
     /// The edge's metrics.
     pub(crate) metrics: EdgeMetrics,
+    /// What the RTMFP listener is made of, if there is one.
+    pub(crate) rtmfp: Option<listener::Shared>,
+    /// What the SRT listener is made of, if there is one.
+    pub(crate) srt: Option<srt::Shared>,
     /// Number of shards.
     pub(crate) count: usize,
 }
-
-/// The RTMFP socket of a shard, bound, and what its listener is made of.
-pub(crate) type Datagrams = (listener::Shared, std::net::UdpSocket);
 
 /// Starts a shard's thread. After [`ToShard::Close`] it ends when all clients have disconnected, and drops
 /// `alive`.
@@ -68,7 +74,7 @@ pub(crate) type Datagrams = (listener::Shared, std::net::UdpSocket);
 pub(crate) fn start(
     inbox: Inbox,
     setup: Setup,
-    datagrams: Option<Datagrams>,
+    ports: Vec<Port>,
     alive: mpsc::Sender<()>,
 ) -> std::io::Result<std::thread::JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -78,11 +84,11 @@ pub(crate) fn start(
     let name = format!("shard-{}", inbox.handle.index());
     std::thread::Builder::new().name(name).spawn(move || {
         let Inbox { handle, events } = inbox;
-        let (shard, socket) = Shard::build(handle, setup, datagrams);
+        let srt = setup.srt.clone();
+        let shard = Shard::build(handle, setup);
         let local = LocalSet::new();
-        if let (Some(listener), Some(socket)) = (shard.listener.clone(), socket) {
-            let clients = shard.clone();
-            local.spawn_local(async move { listener.run(socket, &clients).await });
+        for port in ports {
+            local.spawn_local(shard.clone().serve_udp(port, srt.clone()));
         }
         local.spawn_local(shard.clone().follow_access());
         local.spawn_local(shard.clone().make_room());
@@ -96,7 +102,7 @@ pub(crate) fn start(
 struct Shard {
     handle: ShardHandle,
     context: Rc<Context>,
-    clients: RefCell<HashMap<u64, Rc<Client>>>,
+    clients: RefCell<HashMap<u64, Rc<dyn Served>>>,
     /// The RTMFP clients among them.
     by_session: RefCell<HashMap<SessionId, Rc<Client>>>,
     /// The sockets of HTTP clients, also those that have become WebSockets, and some that are closed.
@@ -117,23 +123,15 @@ struct Shard {
 }
 
 impl Shard {
-    fn build(
-        handle: ShardHandle,
-        setup: Setup,
-        datagrams: Option<Datagrams>,
-    ) -> (Rc<Self>, Option<std::net::UdpSocket>) {
+    fn build(handle: ShardHandle, setup: Setup) -> Rc<Self> {
         let index = handle.index();
         let metrics = Rc::new(setup.metrics.for_shard());
         let mut settings = setup.viewers;
         settings.shard = index;
         let mailbox = Arc::new(handle.clone());
         let viewers = Viewers::new(settings, setup.streams, mailbox, metrics.clone());
-        let (listener, socket) = datagrams
-            .map(|(shared, socket)| {
-                let listener = Listener::new(shared, index, setup.count, metrics.clone());
-                (Rc::new(listener), socket)
-            })
-            .unzip();
+        let listener = |shared| Rc::new(Listener::new(shared, index, setup.count, metrics.clone()));
+        let listener = setup.rtmfp.map(listener);
         let context = Context::new(
             index,
             setup.clients,
@@ -156,7 +154,15 @@ impl Shard {
             updated: RefCell::default(),
             deliveries: RefCell::default(),
         };
-        (Rc::new(shard), socket)
+        Rc::new(shard)
+    }
+
+    async fn serve_udp(self: Rc<Self>, port: Port, srt: Option<srt::Shared>) {
+        let calls = |shared| Calls::new(shared, self.context.clone(), Rc::new(self.clone()));
+        let calls = srt.filter(|_| port.has_srt).map(calls);
+        let claimants: Vec<_> = calls.iter().map(|it| it as &dyn Claimant).collect();
+        let rtmfp = self.listener.as_ref().filter(|_| port.has_rtmfp);
+        udp::serve(port.socket, &claimants, rtmfp, &self).await;
     }
 
     async fn run(self: Rc<Self>, mut events: mpsc::UnboundedReceiver<ToShard>) {
@@ -183,8 +189,7 @@ impl Shard {
     async fn follow_access(self: Rc<Self>) {
         let mut changes = self.context.settings.gate.changes();
         while changes.changed().await.is_ok() {
-            let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
-            for client in clients {
+            for client in self.all() {
                 client.review_grants();
                 // Media goes on between two signatures.
                 tokio::task::yield_now().await;
@@ -196,8 +201,7 @@ impl Shard {
     async fn make_room(self: Rc<Self>) {
         loop {
             self.context.settings.gate.budget().until_short().await;
-            let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
-            for client in clients {
+            for client in self.all() {
                 client.make_room();
             }
             self.http_sockets.borrow_mut().retain(|socket| {
@@ -242,21 +246,29 @@ impl Shard {
             ToShard::Close => {
                 self.context.is_closing.set(true);
                 self.closed.notify_waiters();
-                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
-                for client in clients {
+                for client in self.all() {
                     client.close();
                 }
             }
         }
     }
 
-    fn client(&self, number: u64) -> Option<Rc<Client>> {
+    fn all(&self) -> Vec<Rc<dyn Served>> {
+        self.clients.borrow().values().cloned().collect()
+    }
+
+    fn served(&self, number: u64) -> Option<Rc<dyn Served>> {
         self.clients.borrow().get(&number).cloned()
+    }
+
+    /// An RTMP client. Only those use objects and applications.
+    fn client(&self, number: u64) -> Option<Rc<Client>> {
+        as_rtmp(self.served(number)?)
     }
 
     fn handle_publish(&self, publication: PublicationId, event: PublishEvent) {
         let publisher = self.context.publisher(publication);
-        if let Some(client) = publisher.and_then(|number| self.client(number)) {
+        if let Some(client) = publisher.and_then(|number| self.served(number)) {
             return client.handle_publish(publication, event);
         }
         event.reject();
@@ -276,15 +288,16 @@ impl Shard {
             }
             Query::Clients { question, reply } => {
                 let mut report = ClientsReport::default();
-                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
-                for client in clients {
+                for client in self.all().into_iter().filter_map(as_rtmp) {
                     client.report(&question, &mut report);
                 }
                 let _ = reply.send(report);
             }
             Query::Kick { target, reply } => {
-                let clients: Vec<_> = self.clients.borrow().values().cloned().collect();
-                let meant = clients.iter().filter(|client| client.kick(&target));
+                let meant = self
+                    .all()
+                    .into_iter()
+                    .filter(|client| client.clone().kick(&target));
                 let _ = reply.send(meant.map(|client| client.address()).collect());
             }
             Query::Trace {
@@ -310,13 +323,13 @@ impl Shard {
             match Client::open(&shard.context, accepted).await {
                 Ok(Newcomer::Visitor(visitor)) => shard.serve_http(visitor).await,
                 Ok(Newcomer::Client(client)) => {
-                    shard.add(&client);
+                    shard.add(client.clone());
                     // The edge may have closed its clients during the TLS handshake.
                     if shard.context.is_closing.get() {
-                        client.close();
+                        client.clone().close();
                     }
                     client::run(&client).await;
-                    shard.remove(&client);
+                    shard.remove(&*client);
                 }
                 Err(error) => tracing::debug!(%error, "cannot open a connection"),
             }
@@ -364,12 +377,11 @@ impl Shard {
         sockets.push(socket.downgrade());
     }
 
-    fn add(&self, client: &Rc<Client>) {
-        let mut clients = self.clients.borrow_mut();
-        clients.insert(client.number(), client.clone());
+    fn add(&self, client: Rc<dyn Served>) {
+        self.clients.borrow_mut().insert(client.number(), client);
     }
 
-    fn remove(&self, client: &Client) {
+    fn remove(&self, client: &dyn Served) {
         self.clients.borrow_mut().remove(&client.number());
     }
 
@@ -389,7 +401,7 @@ impl Shard {
             let pause = spread / u32::try_from(numbers.len()).unwrap_or(u32::MAX).max(1);
             for (index, number) in (0_u32..).zip(numbers) {
                 tokio::time::sleep_until(begin + pause * index).await;
-                if let Some(client) = shard.client(number) {
+                if let Some(client) = shard.served(number) {
                     client.request_reconnect();
                 }
             }
@@ -404,21 +416,39 @@ impl Shard {
     }
 }
 
+fn as_rtmp(client: Rc<dyn Served>) -> Option<Rc<Client>> {
+    (client as Rc<dyn Any>).downcast().ok()
+}
+
+impl Host for Rc<Shard> {
+    fn serve(&self, client: Rc<dyn Served>, task: LocalBoxFuture<'static, ()>) {
+        self.handle.add_client();
+        self.add(client.clone());
+        let shard = self.clone();
+        node::task::spawn_local(async move {
+            task.await;
+            shard.remove(&*client);
+            drop(client);
+            shard.count_left();
+        });
+    }
+}
+
 impl Clients for Rc<Shard> {
     fn is_accepting(&self) -> bool {
-        !self.context.is_draining.get() && !self.context.is_closing.get()
+        self.context.is_accepting()
     }
 
     fn accept(&self, new: NewClient) {
         self.handle.add_client();
         let session = new.flows.session();
         let client = Client::with_flows(&self.context, new);
-        self.add(&client);
+        self.add(client.clone());
         self.by_session.borrow_mut().insert(session, client.clone());
         let shard = self.clone();
         node::task::spawn_local(async move {
             client::run(&client).await;
-            shard.remove(&client);
+            shard.remove(&*client);
             shard.by_session.borrow_mut().remove(&session);
             // The listener sends the end of the session before the shard may end.
             if let Some(listener) = &shard.listener {

@@ -1,6 +1,9 @@
-//! Bounds the input that a shard holds for clients who may not publish. Each could otherwise begin two messages of 8 MiB.
+//! Bounds what the input of clients who may not publish costs a shard. Each could otherwise begin two messages of 8 MiB, and
+//! thousands of large commands would be parsed before a publisher is read again.
 
 use std::cell::Cell;
+
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::limits::STRANGERS_BYTES;
 
@@ -9,12 +12,23 @@ use crate::limits::STRANGERS_BYTES;
 pub(crate) struct Strangers {
     bytes: Cell<usize>,
     holders: Cell<usize>,
+    turn: Mutex<()>,
 }
+
+/// Bytes that are read at a time without a [turn](Strangers::turn): a handshake, or ordinary commands.
+pub(crate) const SMALL_READ: usize = 4096;
 
 /// A client may always hold this much: an ordinary command.
 const SHARE_MIN: usize = 4096;
 
 impl Strangers {
+    /// The right to read much. Clients get it in order, and all other tasks of the shard run between two of them.
+    pub(crate) async fn turn(&self) -> MutexGuard<'_, ()> {
+        let turn = self.turn.lock().await;
+        tokio::task::yield_now().await;
+        turn
+    }
+
     /// Notes that a client holds `now` bytes instead of `before`. Returns whether it may.
     ///
     /// When the budget is used up, a client may still grow to an equal share of it, so that strangers cannot keep the

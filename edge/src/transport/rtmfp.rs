@@ -1,20 +1,18 @@
-//! RTMFP: one UDP socket and one endpoint per shard, and the flows of its clients.
+//! RTMFP: one endpoint per shard, and the flows of its clients.
 //!
 //! ```text
 //!  socket ─▶ endpoint ─▶ session events ─▶ flows ─▶ client (as for RTMP)
 //!         ◀─ datagrams ◀──────────────────  flows ◀─ client
 //! ```
 //!
-//! All shards listen at the same address, and the kernel assigns clients to sockets by their address. A
-//! session's number contains its shard. If the address of a client changes, its datagrams arrive at
-//! another shard, which forwards them.
+//! A session's number contains its shard. If the address of a client changes, its datagrams may arrive at
+//! the UDP port of another shard, which forwards them.
 
 mod flows;
 mod groups;
-mod socket;
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,7 +21,6 @@ use std::time::{Duration, Instant};
 use access::Peer;
 use group::GroupId;
 use node::budget::{Budget, Payer};
-use node::moderation;
 use rtmfp::crypto::identity::{Discriminator, Fingerprint, Identity};
 use rtmfp::crypto::{Entropy as _, Group};
 use rtmfp::endpoint::{self, Endpoint, Event, Output, SessionId};
@@ -32,11 +29,10 @@ use rtmfp::packet::session_of;
 use rtmfp::session::{self, Session};
 use rtmfp::startup::Cookies;
 use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tracing::debug;
 
 pub(crate) use self::flows::{FlowEvent, Flows};
 use self::groups::Answers;
-use self::socket::{BATCH, ReceiveBuffers, Socket};
 use crate::cluster::peers::{self, Hello, Introduce, Membership, PeerLocation, ToPeers};
 use crate::limits::{FLOW_QUEUE, FORWARDED_DATAGRAMS_MAX};
 use crate::observe::metrics::{EdgeMetrics, Handshakes, Protocol, ShardMetrics};
@@ -47,6 +43,7 @@ use crate::runtime::mailbox::Shards;
 use crate::runtime::random::SystemRandom;
 use crate::runtime::timer::sleep_until;
 use crate::transport::Admitted;
+use crate::transport::datagrams::{Path, Socket};
 use crate::transport::permits::Permits;
 
 /// What the listeners of an edge share.
@@ -175,7 +172,6 @@ pub(crate) struct Listener {
     endpoint: RefCell<Endpoint>,
     /// Wakes the listener's task: there may be something to send.
     wake: Notify,
-    /// The last datagram was a part of a message, and others are missing.
     expects_more: Cell<bool>,
     seed: Cell<u64>,
     /// Sessions accepted and refused.
@@ -197,9 +193,6 @@ impl std::fmt::Debug for Listener {
         f.write_str("Listener")
     }
 }
-
-/// Pause after a socket error that does not concern a single datagram.
-const PAUSE: Duration = Duration::from_millis(50);
 
 impl Listener {
     /// The listener of one shard of `count`.
@@ -237,50 +230,26 @@ impl Listener {
         }
     }
 
-    /// Serves the socket until the future is dropped.
-    pub(crate) async fn run(self: &Rc<Self>, socket: std::net::UdpSocket, clients: &impl Clients) {
-        let socket = match Socket::new(socket) {
-            Ok(socket) => socket,
-            Err(error) => {
-                warn!(%error, "cannot serve RTMFP in one shard");
-                return;
-            }
-        };
-        let (mut buffers, mut batch) = (ReceiveBuffers::new(), vec![0; BATCH]);
-        loop {
-            let due = self.drain(&socket, &mut batch, clients).await;
-            tokio::select! {
-                () = self.wake.notified() => {}
-                () = sleep_until(due.map(Into::into)) => {}
-                received = socket.receive(&mut buffers) => match received {
-                    Ok(count) => {
-                        for (path, datagram) in buffers.datagrams(count) {
-                            self.metrics.received(Protocol::Rtmfp, datagram.len());
-                            moderation::count_datagram();
-                            if self.handle_datagram(path, datagram) {
-                                self.drain(&socket, &mut batch, clients).await;
-                            }
-                        }
-                        if self.expects_more.get() {
-                            moderation::expect_more();
-                        }
-                    }
-                    Err(error) => {
-                        debug!(%error, "cannot receive datagrams");
-                        tokio::time::sleep(PAUSE).await;
-                    }
-                },
-            }
+    /// Resolves when [`Self::drain`] may find something to do. `due` is what that has returned.
+    pub(super) async fn until_work(&self, due: Option<Instant>) {
+        tokio::select! {
+            () = self.wake.notified() => {}
+            () = sleep_until(due.map(Into::into)) => {}
         }
     }
 
-    /// Handles a datagram from an address to a local one. Returns whether [`Self::drain`] must follow
-    /// before the next one.
-    fn handle_datagram(
-        &self,
-        (from, local): (SocketAddr, Option<IpAddr>),
-        datagram: &mut [u8],
-    ) -> bool {
+    /// Whether the last datagram was a part of a message, and others are missing.
+    pub(super) const fn expects_more(&self) -> bool {
+        self.expects_more.get()
+    }
+
+    /// Handles a datagram. Returns whether [`Self::drain`] must follow before the next one.
+    pub(super) fn handle_datagram(&self, path: Path, datagram: &mut [u8]) -> bool {
+        let Path {
+            far: from,
+            near: local,
+        } = path;
+        self.metrics.received(Protocol::Rtmfp, datagram.len());
         let mut endpoint = self.endpoint.borrow_mut();
         if let Some(other) = endpoint.other_index(datagram) {
             self.forwarding.forward(other as usize, from, datagram);
@@ -308,7 +277,7 @@ impl Listener {
     }
 
     /// Sends what is ready, and handles events. Returns when to call it again.
-    async fn drain(
+    pub(super) async fn drain(
         self: &Rc<Self>,
         socket: &Socket,
         batch: &mut [u8],
@@ -323,7 +292,10 @@ impl Listener {
             match polled.output {
                 Output::Transmit { to, len } => {
                     self.metrics.sent(Protocol::Rtmfp, len);
-                    let path = (polled.near, to);
+                    let path = Path {
+                        far: to,
+                        near: polled.near,
+                    };
                     socket.send(path, &batch[..len], polled.segment).await;
                 }
                 Output::Event(event) => self.handle_event(event, clients),

@@ -122,16 +122,17 @@ impl Socket {
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut BytesMut,
+        most: usize,
     ) -> Poll<io::Result<usize>> {
         match self {
             Self::Tcp(tcp) => loop {
-                match read_ready(tcp, buffer) {
+                match read_ready(tcp, &mut (&mut *buffer).limit(most)) {
                     Some(read) => return Poll::Ready(read),
                     None => ready!(tcp.poll_read_ready(cx))?,
                 }
             },
-            Self::Tls(tls) => poll_read(&mut **tls, cx, buffer),
-            Self::Pipe(_, pipe) => poll_read(pipe, cx, buffer),
+            Self::Tls(tls) => poll_read(&mut **tls, cx, buffer, most),
+            Self::Pipe(_, pipe) => poll_read(pipe, cx, buffer, most),
         }
     }
 
@@ -232,9 +233,10 @@ fn poll_read(
     from: &mut (impl AsyncRead + Unpin),
     cx: &mut Context<'_>,
     buffer: &mut BytesMut,
+    most: usize,
 ) -> Poll<io::Result<usize>> {
     let start = buffer.len();
-    buffer.resize(start + TLS_READ, 0);
+    buffer.resize(start + TLS_READ.min(most), 0);
     let mut room = ReadBuf::new(&mut buffer[start..]);
     let outcome = Pin::new(from).poll_read(cx, &mut room);
     let filled = room.filled().len();

@@ -56,7 +56,7 @@ pub struct Question {
     pub renamed: Option<String>,
     /// The query behind the stream's name.
     pub query: String,
-    /// `rtmp`, `rtmfp` or `http`.
+    /// `rtmp`, `rtmfp`, `srt`, `http` and the like.
     pub protocol: &'static str,
     /// `tcUrl`.
     pub tc_url: String,
@@ -296,6 +296,7 @@ impl Question {
         match self.protocol {
             _ if self.is_hls => hls,
             "http" | "https" => "http",
+            "srt" => "srt",
             _ => "rtmp",
         }
     }
@@ -322,8 +323,9 @@ impl Question {
 }
 
 /// The schemes with which clients reach an edge.
-const SCHEMES: [&str; 11] = [
-    "rtmp", "rtmps", "rtmpe", "rtmpt", "rtmpts", "rtmpte", "rtmfp", "http", "https", "ws", "wss",
+const SCHEMES: [&str; 12] = [
+    "rtmp", "rtmps", "rtmpe", "rtmpt", "rtmpts", "rtmpte", "rtmfp", "srt", "http", "https", "ws",
+    "wss",
 ];
 
 impl Answer {

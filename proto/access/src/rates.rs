@@ -62,7 +62,7 @@ impl<K: Ord, T: Copy + Ord + Add<Duration, Output = T>> Rates<K, T> {
 
 impl<K: Ord> Rates<K, Duration> {
     /// How long it takes until there is a token.
-    pub(crate) fn wait(&mut self, key: &K, now: Duration) -> Duration {
+    pub fn wait(&mut self, key: &K, now: Duration) -> Duration {
         let full_at = self.full_after_one(key, now);
         full_at.map_or(Duration::MAX, |at| at.saturating_sub(now + self.burst))
     }

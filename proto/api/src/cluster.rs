@@ -53,6 +53,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
             "viewers": answer.map(|it| it.viewers.iter().map(|it| it.count).sum::<u64>()),
             "rtmp_port": site.and_then(|it| port(it.rtmp_port)),
             "rtmps_port": site.and_then(|it| port(it.rtmps_port)),
+            "srt_port": site.and_then(|it| port(it.srt_port)),
             "public_url": site.and_then(|it| some(&it.public_url)),
         })
     });

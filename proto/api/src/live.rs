@@ -218,6 +218,7 @@ impl<'a> Live<'a> {
             "recording": stream.publisher.is_some_and(|(_, it)| it.recorded) && !is_unrecorded,
             "video": video,
             "audio": encoder.and_then(|it| some(&it.audio)).map(|codec| json!({ "codec": codec })),
+            "skipped": encoder.map_or(&[][..], |it| &it.skipped),
             "bitrate": encoder.and_then(|it| known(it.bitrate)),
             "viewers": stream.viewers(),
             "viewers_by_edge": by_edge,
@@ -276,5 +277,14 @@ fn client(edge: &str, session: &Session) -> Value {
         "sub": some(&session.subject),
         "began": session.began_ms / 1_000,
         "seconds": session.duration_ms / 1_000,
+        "srt": session.link.map(|it| json!({
+            "latency_ms": it.latency_ms,
+            "round_trip_ms": (it.round_trip_ms > 0).then_some(it.round_trip_ms),
+            "lost_packets": it.lost_packets,
+            "repaired_packets": it.repaired_packets,
+            "dropped_packets": it.dropped_packets,
+            "dropped_frames": it.dropped_frames,
+            "encrypted": it.is_encrypted,
+        })),
     })
 }

@@ -29,6 +29,7 @@ pub mod fuzzing;
 mod inspection;
 pub mod job;
 mod journal;
+pub mod link;
 mod monitor;
 mod node;
 mod peers;

@@ -71,6 +71,7 @@ pub mod limits;
 pub mod link;
 pub mod logs;
 pub mod members;
+pub mod overflow;
 pub mod placement;
 pub mod publication;
 pub mod publisher;

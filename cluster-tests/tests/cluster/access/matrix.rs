@@ -57,6 +57,7 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
         (Route::Deletion | Route::Objects(_) | Route::Thumbnail | Route::ConsoleData, M::Quota) => {
             "a quota counts streams that are published or played"
         }
+        (Route::SrtPublish | Route::SrtPlay, M::WebOrigin) => "an SRT caller runs on no page",
         _ => return None,
     })
 }
@@ -124,7 +125,7 @@ fn every_route_and_protocol_of_the_edge_is_in_the_matrix() {
     let others = NO_ROW
         .iter()
         .map(|(name, _)| *name)
-        .chain(["http"])
+        .chain(["http", "srt"])
         .map(str::to_owned);
     assert_eq!(found, paths.chain(protocols).chain(others).collect());
 }
@@ -207,7 +208,8 @@ fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session
         let opened = route.open(stage, edge, visitor);
         // The console shows nothing until the edge knows which applications have scripts.
         let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
-        let is_early = |why: &str| why.contains("status 404") || is_console;
+        let is_early =
+            |why: &str| why.contains("status 404") || why.contains("reason 1404") || is_console;
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
             .ok()
@@ -223,6 +225,9 @@ fn refuse(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> String
         "status 401",
         "status 403",
         "status 429",
+        "reason 1401",
+        "reason 1402",
+        "reason 1403",
         "not listed",
         "Rejected",
         "Refused",
@@ -356,7 +361,9 @@ fn quota(column: &Column) {
         let holder = allow(Route::Play(Carrier::Rtmp), &stage, &there, &visitor).keep_reading();
         let why = refuse(route, &stage, &here, &visitor);
         assert!(
-            why.contains("streams already") || why.contains("count in time"),
+            why.contains("streams already")
+                || why.contains("count in time")
+                || why.contains("reason 1402"),
             "{route:?}: {why}"
         );
         holder.abort();
@@ -394,7 +401,7 @@ fn guessing(column: &Column) {
         });
         let is_console = matches!(route, Route::Thumbnail | Route::ConsoleData);
         assert!(
-            is_console || why.contains("too many wrong keys"),
+            is_console || why.contains("too many wrong keys") || why.contains("reason 1402"),
             "{route:?}: {why}"
         );
     });

@@ -31,6 +31,7 @@ pub(crate) struct Edge {
     pub node: Node,
     pub rtmps: SocketAddr,
     pub rtmfp: SocketAddr,
+    pub srt: SocketAddr,
     config: Settings,
     folder: PathBuf,
 }
@@ -92,12 +93,14 @@ impl Stage {
         let any = ports::any();
         let more = [&config.args()[..], &["--rtmps", &any, "--tls-self-signed"]].concat();
         let mut node = Node::edge(number, &[self.cluster.origins[0].addr], &more);
-        let [rtmps, rtmfp] = ["rtmps", "rtmfp"].map(|what| node.process.listening(&node.id, what));
+        let [rtmps, rtmfp, srt] =
+            ["rtmps", "rtmfp", "srt"].map(|what| node.process.listening(&node.id, what));
         until("the edge has a link", SOON, || node.links() == 1);
         Edge {
             node,
             rtmps,
             rtmfp,
+            srt,
             config,
             folder,
         }

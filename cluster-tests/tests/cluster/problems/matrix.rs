@@ -5,6 +5,7 @@
 
 mod jobs;
 mod nodes;
+mod srt;
 mod storage;
 
 use selvage_cluster_tests::lab::camera::{Camera, State};
@@ -38,6 +39,7 @@ macro_rules! rows {
 
 rows! {
     an_encoder_ends_stalls_loses_a_track_or_is_slow: encoders,
+    an_srt_publisher_loses_packets_is_far_away_is_lost_or_sends_mpeg_2: srt::publishers,
     a_push_is_refused_stalls_or_is_slow: jobs::pushes,
     a_pull_ends_stalls_is_slow_or_loses_its_video: jobs::pulls,
     an_srt_encoder_has_the_wrong_passphrase_or_leaves: jobs::srt,

@@ -144,6 +144,8 @@ impl Canaries {
             key = <tls.key> FOLDER/key.pem
             [rtmfp]
             developer_key = <rtmfp.developer_key> CANARY
+            [srt]
+            passphrase_file = <srt.passphrase_file> CANARY
             [[push]]
             streams = 'live/a'
             url = <push.0.url> rtmp://SERVER/live?token=CANARY

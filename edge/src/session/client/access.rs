@@ -1,18 +1,17 @@
-//! Takes the requests of a client to the gate, and closes its connection when one of its grants ends.
+//! Takes the requests of an RTMP client to the gate.
 
 use std::collections::BTreeMap;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use access::Verb;
 use access::ask::Question;
 use access::gate::{Connecting, ScriptAccess};
-use access::{Network, Verb};
 use amf::Value;
 use jobs::Kind;
 use jobs::via::Via;
 use model::{RecordMode, StreamKey};
-use relay::limits::IN_TRANSIT;
 use rtmp::StreamId;
 use session::{PlayWindow, Reply, RequestId};
 use tracing::info;
@@ -22,9 +21,9 @@ use super::state::State;
 use super::{Client, admission};
 use crate::access::{
     AtScript, Caller, Cause, Connect, Details, Grant, Play, Progress, Refusal, Request, Rooms,
-    Watch,
 };
 use crate::observe::trace::{Fault, RequestTrace, Source};
+use crate::session::neutral::Watched;
 use crate::transport::Transport;
 
 /// What the gate has granted a client, and what it has not decided yet.
@@ -34,24 +33,13 @@ pub(super) struct Grants {
     connection: Option<Grant<Connect>>,
     /// What the client said when it connected, for the webhook.
     question: Option<Box<Question>>,
-    /// All its grants, with their message streams. Publishes and plays keep them.
-    watched: Vec<(StreamId, Watch)>,
-    /// When a token or key of one of them ends.
-    review_at: Option<Instant>,
+    pub(super) watched: Watched<StreamId>,
     /// Requests for streams that wait at the gate.
     asking: BTreeMap<StreamId, RequestId>,
     /// Requests at the gate, also those that the client has withdrawn.
     undecided: usize,
     /// The other instances whose streams the client uses; `None` until the gate needs them.
     pub(super) rooms: Option<Rooms>,
-}
-
-/// Whom an operator disconnects.
-pub(crate) enum Target {
-    /// The publisher of a stream, as an operator writes it.
-    Publisher(String),
-    /// All clients from a network.
-    Network(Network),
 }
 
 /// A request for a stream. Its name may be a key, so it is not logged.
@@ -64,10 +52,6 @@ struct Asked {
 }
 
 impl Grants {
-    pub(super) const fn review_at(&self) -> Option<Instant> {
-        self.review_at
-    }
-
     pub(super) fn is_asking(&self) -> bool {
         !self.asking.is_empty()
     }
@@ -109,48 +93,6 @@ impl Grants {
 }
 
 impl Client {
-    /// An operator disconnects clients: closes this one if it is meant. Returns whether it is.
-    pub(crate) fn kick(self: &Rc<Self>, target: &Target) -> bool {
-        let is_meant = match target {
-            Target::Network(network) => network.has(self.peer.ip()),
-            Target::Publisher(stream) => self.state.borrow_mut().is_publisher_of(stream),
-        };
-        if is_meant {
-            self.update(|state, now| {
-                let why = "An operator has closed this connection.";
-                state.expel(self, Fault::new("kicked", why), now);
-            });
-        }
-        is_meant
-    }
-
-    /// Whether the client gives a sign of life when it is asked for one.
-    async fn is_alive(this: Weak<Self>) -> bool {
-        // What is in transit already says nothing.
-        tokio::time::sleep(IN_TRANSIT).await;
-        let Some(this) = this.upgrade() else {
-            return false;
-        };
-        let heard = this.heard.notified();
-        tokio::pin!(heard);
-        heard.as_mut().enable();
-        this.is_asked.set(true);
-        this.state.borrow_mut().ping();
-        this.wake.notify_one();
-        let timeout = this.context.settings.ingest.publisher.timeout;
-        tokio::time::timeout(timeout, heard).await.is_ok()
-    }
-
-    /// What traces say about the client's requests.
-    const fn source(&self) -> Source {
-        Source {
-            protocol: self.protocol.name(),
-            client: Some(self.number),
-            format: None,
-            context: None,
-        }
-    }
-
     /// The client, with everything that it presents in `connect`.
     fn present(&self, connect: &session::Connect, is_rtmfp: bool) -> Request<Connect> {
         let settings = &self.context.settings;
@@ -217,7 +159,7 @@ impl State {
     ) {
         match progress {
             Progress::Decided(Ok(grant)) => {
-                self.watch_grant(own, StreamId::CONNECTION, &grant);
+                own.watch_grant(self, StreamId::CONNECTION, &grant);
                 self.grants.connection = Some(grant.clone());
                 self.grants.question = Some(Box::new(question(own, &connect)));
                 self.accept(own, request, &connect, &grant, now);
@@ -374,7 +316,7 @@ impl State {
         let (request, stream, verb) = (asked.request, asked.stream, asked.verb);
         let finish = move |state: &mut Self, own: &Rc<Client>, decided, now| match decided {
             Ok(grant) => {
-                state.watch_grant(own, stream, &grant);
+                own.watch_grant(state, stream, &grant);
                 go_on(state, own, grant, now);
             }
             Err(refusal) => state.refuse(own, request, verb, refusal, now),
@@ -437,61 +379,20 @@ impl State {
         refusal: Refusal,
         now: Instant,
     ) {
-        let why = refusal.text;
         if self.limits_logged < LIMITS_LOGGED {
             self.limits_logged += 1;
-            let hint = own
-                .context
-                .settings
-                .gate
-                .hint(verb)
-                .filter(|_| refusal.cause == Cause::Denied);
-            info!(client = own.number, peer = %own.peer, %verb, why, hint, "access refused");
+            own.log_refusal(verb, &refusal);
         }
-        let refusal = session::Refusal::Failed { description: why };
+        let refusal = session::Refusal::Failed {
+            description: refusal.text,
+        };
         self.reply(request, Reply::Refuse(refusal), now);
     }
 
-    // ----- the ends of grants
+    // ----- reviews
 
-    fn watch_grant<A: 'static>(&mut self, own: &Rc<Client>, stream: StreamId, grant: &Grant<A>) {
-        let (grants, watch) = (&mut self.grants, grant.watch());
-        let ends = [
-            grants.review_at,
-            watch.review_at(&own.context.settings.gate),
-        ];
-        grants.review_at = ends.into_iter().flatten().min();
-        grants.watched.retain(|(_, watch)| watch.is_kept());
-        grants.watched.push((stream, watch));
-
-        let [asked, timed, client] = [(); 3].map(|()| Rc::downgrade(own));
-        let is_alive = move || Client::is_alive(asked.clone());
-        let media_time = move || {
-            timed
-                .upgrade()
-                .map_or(0, |it| it.state.borrow().media_time(stream))
-        };
-        if let Some(ended) = grant.conditions(is_alive, media_time) {
-            let task = node::task::spawn_local(async move {
-                let refusal = ended.await;
-                if let Some(client) = client.upgrade() {
-                    client.update(|state, now| state.withdraw_grant(&client, refusal, now));
-                }
-            });
-            grant.own_task(task.abort_handle());
-        }
-    }
-
-    /// Rules, keys or bans have changed, or a token has ended: closes the connection if it does what it may not.
-    pub(super) fn review_grants(&mut self, own: &Rc<Client>, now: Instant) {
-        let gate = &own.context.settings.gate;
-        let watched = || self.grants.watched.iter().map(|(_, watch)| watch);
-        let reviewed = watched().try_for_each(|watch| watch.review(gate));
-        let review_at = watched().filter_map(|watch| watch.review_at(gate)).min();
-        self.grants.review_at = review_at.filter(|_| reviewed.is_ok());
-        if let Err(refusal) = reviewed {
-            return self.withdraw_grant(own, refusal, now);
-        }
+    /// The grant of the connection may allow less than before: closes the connection if it does what it may not.
+    pub(super) fn apply_connection_grant(&mut self, own: &Rc<Client>, now: Instant) {
         let Some(grant) = self.grants.connection.clone() else {
             return;
         };
@@ -509,12 +410,6 @@ impl State {
             let why = "The key or token does not allow to read this shared object any more.";
             self.expel(own, Fault::new("not_allowed", why), now);
         }
-    }
-
-    /// A grant has ended. The client is told the refusal's own text, which traces may not have.
-    fn withdraw_grant(&mut self, own: &Rc<Client>, refusal: Refusal, now: Instant) {
-        self.close_traces(&Fault::from(&refusal));
-        self.expel(own, Fault::new(refusal.code, refusal.text), now);
     }
 
     /// Limits the client to the objects of its grant.

@@ -20,6 +20,7 @@ use crate::access::{AtScript, Introduction, Rooms};
 use crate::cluster::apps::{Dismissal, Entering, Folders, Request, Wish};
 use crate::observe::metrics::Protocol;
 use crate::observe::trace::Fault;
+use crate::session::neutral::Adapter as _;
 use crate::transport::Transport;
 
 /// Calls of scripts have greater numbers than this, which the client's own calls do not reach: some clients take a call with
@@ -452,7 +453,9 @@ impl State {
         let message = Message {
             kind: MessageKind::DataAmf0,
             stream,
-            time: self.media_time(stream),
+            time: self
+                .publication(stream)
+                .map_or(0, |it| it.ingest.media_time()),
             payload: data,
         };
         // What cannot be sent is dropped: it is not the client's fault.

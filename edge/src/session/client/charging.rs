@@ -54,28 +54,27 @@ impl State {
         self.transport.discard_unsent();
         self.end(Ending::Broken(fault.text.into_owned()));
     }
+
+    /// Closes the client if it [must make room](crate::transport::Charge::must_close).
+    pub(super) fn close_if_unaffordable(&mut self, own: &Rc<Client>) {
+        self.charge(own);
+        let taken = match &self.transport {
+            Transport::Bytes(_) => self.taken,
+            Transport::Flows(flows) => flows.sent().saturating_sub(flows.queued() as u64),
+        };
+        if let Some(why) = own.admitted.charge.must_close(taken, self.is_blocked()) {
+            match self.is_blocked() {
+                true => self.shed(Fault::new("limit", why)),
+                false => self.expel(own, Fault::new("limit", why), Instant::now()),
+            }
+        }
+        if self.ending.is_some() {
+            own.wake.notify_one();
+        }
+    }
 }
 
 impl Client {
-    /// Closes the client if it [must make room](crate::transport::Charge::must_close).
-    pub(crate) fn make_room(self: &Rc<Self>) {
-        let mut state = self.state.borrow_mut();
-        state.charge(self);
-        let taken = match &state.transport {
-            Transport::Bytes(_) => state.taken,
-            Transport::Flows(flows) => flows.sent().saturating_sub(flows.queued() as u64),
-        };
-        if let Some(why) = self.admitted.charge.must_close(taken, state.is_blocked()) {
-            match state.is_blocked() {
-                true => state.shed(Fault::new("limit", why)),
-                false => state.expel(self, Fault::new("limit", why), Instant::now()),
-            }
-        }
-        if state.ending.is_some() {
-            self.wake.notify_one();
-        }
-    }
-
     /// Ends the client's plays of a stream whose media the process cannot afford.
     pub(super) fn give_up_stream(self: &Rc<Self>, stream: &WatchedStream, short: Short) {
         self.update(|state, now| {

@@ -238,7 +238,7 @@ impl State {
         let mut all = Vec::new();
         for (id, role) in &self.streams {
             let role = match role {
-                Role::Publishing(publish) if publish.ingest.is_requested() => continue,
+                Role::Publishing(publish) if publish.publication.ingest.is_requested() => continue,
                 Role::Publishing(_) => stream_figures::Role::Publishing,
                 Role::Playing(_) => stream_figures::Role::Playing,
                 Role::Recorded(_) => stream_figures::Role::PlayingRecorded,

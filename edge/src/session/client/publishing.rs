@@ -1,33 +1,28 @@
-//! The publishes of a client: passes its frames to an [`Ingest`] for each, and tells it their events.
+//! The publishes of an RTMP client: passes its frames to a [`Publication`] for each, and tells it their outcomes.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
 use jobs::via::Via;
 use model::{Frame, RecordMode};
-use node::moderation;
-use problems::End;
+use relay::Reason;
 use relay::Recording as Recorded;
 use relay::publisher::{Cause, Input};
-use relay::{PublicationId, Reason};
-use rtmp::{Message, MessageKind, StreamId, UserControl};
+use rtmp::StreamId;
 use session::{CloseReason, Notice, Recording, Refusal, Reply, RequestId};
-use tracing::{debug, info};
 
 use super::Client;
-use super::requests::FULL;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
-use crate::cluster::link::PublishEvent;
-use crate::ingest::{self, Event, Ingest, Options};
-use crate::observe::trace::{Fault, Request};
+use crate::ingest::{self, Ingest, Options};
+use crate::observe::trace::Fault;
+use crate::session::neutral::{Denial, Parting, Publication, publisher_token};
 use crate::transport::Transport;
 
 /// A publish of a message stream.
 pub(super) struct Publish {
-    pub(super) ingest: Ingest,
+    pub(super) publication: Publication,
     request: RequestId,
     /// The query and the mode, which the script of the application learns when the publish begins.
     about: (String, Option<RecordMode>),
@@ -35,39 +30,6 @@ pub(super) struct Publish {
     told: Option<String>,
     /// Kept for the pushes of this stream, if the client is a push itself.
     _via: Option<Arc<Via>>,
-}
-
-impl Client {
-    /// Handles an event of one of the client's publishes.
-    pub(crate) fn handle_publish(self: &Rc<Self>, publication: PublicationId, event: PublishEvent) {
-        let now = Instant::now();
-        let mut state = self.state.borrow_mut();
-        let could_read = state.wants_input();
-        let mut publishes = state.publishes();
-        let Some((stream, publish)) = publishes.find(|(_, it)| it.ingest.id() == publication)
-        else {
-            return event.reject();
-        };
-        let is_credit = matches!(event, PublishEvent::Credit { .. });
-        publish.ingest.handle(event, now);
-        drop(publishes);
-        state.drive_publish(self, stream, now);
-        // Credit comes often, and matters to the client's task only if it was held.
-        if !is_credit || !could_read && state.wants_input() {
-            drop(state);
-            self.wake.notify_one();
-        }
-    }
-
-    /// Traces the next key frames of a stream, if the client publishes it. Returns whether it does.
-    pub(crate) fn trace(&self, stream: &str, request: &Request) -> bool {
-        let mut state = self.state.borrow_mut();
-        let accepted = state
-            .publishes()
-            .any(|(_, it)| it.ingest.trace(stream, request));
-        state.records_reads |= accepted;
-        accepted
-    }
 }
 
 impl State {
@@ -81,29 +43,21 @@ impl State {
         now: Instant,
     ) {
         self.note_stream(stream, grant.stream());
-        let Some(id) = own.context.begin_publish(own.number) else {
-            grant.trace().close(Fault::new("limit", FULL));
-            info!(
-                client = own.number,
-                peer = %own.peer,
-                stream = %grant.stream(),
-                "publish refused: limits.streams is reached"
-            );
-            let description = FULL.to_owned();
-            return self.reply(request, Reply::Refuse(Refusal::Failed { description }), now);
-        };
-        if let Transport::Flows(flows) = &self.transport {
-            flows.expect_media();
-        }
         let token = self.objects.token(publisher_token(&query));
         let options = Options {
             token,
             record,
             ..Options::default()
         };
-        own.admitted.charge.set_publisher();
+        let publication = match own.open_publication(grant, options, now) {
+            Ok(publication) => publication,
+            Err(denial) => return self.reply(request, Reply::Refuse(refusal(denial)), now),
+        };
+        if let Transport::Flows(flows) = &self.transport {
+            flows.expect_media();
+        }
         let publish = Publish {
-            ingest: Ingest::open(&own.context.settings.ingest, id, grant, options, now),
+            publication,
             request,
             about: (query, record),
             told: None,
@@ -121,22 +75,17 @@ impl State {
     ///
     /// # Errors
     /// It may not go on: it sends more than it may.
-    pub(super) fn push_frame(
-        &mut self,
-        own: &Client,
-        stream: StreamId,
-        frame: Frame,
-    ) -> Result<(), String> {
+    pub(super) fn push_frame(&mut self, stream: StreamId, frame: Frame) -> Result<(), Fault> {
         let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) else {
             return Ok(());
         };
-        own.context.metrics.frames.inc();
-        moderation::count(1);
-        publish.ingest.push(frame, || match self.records_reads {
-            true => self.transport.polled_stamp(),
-            false => 0,
-        })?;
-        if self.records_reads && !publish.ingest.is_traced() {
+        publish
+            .publication
+            .push(frame, || match self.records_reads {
+                true => self.transport.polled_stamp(),
+                false => 0,
+            })?;
+        if self.records_reads && !publish.publication.ingest.is_traced() {
             self.records_reads = false;
             self.transport.stamp(0);
         }
@@ -167,8 +116,8 @@ impl State {
         let mut next = self.streams.keys().next().copied();
         while let Some(stream) = next {
             if let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) {
-                act(&mut publish.ingest);
-                self.drive_publish(own, stream, now);
+                act(&mut publish.publication.ingest);
+                own.drive_publication(self, stream, now);
             }
             let mut later = self.streams.range(StreamId(stream.0.saturating_add(1))..);
             next = later
@@ -178,19 +127,13 @@ impl State {
         }
     }
 
-    fn publishes(&mut self) -> impl Iterator<Item = (StreamId, &mut Publish)> {
+    pub(super) fn publishes(&mut self) -> impl Iterator<Item = (StreamId, &mut Publish)> {
         self.streams
             .iter_mut()
             .filter_map(|(stream, role)| match role {
                 Role::Publishing(publish) => Some((*stream, &mut **publish)),
                 Role::Playing(_) | Role::Recorded(_) => None,
             })
-    }
-
-    /// Whether the client publishes this stream.
-    pub(super) fn is_publisher_of(&mut self, stream: &str) -> bool {
-        self.publishes()
-            .any(|(_, it)| it.ingest.stream().is_called(stream))
     }
 
     /// The message stream on which the client publishes what the script knows by this name.
@@ -201,43 +144,30 @@ impl State {
         found.map(|(stream, _)| stream)
     }
 
-    /// Acts on the events of the ingest of a message stream.
-    fn drive_publish(&mut self, own: &Rc<Client>, stream: StreamId, now: Instant) {
-        while let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream)
-            && let Some(event) = publish.ingest.poll_event()
-        {
-            match event {
-                Event::Accepted => self.accept_publish(own, stream, now),
-                Event::Refused(cause) => self.refuse_publish(own, stream, cause, now),
-                Event::Ended(cause) => self.terminate_publish(own, stream, cause, now),
-                Event::Challenged => {
-                    debug!(client = own.number, stream = %publish.ingest.stream(), "is the publisher alive?");
-                    self.ping();
-                }
-                Event::Recording(recorded) => {
-                    let recording = match recorded {
-                        Recorded::On => Recording::Started,
-                        Recorded::Off => Recording::Off,
-                        Recorded::Full => Recording::Full,
-                        Recorded::Failed => Recording::Failed,
-                    };
-                    self.session
-                        .handle_notice(stream, Notice::Recording(recording), now);
-                    self.settle(own, now);
-                }
-            }
-        }
+    pub(super) fn report_recording(
+        &mut self,
+        own: &Rc<Client>,
+        stream: StreamId,
+        recorded: Recorded,
+        now: Instant,
+    ) {
+        let recording = match recorded {
+            Recorded::On => Recording::Started,
+            Recorded::Off => Recording::Off,
+            Recorded::Full => Recording::Full,
+            Recorded::Failed => Recording::Failed,
+        };
+        self.session
+            .handle_notice(stream, Notice::Recording(recording), now);
+        self.settle(own, now);
     }
 
-    fn accept_publish(&mut self, own: &Rc<Client>, stream: StreamId, now: Instant) {
+    pub(super) fn accept_publish(&mut self, own: &Rc<Client>, stream: StreamId, now: Instant) {
         let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) else {
             return;
         };
-        let key = publish.ingest.stream().clone();
-        if publish.ingest.is_standing_by() {
-            info!(client = own.number, stream = %key, "standing by for another publisher");
-        }
-        self.records_reads |= publish.ingest.is_traced();
+        let key = publish.publication.ingest.stream().clone();
+        self.records_reads |= publish.publication.ingest.is_traced();
         let (request, about) = (publish.request, std::mem::take(&mut publish.about));
         self.reply(request, Reply::Accept, now);
         let told = self.report_publish(own, &key, about);
@@ -247,34 +177,26 @@ impl State {
         // Frames that the client sent early follow the reply.
         self.settle(own, now);
         if let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) {
-            publish.ingest.flush();
+            publish.publication.ingest.flush();
         }
     }
 
-    fn refuse_publish(&mut self, own: &Rc<Client>, stream: StreamId, cause: Cause, now: Instant) {
+    pub(super) fn refuse_publish(
+        &mut self,
+        own: &Rc<Client>,
+        stream: StreamId,
+        denial: Denial,
+        now: Instant,
+    ) {
         let Some(Role::Publishing(publish)) = self.streams.remove(&stream) else {
             return;
         };
-        own.context.end_publish(publish.ingest.id());
-        let why = ingest::why_refused(cause);
-        let failed = |description: String| Refusal::Failed { description };
-        let refusal = match cause {
-            Cause::Decided(Reason::InUse | Reason::Superseded) => Refusal::BadName,
-            Cause::Decided(Reason::Limit) => failed(FULL.to_owned()),
-            Cause::Decided(Reason::Unspecified | Reason::Invalid | Reason::Draining) => {
-                failed("The server cannot take the stream.".to_owned())
-            }
-            Cause::NoOrigin | Cause::Silent => {
-                failed(format!("The publish was not decided in time: {why}."))
-            }
-        };
-        info!(client = own.number, peer = %own.peer, stream = %publish.ingest.stream(), why, "publish refused");
-        self.reply(publish.request, Reply::Refuse(refusal), now);
+        self.reply(publish.request, Reply::Refuse(refusal(denial)), now);
         self.settle(own, now);
     }
 
     /// A publish is over, and not by its client.
-    fn terminate_publish(
+    pub(super) fn terminate_publish(
         &mut self,
         own: &Rc<Client>,
         stream: StreamId,
@@ -284,10 +206,8 @@ impl State {
         let Some(Role::Publishing(mut publish)) = self.streams.remove(&stream) else {
             return;
         };
-        own.context.end_publish(publish.ingest.id());
         self.report_unpublish(own, publish.told.take());
         let why = ingest::why_ended(cause);
-        info!(client = own.number, stream = %publish.ingest.stream(), why, "publish ended");
         let notice = match cause {
             Cause::Decided(Reason::InUse | Reason::Superseded) | Cause::Silent => {
                 Notice::Superseded
@@ -327,50 +247,25 @@ impl State {
 
     /// The client ends a publish, or is gone.
     pub(super) fn end_publish(&self, own: &Rc<Client>, publish: Publish) {
-        let Publish { ingest, told, .. } = publish;
-        own.context.end_publish(ingest.id());
-        self.report_unpublish(own, told);
-        let (how, word, why) = match &self.ending {
-            None => (End::Unpublished, "unpublished", "the client ended it"),
-            Some(_) if own.context.is_closing.get() => {
-                (End::Drained, "drained", "the edge has shut down")
-            }
-            Some(Ending::Broken(why)) => (End::Lost, "disconnected", why.as_str()),
-            Some(Ending::Session(CloseReason::PingTimeout)) => {
-                (End::Lost, "session", "the client does not answer")
-            }
+        self.report_unpublish(own, publish.told);
+        let parting = match &self.ending {
+            None => Parting::Unpublished,
+            Some(Ending::Broken(why)) => Parting::Broken(why),
+            Some(Ending::Session(CloseReason::PingTimeout)) => Parting::Silent,
             Some(Ending::Session(
                 CloseReason::Refused | CloseReason::Closed | CloseReason::ConnectTimeout,
-            )) => (End::Closed, "session", "the connection was closed"),
+            )) => Parting::Closed,
         };
-        if !ingest.is_requested() {
-            info!(client = own.number, stream = %ingest.stream(), why, "publish ended");
-        }
-        ingest.end(how, word);
-    }
-
-    /// Asks the client for a sign of life. Packets from before do not count.
-    pub(super) fn ping(&mut self) {
-        if let Transport::Flows(flows) = &mut self.transport {
-            flows.was_active();
-        }
-        self.transport.write_message(&Message {
-            kind: MessageKind::UserControl,
-            stream: StreamId::CONNECTION,
-            time: 0,
-            payload: UserControl::PingRequest(0).encode(),
-        });
-        self.collect();
+        own.end_publication(publish.publication, parting);
     }
 }
 
-/// Identifies a publisher: `publisher` in the query of its stream's name. Another with the same token stands by instead
-/// of being refused. A token of more than [`TOKEN_BYTES_MAX`](ledger::limits::TOKEN_BYTES_MAX) bytes is ignored.
-fn publisher_token(query: &str) -> Bytes {
-    let value = model::url::values(query, "publisher")
-        .next()
-        .unwrap_or_default();
-    // A truncated token could be another publisher's.
-    let is_usable = value.len() <= ledger::limits::TOKEN_BYTES_MAX;
-    Bytes::copy_from_slice(if is_usable { value.as_bytes() } else { &[] })
+/// The status of RTMP for a denial.
+fn refusal(denial: Denial) -> Refusal {
+    match denial {
+        Denial::InUse => Refusal::BadName,
+        Denial::Full | Denial::Unable | Denial::Undecided(_) => Refusal::Failed {
+            description: denial.to_string(),
+        },
+    }
 }

@@ -11,34 +11,43 @@ use node::moderation;
 use tokio::time::{Sleep, sleep_until};
 
 use super::state::{Role, State};
-use crate::session::strangers::Strangers;
+use crate::session::strangers::{SMALL_READ, Strangers};
 use crate::transport::Transport;
 
 /// The timer of a client that is not read for now. It is kept for the next pause.
 pub(super) type ReadPause = Option<Pin<Box<Sleep>>>;
 
 impl State {
-    /// As [`Transport::poll_read`], but pending during a pause.
+    /// As [`Transport::poll_read`], but pending during a pause. Unless the client publishes or
+    /// [has the turn](Strangers::turn), only a little is read.
     pub(super) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut BytesMut,
+        has_turn: bool,
     ) -> Poll<io::Result<usize>> {
+        if !has_turn && !self.is_publisher() {
+            let read = ready!(self.transport.poll_read(cx, buffer, SMALL_READ))?;
+            self.awaits_turn = read == SMALL_READ;
+            return Poll::Ready(Ok(read));
+        }
         if let Some(pause) = &mut self.read_pause {
             ready!(pause.as_mut().poll(cx));
         }
         let may_pause = moderation::is_busy() && self.is_encoder();
         if may_pause || self.read_pause.is_some() {
             // Without the task's waker, so that sound does not wake it during the pause.
-            let read = self
-                .transport
-                .poll_read(&mut Context::from_waker(Waker::noop()), buffer);
+            let read = self.transport.poll_read(
+                &mut Context::from_waker(Waker::noop()),
+                buffer,
+                usize::MAX,
+            );
             if read.is_ready() {
                 return read;
             }
             ready!(self.poll_pause(may_pause, cx));
         }
-        self.transport.poll_read(cx, buffer)
+        self.transport.poll_read(cx, buffer, usize::MAX)
     }
 
     /// Counts the input that is held for a client who may not publish, after `read` more bytes.
@@ -55,11 +64,7 @@ impl State {
         } else {
             0
         };
-        let is_publisher = self
-            .streams
-            .values()
-            .any(|role| matches!(role, Role::Publishing(_)));
-        let held = if is_publisher {
+        let held = if self.is_publisher() {
             0
         } else {
             self.early.max(self.transport.unfinished())
@@ -71,6 +76,12 @@ impl State {
                 Err("The server holds too many unfinished messages of clients that do not publish.")
             }
         }
+    }
+
+    fn is_publisher(&self) -> bool {
+        self.streams
+            .values()
+            .any(|role| matches!(role, Role::Publishing(_)))
     }
 
     /// Whether the client only publishes one stream: it makes no calls and no writes that a pause would delay.
@@ -87,7 +98,10 @@ impl State {
         let mut until = None;
         for role in self.streams.values_mut() {
             if let Role::Publishing(publish) = role {
-                until = publish.ingest.pause_reading(may_pause, Instant::now());
+                until = publish
+                    .publication
+                    .ingest
+                    .pause_reading(may_pause, Instant::now());
             }
         }
         let Some(until) = until.map(Into::into) else {

@@ -18,7 +18,6 @@ use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
 use crate::egress::Full;
 use crate::egress::viewers::{Play, WatchedStream};
-use crate::observe::trace::Fault;
 use crate::transport::Transport;
 
 impl State {
@@ -74,8 +73,8 @@ impl State {
                 self.admit_play(own, (request, stream), (key, query), window, now);
             }
             Event::Frame { stream, frame } => {
-                if let Err(why) = self.push_frame(own, stream, frame) {
-                    self.expel(own, Fault::new("bitrate_exceeded", why), now);
+                if let Err(fault) = self.push_frame(stream, frame) {
+                    self.expel(own, fault, now);
                 }
             }
             Event::Playback { stream, change } => self.change_playback(own, stream, change),
@@ -318,6 +317,3 @@ impl State {
 
 /// How often the log says that one client reached a limit. A client can do so at will.
 pub(super) const LIMITS_LOGGED: u32 = 8;
-
-/// Status for a client when a limit on streams is reached.
-pub(super) const FULL: &str = "The server holds as many streams as it may.";

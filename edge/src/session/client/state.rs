@@ -25,12 +25,17 @@ use crate::observe::trace::{Fault, Watch};
 use crate::session::context::Context;
 use crate::transport::Transport;
 
-pub(super) struct State {
+/// See the [module](self).
+pub(crate) struct State {
     pub(super) transport: Transport,
     pub(super) read_pause: ReadPause,
+    /// The client has more input than it may send without a turn.
+    pub(super) awaits_turn: bool,
     pub(super) session: ServerSession,
     pub(super) streams: BTreeMap<StreamId, Role>,
     pub(super) objects: Objects,
+    /// Updates of objects are queued, and the shard will flush them.
+    pub(super) is_updated: bool,
     /// What the client has to do with the script of its application.
     pub(super) application: Application,
     /// How much media the script lets it have.
@@ -93,9 +98,11 @@ impl State {
         Self {
             transport,
             read_pause: None,
+            awaits_turn: false,
             session: ServerSession::new(setup, now),
             streams: BTreeMap::new(),
             objects: Objects::new(context.draw_session()),
+            is_updated: false,
             application: Application::default(),
             pace: Pace::default(),
             tracks: flv::Tracks::First,
@@ -124,9 +131,7 @@ impl State {
     pub(super) fn handle_traffic(&mut self, own: &Rc<Client>, now: Instant) {
         self.session.handle_traffic(now);
         self.confirm_publishes(own, now);
-        if own.is_asked.take() {
-            own.heard.notify_waiters();
-        }
+        own.note_traffic();
     }
 
     /// Records when bytes were read, if a frame among them may be traced.
@@ -145,10 +150,10 @@ impl State {
             && (!self.grants.is_asking() || !self.session.is_full())
             && self.grants.undecided() < CLIENT_QUESTIONS_MAX
             && self.streams.values().all(|role| match role {
-                Role::Publishing(publish) if publish.ingest.is_requested() => {
+                Role::Publishing(publish) if publish.publication.ingest.is_requested() => {
                     !self.session.is_full()
                 }
-                Role::Publishing(publish) => publish.ingest.wants_frames(),
+                Role::Publishing(publish) => publish.publication.ingest.wants_frames(),
                 Role::Playing(_) | Role::Recorded(_) => true,
             })
     }
@@ -162,14 +167,6 @@ impl State {
         let is_held = !self.wants_input() && self.ending.is_none();
         if let Transport::Flows(flows) = &mut self.transport {
             flows.hold(is_held);
-        }
-    }
-
-    /// The time of the last frame that the client has published on this stream, in milliseconds.
-    pub(super) fn media_time(&self, stream: StreamId) -> u32 {
-        match self.streams.get(&stream) {
-            Some(Role::Publishing(publish)) => publish.ingest.media_time(),
-            Some(Role::Playing(_) | Role::Recorded(_)) | None => 0,
         }
     }
 

@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 
 use crate::observe::metrics::Handshakes;
 use crate::observe::trace::Request;
-use crate::session::client::{ClientsReport, Target};
+use crate::session::client::ClientsReport;
+use crate::session::neutral::Target;
 
 /// A question to a shard.
 pub(crate) enum Query {

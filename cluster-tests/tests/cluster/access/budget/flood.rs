@@ -1,7 +1,7 @@
 //! For each route of the access matrix, clients that ask for as many different things as they can, and read nothing.
 
 use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 
 use client::{Connection, Fallback, Options, PlayRequest, PlayStart, Scheme, Target};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with, sockopt};
@@ -12,6 +12,7 @@ use selvage_cluster_tests::lab::{SOON, bridge};
 
 use super::site::{FILMS, Site};
 use crate::access::matrix::routes::{Carrier, Route};
+use crate::srt::caller::Ringing;
 
 /// Requests of an HTTP/2 connection: as many as the server allows.
 const STREAMS: usize = 64;
@@ -24,6 +25,8 @@ enum Ask {
     /// The path of the nth request.
     Http(&'static str, Box<dyn Fn(usize) -> String>),
     WebSocket,
+    /// The stream ID of the nth call.
+    Srt(fn(usize) -> String),
     Rtmp(Carrier, Command),
 }
 
@@ -39,6 +42,7 @@ enum Command {
 pub(super) struct Flood {
     sockets: Vec<TcpStream>,
     clients: Vec<Raw>,
+    calls: Vec<UdpSocket>,
     /// Runs the clients of TLS and RTMFP, whose players are never asked for a frame.
     runtime: tokio::runtime::Runtime,
     asked: usize,
@@ -57,6 +61,8 @@ fn row(route: Route, site: &Site) -> Ask {
         Route::Publish(carrier) => Ask::Rtmp(carrier, Command::Publish),
         Route::Play(carrier) => Ask::Rtmp(carrier, Command::Play),
         Route::Objects(carrier) => Ask::Rtmp(carrier, Command::UseObject),
+        Route::SrtPublish => Ask::Srt(|n| format!("live/invented{n}?key={n}")),
+        Route::SrtPlay => Ask::Srt(|n| format!("read:live/{}", live(n))),
         Route::RtmpRecording => Ask::Rtmp(Carrier::Rtmp, Command::PlayRecorded),
         Route::HttpFlv => get(|n| format!("/live/{}.flv?tracks=all&n={n}", live(n))),
         Route::WebSocketFlv => Ask::WebSocket,
@@ -129,12 +135,13 @@ impl Flood {
         Self {
             sockets: Vec::new(),
             clients: Vec::new(),
+            calls: Vec::new(),
             runtime: tokio::runtime::Runtime::new().unwrap(),
             asked: 0,
         }
     }
 
-    /// Opens `count` connections of HTTP/2 or RTMP, and 32 times as many of HTTP/1.1, from these addresses in turn. Tunnels,
+    /// Opens `count` connections of HTTP/2 or RTMP, and 32 times as many of HTTP/1.1 or SRT, from these addresses in turn. Tunnels,
     /// TLS and RTMFP come from 127.0.0.1. A connection that the server refuses is no failure.
     pub(super) fn ask(&mut self, route: Route, site: &Site, addresses: &[Ipv4Addr], count: usize) {
         let (ask, before) = (row(route, site), self.asked);
@@ -142,6 +149,14 @@ impl Flood {
             .iter()
             .cycle()
             .skip(self.sockets.len() + self.clients.len());
+        if let Ask::Srt(id) = ask {
+            for address in turn.take(32 * count) {
+                let n = self.next();
+                self.calls
+                    .push(Ringing::new(*address, site.srt, &id(n), None).ask());
+            }
+            return;
+        }
         let mut open = || dial_from(*turn.next().unwrap(), site.rtmp);
         for _ in 0..count {
             let _refused = match &ask {
@@ -154,6 +169,7 @@ impl Flood {
                                    Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
                     self.http1(open()?, "GET", &|n| format!("/live/{}.flv", live(n)), upgrade)
                 }),
+                Ask::Srt(_) => Ok(()),
                 Ask::Rtmp(Carrier::Rtmp, command) => open().and_then(|socket| self.rtmp(socket, *command)),
                 Ask::Rtmp(Carrier::Rtmpt, command) => dial(bridge::rtmpt(site.rtmp, &[])).and_then(|it| self.rtmp(it, *command)),
                 Ask::Rtmp(Carrier::WebSocket, command) => dial(bridge::web_socket(site.rtmp, &[])).and_then(|it| self.rtmp(it, *command)),

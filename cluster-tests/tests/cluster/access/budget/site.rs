@@ -41,6 +41,7 @@ pub(super) struct Site {
     pub rtmp: SocketAddr,
     pub rtmps: SocketAddr,
     pub rtmfp: SocketAddr,
+    pub srt: SocketAddr,
     pub api: Api,
     metrics: SocketAddr,
     cap: MemoryCap,
@@ -69,8 +70,9 @@ impl Site {
             .args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any])
             .current_dir(folder.path());
         let mut server = Process::spawn("serve", &cap.around(&command));
-        let [rtmp, rtmps, rtmfp, metrics, addr] = ["rtmp", "rtmps", "rtmfp", "http", "admin"]
-            .map(|what| server.listening("edge-0", what));
+        let [rtmp, rtmps, rtmfp, srt, metrics, addr] =
+            ["rtmp", "rtmps", "rtmfp", "srt", "http", "admin"]
+                .map(|what| server.listening("edge-0", what));
         let token =
             std::fs::read_to_string(folder.path().join("selvage-data/admin.token")).unwrap();
         let elsewhere = || bridge::from_elsewhere(rtmp);
@@ -100,6 +102,7 @@ impl Site {
             rtmp,
             rtmps,
             rtmfp,
+            srt,
             api: Api {
                 addr,
                 token: token.trim().to_owned(),

@@ -14,10 +14,11 @@ use model::ObjectKind;
 use selvage_cluster_tests::lab::bridge::{self, WebSocket};
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::raw::dial;
-use selvage_cluster_tests::lab::{PLAYER, until_costly};
+use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 use tokio::runtime::Runtime;
 
 use crate::access::stage::{Edge, Stage, python};
+use crate::srt::caller::{Caller, Kept};
 
 /// What carries RTMP messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub(crate) enum Route {
     Publish(Carrier),
     Play(Carrier),
     Objects(Carrier),
+    SrtPublish,
+    SrtPlay,
     RtmpRecording,
     HttpFlv,
     WebSocketFlv,
@@ -68,6 +71,7 @@ pub(crate) enum Session {
     Objects(NetConnection, SharedObject, SharedObjectEvents),
     Response(TcpStream),
     WebSocket(WebSocket),
+    Srt(Kept),
     /// It lasts as long as further requests succeed.
     Requests,
 }
@@ -89,6 +93,8 @@ impl Route {
         let sessions =
             [Self::Publish, Self::Play, Self::Objects].map(|route| Carrier::ALL.map(route));
         let others = [
+            Self::SrtPublish,
+            Self::SrtPlay,
             Self::RtmpRecording,
             Self::HttpFlv,
             Self::WebSocketFlv,
@@ -123,7 +129,7 @@ impl Route {
                     Carrier::Rtmp | Carrier::Rtmps | Carrier::Rtmfp => &[],
                 }
             }
-            Self::RtmpRecording => &[],
+            Self::SrtPublish | Self::SrtPlay | Self::RtmpRecording => &[],
             Self::HttpFlv
             | Self::WebSocketFlv
             | Self::HlsPlaylist
@@ -161,6 +167,7 @@ impl Route {
                 let opened = RUNTIME.block_on(self.open_rtmp(edge, visitor));
                 return opened.map_err(|error| format!("{error}: {error:?}"));
             }
+            Self::SrtPublish | Self::SrtPlay => return self.open_srt(edge, visitor),
             Self::HttpFlv => dial(edge.node.addr).and_then(|socket| {
                 let (head, socket) = request("GET", "/live/a.flv").begin(socket, "1.1")?;
                 match head.status {
@@ -203,12 +210,33 @@ impl Route {
         opened.map_err(|error| error.to_string())
     }
 
+    fn open_srt(self, edge: &Edge, visitor: &Visitor) -> Result<Session, String> {
+        let (mode, name) = match self == Self::SrtPublish {
+            true => ("publish", own_name()),
+            false => ("request", "a".to_owned()),
+        };
+        let login = visitor
+            .password
+            .map(|password| format!(",u=amy,s={password}"));
+        let id = format!(
+            "#!::m={mode}{},r=live/{}",
+            login.unwrap_or_default(),
+            visitor.at(&name)
+        );
+        let mut caller = Caller::call(edge.srt, &id, None).map_err(|error| error.to_string())?;
+        if self == Self::SrtPlay {
+            while caller.step().ok_or("closed without media")? == 0 {}
+        }
+        Ok(Session::Srt(caller.keep()))
+    }
+
     async fn open_rtmp(self, edge: &Edge, visitor: &Visitor) -> Result<Session, client::Error> {
-        static NAMES: AtomicUsize = AtomicUsize::new(0);
-        let own = format!("own-{}", NAMES.fetch_add(1, Ordering::Relaxed));
+        let own = own_name();
         let carrier = match self {
             Self::Publish(carrier) | Self::Play(carrier) | Self::Objects(carrier) => carrier,
-            Self::RtmpRecording
+            Self::SrtPublish
+            | Self::SrtPlay
+            | Self::RtmpRecording
             | Self::HttpFlv
             | Self::WebSocketFlv
             | Self::HlsPlaylist
@@ -323,6 +351,7 @@ impl Session {
                     goes_on();
                 }
             }
+            Self::Srt(call) => until(&format!("{route:?} ends"), PLAYER, || call.is_closed()),
             Self::Requests => until_costly(&format!("{route:?} is refused"), PLAYER, || {
                 is_refused().then_some(())
             }),
@@ -360,6 +389,12 @@ impl Visitor {
         let page = (!self.page.is_empty()).then(|| format!("Origin: {}", self.page));
         login.into_iter().chain(page).collect()
     }
+}
+
+/// A name that no other client has.
+fn own_name() -> String {
+    static NAMES: AtomicUsize = AtomicUsize::new(0);
+    format!("own-{}", NAMES.fetch_add(1, Ordering::Relaxed))
 }
 
 fn target(scheme: Scheme, addr: SocketAddr, app: &str) -> Target {

@@ -22,12 +22,12 @@ use crate::session::client::state::{Ending, State};
 impl Client {
     /// Marks that updates are queued. Returns whether none were before.
     pub(crate) fn mark_updated(&self) -> bool {
-        !self.is_updated.replace(true)
+        !std::mem::replace(&mut self.state.borrow_mut().is_updated, true)
     }
 
     /// Writes queued updates.
     pub(crate) fn flush_updates(self: Rc<Self>) {
-        self.is_updated.set(false);
+        self.state.borrow_mut().is_updated = false;
         self.clone().flush();
         if self.state.borrow().ending.is_some() {
             self.wake.notify_one();

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use quinn_udp::{RecvMeta, UdpSocketState};
+use rustix::net::sockopt;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
@@ -19,12 +20,24 @@ const BUFFER: usize = 64 * 1024;
 /// exceeds them.
 pub(super) const BATCH: usize = 60 * 1024;
 
+/// Bytes of the socket's receive buffer in the kernel. The default of 208 KiB is less than a key frame of 1080p can be.
+pub(crate) const SOCKET_BUFFER: usize = 4 << 20;
+
 /// How long an address that the host has lost is not used as a source.
 const LOST_FOR: Duration = Duration::from_secs(10);
 
+/// The two ends of a datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Path {
+    /// The client.
+    pub(crate) far: SocketAddr,
+    /// The address of this host that the client has called, if the system reports it.
+    pub(crate) near: Option<IpAddr>,
+}
+
 /// A socket of one shard.
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(crate) struct Socket {
     io: UdpSocket,
     state: RefCell<UdpSocketState>,
     /// Whether it listens at all addresses of the host, so that each datagram needs a source.
@@ -40,6 +53,9 @@ impl Socket {
     pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         socket.set_nonblocking(true)?;
+        // Only a privileged process may exceed `net.core.rmem_max`.
+        sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER)
+            .or_else(|_| sockopt::set_socket_recv_buffer_size(&socket, SOCKET_BUFFER))?;
         let is_wild = socket.local_addr()?.ip().is_unspecified();
         let io = UdpSocket::from_std(socket)?;
         Ok(Self {
@@ -80,20 +96,22 @@ impl Socket {
 
     /// Sends datagrams of `segment` bytes, the last of which may be shorter, and waits while the socket is
     /// full. Datagrams that cannot be sent are lost, like others in the network.
+    pub(crate) async fn send(&self, path: Path, datagrams: &[u8], segment: usize) {
+        while !self.try_send(path, datagrams, segment) && self.io.writable().await.is_ok() {}
+    }
+
+    /// As [`Self::send`], but returns `false` if the socket is full.
     ///
-    /// The source is the address `near`, if the host still has it.
-    pub(super) async fn send(
-        &self,
-        (near, to): (Option<IpAddr>, SocketAddr),
-        datagrams: &[u8],
-        segment: usize,
-    ) {
+    /// The source is the near address of the path, if the host still has it.
+    pub(crate) fn try_send(&self, path: Path, datagrams: &[u8], segment: usize) -> bool {
         let mut transmit = quinn_udp::Transmit {
-            destination: to,
+            destination: path.far,
             ecn: None,
             contents: datagrams,
             segment_size: (segment < datagrams.len()).then_some(segment),
-            src_ip: near.filter(|near| self.is_wild && !self.has_lost(*near)),
+            src_ip: path
+                .near
+                .filter(|near| self.is_wild && !self.has_lost(*near)),
         };
         let mut refused = None;
         loop {
@@ -108,28 +126,36 @@ impl Socket {
                     refused = Some(near);
                     self.restore();
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if self.io.writable().await.is_err() {
-                        return;
-                    }
-                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 Err(error) => {
-                    tracing::trace!(%to, %error, "datagrams were not sent");
-                    return;
+                    tracing::trace!(to = %path.far, %error, "datagrams were not sent");
+                    return true;
                 }
                 Ok(()) => {
                     if let Some(near) = refused {
                         tracing::debug!(%near, "the host has lost this address");
                         self.lost.set(Some((near, Instant::now())));
                     }
-                    return;
+                    return true;
                 }
             }
         }
     }
 
+    /// Resolves when the socket may have room.
+    pub(crate) async fn writable(&self) {
+        // After an error, sending fails too, and the datagram counts as lost.
+        let _ = self.io.writable().await;
+    }
+
+    /// Bytes that the system keeps for this socket before it drops datagrams.
+    pub(crate) fn receive_buffer(&self) -> usize {
+        // Linux reports twice the size that it was asked for.
+        sockopt::socket_recv_buffer_size(&self.io).unwrap_or(0) / 2
+    }
+
     /// The most datagrams per batch.
-    pub(super) fn batch_max(&self) -> usize {
+    pub(crate) fn batch_max(&self) -> usize {
         self.state.borrow().max_gso_segments().max(1)
     }
 
@@ -173,11 +199,8 @@ impl ReceiveBuffers {
         }
     }
 
-    /// The datagrams in the first `count` buffers, each with its sender and its local address.
-    pub(super) fn datagrams(
-        &mut self,
-        count: usize,
-    ) -> impl Iterator<Item = ((SocketAddr, Option<IpAddr>), &mut [u8])> {
+    /// The datagrams in the first `count` buffers.
+    pub(super) fn datagrams(&mut self, count: usize) -> impl Iterator<Item = (Path, &mut [u8])> {
         let buffers = self
             .bytes
             .chunks_exact_mut(BUFFER)
@@ -186,7 +209,15 @@ impl ReceiveBuffers {
         buffers.flat_map(|(buffer, meta)| {
             let datagrams = buffer.get_mut(..meta.len).unwrap_or_default();
             let datagrams = datagrams.chunks_mut(meta.stride.max(1));
-            datagrams.map(|datagram| ((meta.addr, meta.dst_ip), datagram))
+            datagrams.map(|datagram| {
+                (
+                    Path {
+                        far: meta.addr,
+                        near: meta.dst_ip,
+                    },
+                    datagram,
+                )
+            })
         })
     }
 }
@@ -209,7 +240,16 @@ mod tests {
         for gone in ["192.0.2.7", "192.0.2.8"] {
             let gone = gone.parse().unwrap();
             for _ in 0..2 {
-                socket.send((Some(gone), to), b"after", 5).await;
+                socket
+                    .send(
+                        Path {
+                            far: to,
+                            near: Some(gone),
+                        },
+                        b"after",
+                        5,
+                    )
+                    .await;
                 let mut room = [0; 8];
                 assert_eq!(there.recv(&mut room).await.unwrap(), 5);
             }
@@ -225,7 +265,16 @@ mod tests {
         let to = there.local_addr().unwrap();
         for near in ["127.0.0.2", "127.0.0.1", "127.8.8.8"] {
             let near: IpAddr = near.parse().unwrap();
-            socket.send((Some(near), to), b"fromfromfr", 4).await;
+            socket
+                .send(
+                    Path {
+                        far: to,
+                        near: Some(near),
+                    },
+                    b"fromfromfr",
+                    4,
+                )
+                .await;
             for len in [4, 4, 2] {
                 let (got, from) = there.recv_from(&mut [0; 8]).await.unwrap();
                 assert_eq!((got, from.ip()), (len, near));

@@ -1,0 +1,134 @@
+//! An SRT publisher: turns its MPEG-TS into frames, and passes them to its publication.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use relay::overflow::Overflow;
+use remux::ts;
+use srt::Received;
+use tracing::info;
+
+use super::request::reason_of;
+use super::state::{Client, State};
+use crate::access::{Grant, Publish};
+use crate::ingest::Options;
+use crate::observe::trace::Fault;
+use crate::session::neutral::{Adapter as _, Parting, Publication, publisher_token};
+
+/// The way from a connection's payloads to the ingest.
+pub(super) struct Inflow {
+    pub(super) publication: Publication,
+    demuxer: ts::Reader,
+    /// Frames that the ingest does not take yet.
+    waiting: Overflow,
+    /// No more frames come, so those that wait are passed on even if the origin is behind.
+    is_finished: bool,
+}
+
+impl Inflow {
+    pub(super) fn receive(&mut self, received: Received<'_>) {
+        match received {
+            Received::Payload(bytes) => self.demuxer.push(bytes),
+            Received::Gap => self.demuxer.lose(),
+        }
+    }
+
+    pub(super) fn held(&self) -> usize {
+        self.demuxer.held() + self.waiting.bytes()
+    }
+
+    /// Frames that were damaged, or found no room.
+    pub(super) fn dropped(&self) -> u64 {
+        self.demuxer.damaged() + self.waiting.dropped()
+    }
+
+    /// Passes on the complete frames, as far as the ingest takes them. Returns whether there were any.
+    fn pass_frames(&mut self) -> Result<bool, Fault> {
+        let mut has_passed = false;
+        loop {
+            while self.takes_frames()
+                && let Some(frame) = self.waiting.pop()
+            {
+                self.publication.push(frame, || 0)?;
+                has_passed = true;
+            }
+            let Some(frame) = self.demuxer.poll_frame() else {
+                return Ok(has_passed);
+            };
+            let flooded = |_| {
+                Fault::new(
+                    "limit",
+                    "The publisher changes its codec settings too often.",
+                )
+            };
+            self.waiting.push(frame).map_err(flooded)?;
+        }
+    }
+
+    const fn takes_frames(&self) -> bool {
+        let ingest = &self.publication.ingest;
+        !ingest.is_requested() && (ingest.wants_frames() || self.is_finished)
+    }
+}
+
+impl State {
+    /// The client may publish.
+    pub(super) fn publish(
+        &mut self,
+        own: &Rc<Client>,
+        grant: Grant<Publish>,
+        query: &str,
+        now: Instant,
+    ) {
+        let options = Options {
+            token: publisher_token(query),
+            ..Options::default()
+        };
+        match own.open_publication(grant, options, now) {
+            Ok(publication) => {
+                let (demuxer, waiting) = Default::default();
+                self.inflow = Some(Box::new(Inflow {
+                    publication,
+                    demuxer,
+                    waiting,
+                    is_finished: false,
+                }));
+            }
+            Err(denial) => self.refuse(reason_of(denial)),
+        }
+    }
+
+    /// Sends the frames that have arrived to the origin.
+    pub(super) fn pass_frames(&mut self, own: &Rc<Client>, now: Instant) {
+        let Some(inflow) = &mut self.inflow else {
+            return;
+        };
+        while let Some(notice) = inflow.demuxer.poll_notice() {
+            info!(client = own.number, stream = %inflow.publication.ingest.stream(), "{notice}");
+            self.trace.session().inspect(|it| it.note_skipped(notice));
+        }
+        match inflow.pass_frames() {
+            Ok(true) => inflow.publication.ingest.send(now),
+            Ok(false) => {}
+            Err(fault) => self.expel(own, fault, now),
+        }
+        own.drive_publication(self, (), now);
+    }
+
+    /// The connection is over: passes on the last frames, and ends the publish.
+    pub(super) fn end_publish(&mut self, own: &Rc<Client>, now: Instant) {
+        let parting = self.parting();
+        if let Some(inflow) = &mut self.inflow {
+            // Only a shutdown says that the last video frame, which has no length, is complete.
+            if !matches!(parting, Parting::Unpublished) {
+                inflow.demuxer.lose();
+            }
+            inflow.demuxer.finish();
+            inflow.is_finished = true;
+        }
+        self.pass_frames(own, now);
+        if let Some(inflow) = self.inflow.take() {
+            own.end_publication(inflow.publication, parting);
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! The state of an SRT client: its call or its connection, and what it publishes or plays.
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use srt::{Call, Closed, Connection, Reason, Received, Unlocked};
+use tracing::info;
+
+use super::Shared;
+use super::publishing::Inflow;
+use super::request::reason_of;
+use crate::observe::metrics::Protocol;
+use crate::observe::trace::{Fault, RequestTrace};
+use crate::session::neutral::{self, Adapter, Outcome, Parting, Publication, Watched};
+use crate::transport::batch::Batch;
+use crate::transport::datagrams::{Path, Socket};
+
+/// An SRT client.
+pub(super) type Client = neutral::Client<State>;
+
+/// See the [module](self).
+pub(super) struct State {
+    pub(super) shared: Shared,
+    pub(super) socket: Rc<Socket>,
+    pub(super) path: Path,
+    /// Set until the call is answered.
+    pub(super) ringing: Option<Box<Ringing>>,
+    /// Set if the call was accepted.
+    pub(super) connection: Option<Connection>,
+    pub(super) inflow: Option<Box<Inflow>>,
+    pub(super) watched: Watched<()>,
+    /// The trace of the granted request.
+    pub(super) trace: RequestTrace,
+    /// Datagrams that the socket has not taken yet.
+    unsent: Batch,
+    /// When the client's task wakes by itself.
+    pub(super) due: Option<Instant>,
+    /// The client's task waits for ACKs before it reads more frames.
+    pub(super) awaits_acks: bool,
+    /// Datagrams have arrived in the listener's current batch.
+    pub(super) is_touched: bool,
+    /// The edge has ended the client on purpose.
+    is_expelled: bool,
+    /// Bytes that the budget charges beyond the price of the connection.
+    charged: u64,
+    reported: Instant,
+}
+
+/// A call that has no answer yet.
+pub(super) struct Ringing {
+    call: Call,
+    unlocked: Unlocked,
+    pub(super) since: Instant,
+    /// When the caller has last repeated its request.
+    pub(super) heard: Instant,
+}
+
+/// Charges change in steps of this many bytes, so the budget's lock is rarely taken.
+const STEP: u64 = 64 << 10;
+
+/// How often the figures of the connection are passed to its session.
+const REPORT_EVERY: Duration = Duration::from_millis(250);
+
+impl State {
+    pub(super) fn new(
+        shared: Shared,
+        socket: Rc<Socket>,
+        path: Path,
+        call: Call,
+        unlocked: Unlocked,
+        now: Instant,
+    ) -> Self {
+        let ringing = Ringing {
+            call,
+            unlocked,
+            since: now,
+            heard: now,
+        };
+        Self {
+            shared,
+            socket,
+            path,
+            ringing: Some(Box::new(ringing)),
+            connection: None,
+            inflow: None,
+            watched: Watched::default(),
+            trace: RequestTrace::default(),
+            unsent: Batch::default(),
+            due: None,
+            awaits_acks: false,
+            is_touched: false,
+            is_expelled: false,
+            charged: 0,
+            reported: now,
+        }
+    }
+
+    // ----- the handshake
+
+    /// Whether a call is this client's, which still waits for its answer.
+    pub(super) fn handle_repeated(&mut self, call: &Call, now: Instant) -> bool {
+        let own = self
+            .ringing
+            .as_mut()
+            .filter(|it| it.call.socket_id() == call.socket_id());
+        own.map(|ringing| ringing.heard = now).is_some()
+    }
+
+    /// Answers the call, unless it has an answer.
+    pub(super) fn accept(&mut self, now: Instant) {
+        if let Some(ringing) = self.ringing.take() {
+            let (settings, seed) = (&self.shared.0.settings, client::random_bytes());
+            self.connection = Some(ringing.call.accept(ringing.unlocked, settings, seed, now));
+        }
+    }
+
+    /// Refuses the call. A caller that was accepted only learns that its connection ends.
+    pub(super) fn refuse(&mut self, reason: Reason) {
+        self.is_expelled |= !self.is_over();
+        if let Some(ringing) = self.ringing.take() {
+            // The caller repeats its request if the socket is full.
+            let refusal = ringing.call.refuse(reason);
+            self.socket.try_send(self.path, &refusal, refusal.len());
+        }
+        if let Some(connection) = &mut self.connection {
+            connection.close();
+        }
+    }
+
+    // ----- the connection
+
+    pub(super) fn owns(&self, datagram: &[u8]) -> bool {
+        self.connection.as_ref().is_some_and(|it| it.owns(datagram))
+    }
+
+    /// Returns whether the datagram is the first of its batch.
+    pub(super) fn handle_datagram(&mut self, datagram: &mut [u8], now: Instant) -> bool {
+        if let Some(connection) = &mut self.connection {
+            connection.handle(datagram, now, |received| {
+                receive(&mut self.inflow, received);
+            });
+        }
+        !std::mem::replace(&mut self.is_touched, true)
+    }
+
+    pub(super) fn handle_connection_timeout(&mut self, now: Instant) {
+        if let Some(connection) = &mut self.connection {
+            connection.handle_timeout(now, |received| receive(&mut self.inflow, received));
+        }
+    }
+
+    /// Sends datagrams until none is left, or until the socket is full.
+    pub(super) fn transmit(&mut self, own: &Client, now: Instant) {
+        let (connection, most) = (&mut self.connection, self.socket.batch_max());
+        let mut next = |out: &mut Vec<u8>| connection.as_mut()?.poll_transmit(now, out);
+        while let Some((datagrams, segment)) = self.unsent.fill(most, &mut next) {
+            if !self.socket.try_send(self.path, datagrams, segment) {
+                return own.is_blocked.set(true);
+            }
+            own.context.metrics.sent(Protocol::Srt, datagrams.len());
+            self.unsent.take();
+        }
+        own.is_blocked.set(false);
+    }
+
+    /// Brings the charge up to date, and ends a client that the process cannot afford.
+    fn charge(&mut self, own: &Rc<Client>, now: Instant) {
+        let held = self.connection.as_ref().map_or(0, Connection::held) + self.unsent.capacity();
+        let bytes = (held + self.inflow.as_ref().map_or(0, |it| it.held())) as u64 / STEP * STEP;
+        // A charge that is a little too high stays, since it would rise again with the next frame.
+        if bytes <= self.charged && bytes + 4 * STEP > self.charged {
+            return;
+        }
+        self.charged = bytes;
+        if let Err(short) = own.admitted.charge.hold(bytes) {
+            self.expel(own, short.into(), now);
+        }
+    }
+
+    fn report(&mut self, now: Instant) {
+        if let Some((session, connection)) = self.trace.session().zip(self.connection.as_ref()) {
+            let dropped = self.inflow.as_ref().map_or(0, |it| it.dropped());
+            session.set_link(&connection.stats(), connection.is_encrypted(), dropped);
+            self.reported = now + REPORT_EVERY;
+        }
+    }
+
+    // ----- the end
+
+    pub(super) fn is_over(&self) -> bool {
+        self.ringing.is_none()
+            && self
+                .connection
+                .as_ref()
+                .is_none_or(|it| it.closed().is_some())
+    }
+
+    /// How a publish ends, once the client [is over](Self::is_over).
+    pub(super) fn parting(&self) -> Parting<'static> {
+        match self.connection.as_ref().and_then(Connection::closed) {
+            _ if self.is_expelled => Parting::Closed,
+            Some(Closed::ByPeer) => Parting::Unpublished,
+            Some(Closed::TimedOut) => Parting::Silent,
+            Some(Closed::Locally) => Parting::Closed,
+            None => Parting::Broken("the caller has given up"),
+        }
+    }
+}
+
+/// What a player sends is ignored.
+fn receive(inflow: &mut Option<Box<Inflow>>, received: Received<'_>) {
+    if let Some(inflow) = inflow {
+        inflow.receive(received);
+    }
+}
+
+impl Adapter for State {
+    type Stream = ();
+
+    fn settle(&mut self, own: &Rc<Client>, now: Instant) {
+        self.pass_frames(own, now);
+        self.charge(own, now);
+        self.transmit(own, now);
+        if now >= self.reported {
+            self.report(now);
+        }
+    }
+
+    /// SRT has no back pressure, so this is about the frames that wait.
+    fn wants_input(&self) -> bool {
+        self.inflow
+            .as_ref()
+            .is_none_or(|it| it.publication.ingest.wants_frames())
+    }
+
+    /// A caller sends a keep-alive each second by itself.
+    fn ping(&mut self) {}
+
+    fn expel(&mut self, own: &Rc<Client>, fault: Fault, _: Instant) {
+        if !self.is_over() {
+            self.close_traces(&fault);
+            info!(client = own.number, peer = %own.peer, why = %fault.text, "closing a client's connection");
+            self.refuse(if fault.kind == "limit" {
+                Reason::OVERLOAD
+            } else {
+                Reason::FORBIDDEN
+            });
+        }
+    }
+
+    fn close_traces(&self, fault: &Fault) {
+        self.trace.close(fault.clone());
+    }
+
+    fn watched(&mut self) -> &mut Watched<()> {
+        &mut self.watched
+    }
+
+    fn publications(&mut self) -> impl Iterator<Item = ((), &mut Publication)> {
+        self.inflow.iter_mut().map(|it| ((), &mut it.publication))
+    }
+
+    fn publication(&mut self, (): ()) -> Option<&mut Publication> {
+        Some(&mut self.inflow.as_mut()?.publication)
+    }
+
+    fn handle_outcome(&mut self, _: &Rc<Client>, (): (), outcome: Outcome, now: Instant) {
+        let reason = match outcome {
+            Outcome::Accepted => return self.accept(now),
+            // SRT has no message for it. The API and the problems show it.
+            Outcome::Recording(_) => return,
+            Outcome::Refused(denial) => reason_of(denial),
+            Outcome::Ended(cause) => reason_of(cause.into()),
+        };
+        self.inflow = None;
+        self.refuse(reason);
+    }
+
+    fn close(&mut self, _: Instant) {
+        self.refuse(Reason::UNAVAILABLE);
+    }
+
+    fn make_room(&mut self, own: &Rc<Client>) {
+        let taken = self
+            .connection
+            .as_ref()
+            .map_or(0, |it| it.stats().bytes.saturating_sub(it.held() as u64));
+        if let Some(why) = own.admitted.charge.must_close(taken, self.awaits_acks) {
+            self.expel(own, Fault::new("limit", why), Instant::now());
+            own.wake.notify_one();
+        }
+    }
+}
