@@ -1,13 +1,15 @@
 //! Pulls and pushes over SRT, with FFmpeg (libsrt) and MediaMTX (gosrt) at the other end.
 
-use std::path::Path;
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::time::Instant;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSPHRASE};
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
-use selvage_cluster_tests::lab::{PLAYER, Process, ports, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
 
 use super::stage::{Site, encoder};
 
@@ -133,22 +135,29 @@ fn the_times_of_an_encoder_advance_after_26_hours() {
     let mut viewer = Raw::connect(site.public(0), "live").unwrap();
     let stream = viewer.create_stream().unwrap();
     viewer.play(stream, "a").unwrap();
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("media/ts-clock-comes-round.ts");
+    // libsrt stops sending when FFmpeg ends, so FFmpeg reads from a connection that stays open.
+    let input = TcpListener::bind(ports::any()).unwrap();
     let _encoder = encoder(
         Ffmpeg::Modern,
         &format!(
-            "-f data -raw_packet_size 1316 -i {} -map 0 -c copy -flush_packets 1 -f data \
-             srt://{addr}?connect_timeout=30000&linger=10&maxbw=30000",
-            file.display()
+            "-probesize 32 -analyzeduration 1 -f data -raw_packet_size 1316 -i tcp://{} -map 0 -c copy \
+             -flush_packets 1 -f data srt://{addr}?connect_timeout=30000",
+            input.local_addr().unwrap()
         ),
     );
-    let mut times = Vec::new();
-    while times.len() < 120 {
+    let mut input = input.accept().unwrap().0;
+    let file = include_bytes!("../../../media/ts-clock-comes-round.ts");
+    input.write_all(file).unwrap();
+    site.until_running("a");
+    // The last of the 120 frames ends only with the stream.
+    let (mut times, began) = (Vec::new(), Instant::now());
+    while times.len() < 119 {
         let message = viewer.read().unwrap();
+        assert!(began.elapsed() < SOON, "only {times:?}");
         if message.kind == kind::VIDEO && message.body[1] == 1 {
             times.push(message.time);
         }
     }
     let steps: Vec<_> = times[40..].windows(2).map(|it| it[1] - it[0]).collect();
-    assert_eq!(steps, [100; 79]);
+    assert_eq!(steps, [100; 78]);
 }
