@@ -4,7 +4,7 @@
 //!  SRT, HLS ─▶ ts::Reader ─────┐
 //!  HLS ──────▶ mp4::Reader ────┤
 //!  HLS ──────▶ packed::Reader ─┼─▶ frames with FLV payloads ─▶ ts::Writer ─▶ SRT
-//!  RTSP ─────▶ video, audio ───┘
+//!  RTSP ─────▶ rtp::Reader ────┘
 //! ```
 //!
 //! Frames keep the source's own times. The readers unwrap clocks and keep times from becoming negative. Gaps and jumps are
@@ -22,6 +22,7 @@ pub mod limits;
 pub mod mp4;
 mod notice;
 pub mod packed;
+pub mod rtp;
 pub mod ts;
 pub mod video;
 

@@ -1,6 +1,7 @@
 //! Video frames from the NAL units of H.264 and HEVC.
 
-mod nal;
+pub(crate) mod nal;
+pub(crate) mod reorder;
 pub(crate) mod splitter;
 
 use std::collections::{BTreeMap, BTreeSet};

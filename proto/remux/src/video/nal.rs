@@ -5,7 +5,7 @@ use crate::bits::Reader;
 
 /// What a NAL unit is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Slice {
         /// The first slice of its picture.
         is_first: bool,
@@ -22,7 +22,7 @@ pub(super) enum Role {
 
 /// In the order in which decoders need them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SetType {
+pub(crate) enum SetType {
     Video,
     Sequence,
     Picture,
@@ -38,7 +38,7 @@ pub(super) struct SetId {
 /// [`role`] reads this many bytes of a unit.
 pub(super) const ROLE_BYTES: usize = 3;
 
-pub(super) fn role(codec: Codec, unit: &[u8]) -> Role {
+pub(crate) fn role(codec: Codec, unit: &[u8]) -> Role {
     let byte = |at: usize| unit.get(at).copied().unwrap_or_default();
     if unit.is_empty() || byte(0) & 0x80 != 0 {
         return Role::Filler;
@@ -73,7 +73,7 @@ pub(super) fn role(codec: Codec, unit: &[u8]) -> Role {
 }
 
 /// The bytes after the header of a unit, without emulation prevention.
-fn content(codec: Codec, unit: &[u8]) -> impl Iterator<Item = u8> {
+pub(super) fn content(codec: Codec, unit: &[u8]) -> impl Iterator<Item = u8> {
     let mut zeros = 0_usize;
     let bytes = unit.iter().skip(1 + usize::from(codec == Codec::Hevc));
     bytes.copied().filter(move |byte| {
@@ -84,7 +84,7 @@ fn content(codec: Codec, unit: &[u8]) -> impl Iterator<Item = u8> {
 }
 
 /// The beginning of [`content`], which has the fields of a slice header that are read here.
-fn head(codec: Codec, unit: &[u8]) -> [u8; 16] {
+pub(super) fn head(codec: Codec, unit: &[u8]) -> [u8; 16] {
     let mut bytes = content(codec, unit);
     std::array::from_fn(|_| bytes.next().unwrap_or_default())
 }
@@ -109,7 +109,7 @@ pub(super) fn set_id(codec: Codec, unit: &[u8]) -> Option<SetId> {
 }
 
 /// H.265, 7.3.2.2 and 7.3.3.
-fn skip_to_hevc_sequence_id(bits: &mut Reader<'_>) -> Option<()> {
+pub(super) fn skip_to_hevc_sequence_id(bits: &mut Reader<'_>) -> Option<()> {
     let sub_layers = bits.take(8)? >> 1 & 7;
     bits.skip(96)?;
     let flags = if sub_layers > 0 { bits.take(16)? } else { 0 };
@@ -173,38 +173,44 @@ impl Interlace {
     /// Reads a sequence parameter set (H.264, 7.3.2.1.1). `None` if all pictures are frames.
     pub(super) fn of(codec: Codec, set: &[u8]) -> Option<Self> {
         let content: Vec<u8> = content(codec, set).collect();
-        let mut bits = Reader::new(&content);
-        let profile = bits.take(24).filter(|_| codec == Codec::H264)? >> 16;
+        let mut bits = Some(Reader::new(&content)).filter(|_| codec == Codec::H264)?;
+        let interlace = Self::read(&mut bits)?;
+        let has_only_frames = bits.flag()?;
+        (!has_only_frames).then_some(interlace)
+    }
+
+    /// Reads a sequence parameter set up to `frame_mbs_only_flag`.
+    pub(super) fn read(bits: &mut Reader<'_>) -> Option<Self> {
+        let profile = bits.take(24)? >> 16;
         bits.golomb()?;
         let mut has_colour_planes = false;
         if !matches!(profile, 66 | 77 | 88) {
             let is_444 = bits.golomb()? == 3;
             has_colour_planes = is_444 && bits.flag()?;
-            skip_codes(&mut bits, 2)?;
+            skip_codes(bits, 2)?;
             if bits.take(2)? & 1 == 1 {
                 for list in 0..if is_444 { 12 } else { 8 } {
                     if bits.flag()? {
-                        skip_scaling_list(&mut bits, if list < 6 { 16 } else { 64 })?;
+                        skip_scaling_list(bits, if list < 6 { 16 } else { 64 })?;
                     }
                 }
             }
         }
         let frame_number_bits = bits.golomb().filter(|it| *it <= 12)? as usize + 4;
         match bits.golomb()? {
-            0 => skip_codes(&mut bits, 1)?,
+            0 => skip_codes(bits, 1)?,
             1 => {
                 bits.skip(1)?;
-                skip_codes(&mut bits, 2)?;
+                skip_codes(bits, 2)?;
                 let cycle = bits.golomb()?;
-                skip_codes(&mut bits, cycle)?;
+                skip_codes(bits, cycle)?;
             }
             _ => {}
         }
-        skip_codes(&mut bits, 1)?;
+        skip_codes(bits, 1)?;
         bits.skip(1)?;
-        skip_codes(&mut bits, 2)?;
-        let has_only_frames = bits.flag()?;
-        (!has_only_frames).then_some(Self {
+        skip_codes(bits, 2)?;
+        Some(Self {
             has_colour_planes,
             frame_number_bits,
         })
@@ -225,7 +231,7 @@ impl Interlace {
     }
 }
 
-fn skip_codes(bits: &mut Reader<'_>, count: u32) -> Option<()> {
+pub(super) fn skip_codes(bits: &mut Reader<'_>, count: u32) -> Option<()> {
     (0..count).try_for_each(|_| bits.golomb().map(drop))
 }
 

@@ -10,6 +10,7 @@
 mod audio;
 mod corpus;
 mod muxer;
+mod rtp;
 mod times;
 mod video;
 
