@@ -5,6 +5,7 @@
 //!
 //! * [`leases`]: at most one node may use a lease at any moment, and the ledger refuses the requests of earlier holders.
 //! * [`jobs`]: at most one worker works on a job at any moment, and exactly one once the faults are over.
+//! * [`pulls`]: a pull does not stay on a source that stands, and reads the first URL once the faults are over.
 //! * [`recordings`]: every recorded frame is played once and in order, a deletion is final, and copies return to their number.
 //! * [`disks`]: no file is removed without proof, no damaged byte is served, and a ready cluster has verified copies.
 
@@ -12,6 +13,7 @@ mod disks;
 mod jobs;
 mod leases;
 mod log;
+mod pulls;
 mod recordings;
 
 use std::time::Duration;
@@ -27,6 +29,8 @@ pub struct Durable {
     pub fenced: u64,
     /// Times that a job passed to another worker.
     pub moves: u64,
+    /// Times that a pull changed to its probe.
+    pub switches: u64,
     /// Frames of recordings that were checked.
     pub recorded: u64,
     /// Recordings that were deleted.
@@ -46,6 +50,7 @@ impl Durable {
         self.takeovers += other.takeovers;
         self.fenced += other.fenced;
         self.moves += other.moves;
+        self.switches += other.switches;
         self.recorded += other.recorded;
         self.deletions += other.deletions;
         self.repaired += other.repaired;
@@ -64,5 +69,6 @@ pub(crate) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Durable, 
     recordings::run(dice.split(), 30 * trouble, trace, &mut counts)?;
     jobs::run(dice.split(), 5 * trouble, trace, &mut counts)?;
     disks::run(dice.split(), trouble, trace, &mut counts)?;
+    pulls::run(dice.split(), 10 * trouble, trace, &mut counts)?;
     Ok(counts)
 }

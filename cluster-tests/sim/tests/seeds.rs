@@ -41,6 +41,7 @@ fn two_hundred_seeds_break_no_rule() {
     let durable = [
         it.takeovers,
         it.moves,
+        it.switches,
         it.fenced,
         it.recorded,
         it.deletions,

@@ -17,7 +17,7 @@ pub struct MediaMtx {
     pub rtmp: SocketAddr,
     /// With a certificate that [`Self::authority`] has signed.
     pub rtmps: SocketAddr,
-    /// Over TCP. Readers log in as `viewer` with [`PASSWORD`] below `live/locked`.
+    /// Over TCP. Readers log in as `viewer` with [`PASSWORD`] below `live/locked`, with digest authentication.
     pub rtsp: SocketAddr,
     /// HLS, with transport streams.
     pub hls: SocketAddr,
@@ -67,7 +67,8 @@ impl MediaMtx {
         let at = |name: &str| folder.path().join(name).display().to_string();
         let config = format!(
             "rtmpAddress: {rtmp}\nrtmpsAddress: {rtmps}\nrtmpEncryption: optional\nrtmpServerKey: {}\nrtmpServerCert: {}\n\
-             rtspAddress: {rtsp}\nrtspTransports: [tcp]\nhlsAddress: {hls}\nhlsVariant: mpegts\nwebrtc: no\nsrtAddress: {srt}\n\
+             rtspAddress: {rtsp}\nrtspTransports: [tcp]\nrtspAuthMethods: [digest]\n\
+             hlsAddress: {hls}\nhlsVariant: mpegts\nwebrtc: no\nsrtAddress: {srt}\n\
              readTimeout: 60s\npaths:\n  all_others:\n  \
              live/encrypted: {{srtPublishPassphrase: {PASSPHRASE}, srtReadPassphrase: {PASSPHRASE}}}\nauthInternalUsers:\n\
              - {{user: any, permissions: [{{action: publish, path: '~^live/'}}, {{action: read, path: '~^live/[^l]'}}]}}\n\

@@ -36,6 +36,7 @@ pub mod process;
 pub mod raw;
 pub mod release;
 pub mod repeating;
+pub mod rtsp;
 pub mod settings;
 pub mod strangers;
 pub mod tier;

@@ -4,6 +4,7 @@ mod bounds;
 mod ladders;
 mod pull;
 mod push;
+mod rtsp;
 mod srt;
 pub(crate) mod stage;
 mod switching;

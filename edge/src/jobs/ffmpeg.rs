@@ -1,5 +1,7 @@
 //! FFmpeg as a child process: without a shell, without the edge's variables, and never longer than the edge.
 
+mod group;
+
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -22,11 +24,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Interval, MissedTickBehavior};
 
+use self::group::Group;
 use super::permits::ChildPermit;
 use crate::config::Jobs;
 
-/// A running FFmpeg. It is killed when this is dropped.
+/// A running FFmpeg. Its process group is killed when this is dropped.
 pub(super) struct Ffmpeg {
+    /// Before the child, whose ID is not reused until it is reaped.
+    group: Option<Group>,
     child: Child,
     /// Returns the end of its standard error.
     said: JoinHandle<String>,
@@ -89,11 +94,16 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 static SPAWNING: Mutex<()> = Mutex::new(());
 
 /// Every program that runs an edge calls this first. If it was started to become FFmpeg, it asks the kernel to kill it with its
-/// parent, limits its own memory, and becomes FFmpeg. Between fork and exec that would need unsafe code. Returns a code if that has failed.
+/// parent, limits its own memory, and becomes FFmpeg. Between fork and exec that would need unsafe code. Returns a code if that has failed,
+/// or if the program has served as the keeper of FFmpeg's process groups.
 #[must_use]
 pub fn exec_if_child() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|first| first == AS_CHILD)?;
+    let first = arguments.next()?;
+    if first == group::AS_KEEPER {
+        return Some(group::keep());
+    }
+    (first == AS_CHILD).then_some(())?;
     let (parent, ceiling, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
     #[cfg(target_os = "linux")]
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
@@ -122,6 +132,16 @@ fn lower(resource: Resource, bytes: u64) {
     let _ = setrlimit(resource, Rlimit { current, ..limit });
 }
 
+/// Whether the configured FFmpeg exists. It is not started.
+pub(super) fn is_installed(settings: &Jobs) -> bool {
+    let program = program(settings);
+    if program.components().count() > 1 {
+        return program.is_file();
+    }
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&folders).any(|it| it.join(program).is_file())
+}
+
 /// Whether the configured FFmpeg can be used.
 ///
 /// # Errors
@@ -138,6 +158,7 @@ pub(crate) async fn check(settings: &Jobs) -> Result<(), String> {
                 .stdout(Stdio::piped())
                 .spawn()?
         };
+        let _group = Group::of(&child);
         tokio::time::timeout(CHECK_TIMEOUT, child.wait_with_output()).await?
     };
     let checked = match printed.await {
@@ -165,7 +186,7 @@ impl Ffmpeg {
         let start = || {
             let ceiling = launch.has_ceiling.then(|| launch.permit.ceiling());
             let (mut tags, mut command) = (Vec::new(), command(settings, ceiling)?);
-            let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
+            let alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
             let mut inherited = Vec::new();
             for _ in 0..launch.outputs {
                 let (read, write) = io::pipe()?;
@@ -183,6 +204,8 @@ impl Ffmpeg {
                 .stdin(Stdio::piped())
                 .stdout(Stdio::null())
                 .spawn()?;
+            drop((inherited, alone));
+            let group = Group::of(&child);
             let (input, errors) = child
                 .stdin
                 .take()
@@ -193,6 +216,7 @@ impl Ffmpeg {
             measurements.set_missed_tick_behavior(MissedTickBehavior::Delay);
             Ok((
                 Self {
+                    group,
                     child,
                     said: node::task::spawn(listen(errors, wrong_passphrases, noticed)),
                     overrun,
@@ -208,10 +232,14 @@ impl Ffmpeg {
         })
     }
 
-    /// Keeps its permit at the memory that it uses. Resolves when the worker cannot afford that. Cancel safe.
+    /// Keeps its permit at the memory that it uses, and ends its group after it. Resolves when the worker cannot afford that. Cancel safe.
     pub(super) async fn outgrown(&mut self) -> Failure {
         loop {
             self.measurements.tick().await;
+            if matches!(self.child.try_wait(), Ok(Some(_))) {
+                // The rest of its group would keep its pipes open, and so hide its end.
+                self.group = None;
+            }
             let used = self.child.id().and_then(anonymous_memory).unwrap_or(0);
             if let Err(refusal) = self.permit.cover(used) {
                 return refusal;
@@ -234,6 +262,8 @@ impl Ffmpeg {
             .wait()
             .await
             .map_err(|error| Failure::new("ffmpeg", &error.to_string()))?;
+        // The rest of its group would keep its standard error open.
+        self.group = None;
         if status.success() {
             return Ok(());
         }
@@ -291,11 +321,16 @@ fn anonymous_memory(process: u32) -> Option<u64> {
     Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 
-/// `ceiling` limits the bytes that the child can allocate.
-fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
+/// This program.
+fn own_command() -> io::Result<Command> {
     // The first still names this program after an update has replaced its file.
     let own = Some(PathBuf::from("/proc/self/exe")).filter(|it| it.exists());
-    let mut command = Command::new(own.map_or_else(std::env::current_exe, Ok)?);
+    Ok(Command::new(own.map_or_else(std::env::current_exe, Ok)?))
+}
+
+/// `ceiling` limits the bytes that the child can allocate.
+fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
+    let mut command = own_command()?;
     let is_passed = |name: &OsStr| {
         VARIABLES
             .iter()
@@ -309,7 +344,7 @@ fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
     command
         .env_clear()
         .envs(std::env::vars_os().filter(|(name, _)| is_passed(name)));
-    // In a group of its own, so that Ctrl-C reaches only the edge.
+    // In a group of its own, so that Ctrl-C reaches only the edge, and the children of a wrapper script can be killed.
     command
         .process_group(0)
         .stderr(Stdio::piped())

@@ -88,6 +88,8 @@ struct Progress {
     timeout: Option<u64>,
     /// The statistics of its SRT connection, while it has one.
     link: Option<srt::Stats>,
+    /// See [`problems::job::Progress::lost_audio`].
+    lost_audio: Option<String>,
 }
 
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
@@ -157,6 +159,7 @@ impl Job {
                 has_begun: false,
                 timeout: None,
                 link: None,
+                lost_audio: None,
             }),
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
@@ -270,10 +273,19 @@ impl Job {
     }
 
     /// Whether the job may connect to a host that a redirect or a playlist names.
-    #[allow(dead_code, reason = "for sources that follow redirects")]
     pub(super) fn may_reach(&self, host: &Host) -> bool {
         let hosts = &self.progress().hosts;
         hosts.as_ref().is_none_or(|hosts| host.is_in(hosts))
+    }
+
+    /// Whether `jobs.hosts` applies to the job.
+    pub(super) fn has_host_list(&self) -> bool {
+        self.progress().hosts.is_some()
+    }
+
+    /// The permit for a second connection of an attempt.
+    pub(super) fn probe_permit(&self) -> Result<Permit, Failure> {
+        self.context.permits.attempt(self.is_for_viewers())
     }
 
     fn is_for_viewers(&self) -> bool {
@@ -381,7 +393,7 @@ impl Job {
             bytes: self.bytes.load(Ordering::Relaxed),
             is_behind: self.is_behind.load(Ordering::Relaxed),
             is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
-            lost_audio: None,
+            lost_audio: progress.lost_audio.as_deref(),
             is_unproven: about.on_demand && about.streams.only().is_none(),
             skips: status.skips,
             failures: status.failures,
@@ -503,6 +515,34 @@ impl Job {
         progress.status.error = Some(failure);
         drop(progress);
         self.enter(State::Waiting);
+    }
+
+    /// Something has failed, and the attempt goes on. The failure becomes the job's last error.
+    pub(super) fn report(&self, failure: Failure) {
+        let (mut progress, about) = (self.progress(), &self.rule.about);
+        let mut span = self.span("job.error", &progress);
+        span.set("error.type", failure.code.clone());
+        span.fail(failure.message.clone());
+        if progress.status.error.as_ref() != Some(&failure) {
+            let (name, stream, error) = (&about.name, &progress.status.id.stream, &failure.message);
+            warn!(
+                name,
+                stream,
+                target = about.target,
+                error,
+                "a job goes on after a fault"
+            );
+            progress.status.error = Some(failure);
+            self.context.streams.jobs().notify();
+        }
+    }
+
+    /// A pull publishes its stream without the source's audio for this reason, or no longer does.
+    pub(super) fn set_lost_audio(&self, why: Option<Failure>) {
+        self.progress().lost_audio = why.as_ref().map(|it| it.message.clone());
+        if let Some(why) = why {
+            self.report(why);
+        }
     }
 
     /// Whether it aligns another publish with its source, and needs no FFmpeg.

@@ -172,6 +172,7 @@ impl Worker {
             keeps_rules: true,
             is_worker: settings.worker,
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
+            misses_ffmpeg: !ffmpeg::is_installed(settings),
             transcodes: settings.transcodes,
             exchanges: context
                 .exchanges
@@ -422,7 +423,7 @@ impl Drop for Entry {
 async fn run(job: Arc<Job>) {
     let attempt = match job.rule.about.kind {
         Kind::Push => push::attempt,
-        Kind::Pull => pull::attempt,
+        Kind::Pull => return pull::run(&job).await,
         Kind::Renditions if job.aligns() => align::attempt,
         Kind::Renditions => transcode::attempt,
         Kind::Exchange => return exchange::run(&job).await,

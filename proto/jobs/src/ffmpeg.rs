@@ -9,6 +9,7 @@ use model::StreamKey;
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
 use crate::memory::Size;
+use crate::pull::Treatment;
 
 /// One video output of a transcoder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +44,17 @@ pub enum Overrun {
 
 const QUIET: &str = "-hide_banner -nostdin -nostats -loglevel error";
 
-/// The decoder of Speex names no channel layout, and the encoder of AAC needs one.
-const RESAMPLE: &str = "aresample=48000:async=1,aformat=channel_layouts=mono|stereo";
+/// Browsers play these layouts. The encoder gives most others the channel configuration 0, and the decoder of Speex names none.
+const LAYOUTS: &str = "aformat=channel_layouts=mono|stereo";
+
+/// Pixels that are square but for rounding become square. Others keep their shape, as in the source.
+const PIXEL_SHAPE: &str = "setsar='if(lt(abs(sar-1),0.02),1,sar)'";
 
 const AS_FLV: &str = "-flush_packets 1 -flvflags no_duration_filesize -f flv";
 
 /// The arguments with which FFmpeg reads the source that its standard input names, and writes FLV to a pipe.
 #[must_use]
-pub fn pull(endpoint: &Endpoint, copy_audio: bool, pipe: i32) -> Vec<String> {
+pub fn pull(endpoint: &Endpoint, audio: Treatment, pipe: i32) -> Vec<String> {
     // A playlist must not name local files.
     let (protocols, pace) = match endpoint.scheme {
         Scheme::Rtsp => ("tcp", ""),
@@ -60,14 +64,14 @@ pub fn pull(endpoint: &Endpoint, copy_audio: bool, pipe: i32) -> Vec<String> {
         Scheme::Srt => ("srt", ""),
         Scheme::Rtmp | Scheme::Rtmps => ("", ""),
     };
-    let audio = if copy_audio {
-        "-c:a copy"
-    } else {
-        "-c:a aac -ar 48000"
+    let audio = match audio {
+        Treatment::Keep => "-map 0:a:0? -c:a copy".to_owned(),
+        Treatment::Drop => String::new(),
+        Treatment::Convert => format!("-map 0:a:0? -af {LAYOUTS} -c:a aac -ar 48000"),
     };
     words(&format!(
         "{QUIET} -filter_threads 1 {pace} -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
-         -f concat -safe 0 -auto_convert 0 -i pipe:0 -map 0:v:0? -map 0:a:0? -c:v copy {audio} \
+         -f concat -safe 0 -auto_convert 0 -i pipe:0 -map 0:v:0? -c:v copy {audio} \
          -max_interleave_delta 1000000 {AS_FLV} pipe:{pipe}"
     ))
 }
@@ -99,6 +103,17 @@ pub fn source(endpoint: &Endpoint, stream: &StreamKey, ca: Option<&Path>) -> Str
     list + "option analyzeduration 3000000\noption fpsprobesize 0\n"
 }
 
+/// The arguments with which FFmpeg reads audio in Matroska from its standard input, and writes AAC as FLV to a pipe.
+#[must_use]
+pub fn convert(pipe: i32) -> Vec<String> {
+    // Audio that is 20 ms off its timestamps is stretched by up to 0.5 %. At 100 ms it is cut, or filled with silence.
+    words(&format!(
+        "{QUIET} -filter_threads 1 -protocol_whitelist pipe -copyts -threads 1 -probesize 32 -analyzeduration 1 \
+         -f matroska -i pipe:0 -map 0:a:0 -af aresample=48000:min_comp=0.02:max_soft_comp=0.005:min_hard_comp=0.1,{LAYOUTS} \
+         -c:a aac {AS_FLV} pipe:{pipe}"
+    ))
+}
+
 /// The arguments with which FFmpeg reads FLV from its standard input, and writes each video and then the audio, if there is
 /// a pipe for it, as FLV to these pipes. `encoder` replaces the arguments for x264 unless it is empty.
 #[must_use]
@@ -119,7 +134,7 @@ pub fn transcode(
         let scale = match video.size {
             // The size stays if the source changes its own.
             Some((width, height)) => format!(
-                "scale={width}:{height}:force_original_aspect_ratio=decrease:force_divisible_by=2,pad={width}:{height}:-1:-1,setsar=1"
+                "scale={width}:{height}:force_original_aspect_ratio=decrease:force_divisible_by=2,pad={width}:{height}:-1:-1,{PIXEL_SHAPE}"
             ),
             None => format!("scale=-2:'2*trunc(min({},ih)/2)'", video.height),
         };
@@ -142,7 +157,7 @@ pub fn transcode(
     }
     if let Some(pipe) = pipes.get(videos.len()) {
         all.extend(words(&format!(
-            "-map 0:a:0 -af {RESAMPLE} -c:a aac -b:a {AUDIO_BITRATE} {AS_FLV} pipe:{pipe}"
+            "-map 0:a:0 -af aresample=48000:async=1,{LAYOUTS} -c:a aac -b:a {AUDIO_BITRATE} {AS_FLV} pipe:{pipe}"
         )));
     }
     all

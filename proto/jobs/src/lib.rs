@@ -19,6 +19,7 @@
 //! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
 //! | [`demand`] | which requests of its viewers an edge reports |
 //! | [`memory`] | the prices of jobs and child processes |
+//! | [`pull`] | which URL a pull reads, when it reconnects, and what becomes of its audio |
 //! | [`via`] | loop detection |
 //! | [`wire`] | messages between edges and origins |
 //! | [`ladder`] | the variants of a stream |
@@ -37,6 +38,7 @@ pub mod fuzzing;
 pub mod ladder;
 pub mod limits;
 pub mod memory;
+pub mod pull;
 mod retries;
 mod rule;
 mod runner;

@@ -4,7 +4,8 @@
 //!
 //! | work | measured | price |
 //! |---|---|---|
-//! | a pull | 9 to 13 MiB | 14 MiB |
+//! | a pull of a source that only FFmpeg reads | 9 to 13 MiB | 14 MiB |
+//! | the audio of a pull | 8 to 13 MiB | 13 MiB |
 //! | 1080p to 720p, 480p and 240p | 77 to 101 MiB | 98 MiB |
 //! | 4K to the same | 144 MiB | 164 MiB |
 //! | 4K to these and 1080p | 209 to 229 MiB | 245 MiB |
@@ -19,7 +20,7 @@ use crate::wire::Failure;
 
 const MIB: u64 = 1 << 20;
 
-/// An estimate of the buffers of an attempt, without its child process.
+/// An estimate of the buffers of an attempt, without its child process. The probe of a pull is charged the same.
 pub const ATTEMPT: u64 = MIB;
 
 /// The stack of each thread of a child that has a ceiling. Stacks count against the ceiling, even if they are never used.
@@ -96,6 +97,13 @@ impl Price {
         usual: 14 * MIB,
         most: 512 * MIB,
         threads: 32,
+    };
+
+    /// An FFmpeg that converts the audio of a pull.
+    pub const AUDIO: Self = Self {
+        usual: 13 * MIB,
+        most: 96 * MIB,
+        threads: 12,
     };
 
     /// An FFmpeg that makes `rungs` of frames up to `size`, each with `threads` for its encoder. Without rungs it only

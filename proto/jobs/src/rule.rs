@@ -87,6 +87,9 @@ pub struct About {
     pub is_single: bool,
     /// Its jobs run FFmpeg.
     pub needs_ffmpeg: bool,
+    /// Its jobs run FFmpeg for some sources, so a worker that has it is preferred.
+    #[serde(default)]
+    pub prefers_ffmpeg: bool,
     /// See [`Definition::renditions`].
     pub renditions: Renditions,
     /// For [`Kind::Exchange`], the hash of its group and its stream. It is in no report and no plan.
@@ -151,7 +154,10 @@ impl Rule {
             field: "url",
             expected,
         })?;
-        let is_native = (endpoints.iter()).all(|it| it.scheme.is_native() || it.is_native_srt());
+        let is_rtmp = endpoints.iter().all(|it| it.scheme.is_native());
+        let is_external = |it: &Endpoint| {
+            it.scheme == Scheme::Rtsps || it.scheme == Scheme::Srt && !it.is_native_srt()
+        };
         let is_per_stream = endpoints.iter().all(Endpoint::is_per_stream);
         let is_one = streams.only().is_some();
         let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
@@ -236,7 +242,8 @@ impl Rule {
             hosts: endpoints.iter().map(|it| it.host.clone()).collect(),
             on_demand: definition.on_demand,
             is_single: is_push && !is_per_stream,
-            needs_ffmpeg: !is_native || definition.renditions.needs_ffmpeg(),
+            needs_ffmpeg: endpoints.iter().any(is_external) || definition.renditions.needs_ffmpeg(),
+            prefers_ffmpeg: is_pull && !is_rtmp,
             renditions: definition.renditions.clone(),
             group: String::new(),
         };
@@ -301,6 +308,7 @@ impl About {
             on_demand: false,
             is_single: false,
             needs_ffmpeg: false,
+            prefers_ffmpeg: false,
             renditions: Renditions::default(),
             group: String::new(),
         }

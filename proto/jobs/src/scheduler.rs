@@ -594,7 +594,8 @@ impl Scheduler {
                         let Load {
                             transcodes, all, ..
                         } = load(edge);
-                        (if is_transcode { transcodes } else { 0 }, all)
+                        let is_worse = about.prefers_ffmpeg && edge.report.misses_ffmpeg;
+                        (is_worse, if is_transcode { transcodes } else { 0 }, all)
                     };
                     self.edges.values().filter(is_able).min_by_key(weight)
                 };

@@ -24,6 +24,8 @@ pub struct Report {
     pub is_draining: bool,
     /// Why it cannot run FFmpeg; `None` if it can.
     pub lacks_ffmpeg: Option<String>,
+    /// Its FFmpeg is not installed. Unlike `lacks_ffmpeg`, this is known before a rule needs FFmpeg.
+    pub misses_ffmpeg: bool,
     /// How many streams it may transcode.
     pub transcodes: usize,
     /// The hosts that rules from the API may name.

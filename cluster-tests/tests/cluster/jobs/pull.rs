@@ -11,23 +11,23 @@ use selvage_cluster_tests::lab::{PLAYER, SOON, http, ports, stays, until};
 
 use super::stage::{Site, encoder, variants, with, worker};
 
-fn pull(name: &str, streams: &str, url: &str, more: &str) -> String {
+pub(super) fn pull(name: &str, streams: &str, url: &str, more: &str) -> String {
     format!("[[pull]]\nname = '{name}'\nstreams = '{streams}'\nurl = \"{url}\"\n{more}\n")
 }
 
-fn play(site: &Site, edge: usize, name: &str) -> Raw {
+pub(super) fn play(site: &Site, edge: usize, name: &str) -> Raw {
     let mut raw = Raw::connect(site.public(edge), "live").unwrap();
     let stream = raw.create_stream().unwrap();
     raw.play(stream, name).unwrap();
     raw
 }
 
-fn until_video(viewer: &mut Raw) {
+pub(super) fn until_video(viewer: &mut Raw) {
     while viewer.read().unwrap().kind != kind::VIDEO {}
 }
 
 /// HLS has video and audio.
-fn plays_with_audio(site: &Site, stream: &str) {
+pub(super) fn plays_with_audio(site: &Site, stream: &str) {
     let (playlist, _) = variants(site.public(0), stream, 1);
     assert!(
         playlist.contains("avc1") && playlist.contains("mp4a.40.2"),
@@ -123,7 +123,7 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
     let _server = encoder(
         Ffmpeg::Modern,
         &format!(
-            "{file} -c:a copy -f mpegts srt://{}?mode=listener&{passphrase}",
+            "{file} -c:a mp2 -f mpegts srt://{}?mode=listener&{passphrase}",
             srt[1]
         ),
     );
@@ -155,13 +155,13 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
         encoder(
             Ffmpeg::Modern,
             &format!(
-                "{file} -c:a mp2 -f mpegts srt://{}?{passphrase}&connect_timeout=30000",
+                "{file} -c:a ac3 -ac 6 -f mpegts srt://{}?{passphrase}&connect_timeout=30000",
                 srt[0]
             ),
         )
     };
     let mut caller = call();
-    assert!(site.until_error("wrong", "ffmpeg").contains("401"));
+    assert!(site.until_error("wrong", "refused").contains("401"));
     for name in ["camera", "listener", "caller", "hls"] {
         site.until_running(name);
     }
@@ -171,7 +171,17 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
             scope.spawn(move || plays_with_audio(site, &format!("live/{name}")));
         }
     });
-    assert!(site.children().len() >= 2);
+    let children = site.children();
+    let converters = children.values().filter(|it| it.contains("matroska"));
+    assert_eq!(converters.count(), 3, "{children:?}");
+    let mut viewer = play(&site, 0, "listener");
+    let config =
+        std::iter::repeat_with(|| viewer.read().unwrap()).find(|it| it.kind == kind::AUDIO);
+    assert_eq!(
+        config.unwrap().body[..4],
+        *b"\xaf\0\x11\x90",
+        "5.1 becomes stereo"
+    );
     caller.terminate();
     site.until_job("listener", |it| it["state"] == "idle");
     let _caller = call();
@@ -265,8 +275,12 @@ fn clusters_that_pull_from_each_other_find_the_loop() {
 
 #[test]
 fn without_ffmpeg_an_edge_says_so_and_everything_else_works() {
-    let rules = pull("camera", "live/b", "rtsp://127.0.0.1/x", "")
-        + "[[renditions]]\nname = 'all'\nstreams = 'live/*'\ntranscode = [{ height = 90, bitrate = '50k' }]\n";
+    let rules = pull(
+        "camera",
+        "live/b",
+        &format!("rtsps://{}/x", ports::free(1)[0]),
+        "",
+    ) + "[[renditions]]\nname = 'all'\nstreams = 'live/*'\ntranscode = [{ height = 90, bitrate = '50k' }]\n";
     let site = Site::start_with(1, 1, &format!("[jobs]\nffmpeg = '/none/ffmpeg'\n{rules}"));
     let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
     let why = "/none/ffmpeg cannot be used (/none/ffmpeg: No such file or directory (os error 2)); install FFmpeg 5.1 or later, or set jobs.ffmpeg";

@@ -105,7 +105,7 @@ impl Site {
         index(&overview["leader"])
     }
 
-    /// The processes that edges have started, each with its arguments. No secret is among those.
+    /// The processes that edges have started, each with its arguments, except the keeper of their groups. No secret is among those.
     pub(crate) fn children(&self) -> BTreeMap<i32, String> {
         let parents: Vec<_> = self
             .cluster
@@ -129,7 +129,8 @@ impl Site {
             );
             Some((path.file_name()?.to_str()?.parse().ok()?, arguments))
         });
-        children.collect()
+        let is_keeper = |arguments: &String| arguments.contains("--keep-children");
+        children.filter(|(_, it)| !is_keeper(it)).collect()
     }
 }
 

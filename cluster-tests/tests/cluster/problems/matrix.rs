@@ -42,6 +42,7 @@ rows! {
     an_srt_publisher_loses_packets_is_far_away_is_lost_or_sends_mpeg_2: srt::publishers,
     a_push_is_refused_stalls_or_is_slow: jobs::pushes,
     a_pull_ends_stalls_is_slow_or_loses_its_video: jobs::pulls,
+    the_ffmpeg_that_converts_the_audio_of_a_pull_cannot_run: jobs::audio,
     an_srt_encoder_has_the_wrong_passphrase_or_leaves: jobs::srt,
     a_transcode_lacks_permission_ends_stalls_or_is_slow: jobs::transcodes,
     a_recorder_is_turned_off_or_cannot_write: storage::recorder,

@@ -42,10 +42,13 @@ impl Echo {
     }
 }
 
-/// Takes events, leaves `/silent` unanswered, closes RTMP connections, and refuses other requests with their own target.
+/// Takes events, leaves TLS unanswered, closes RTMP connections, and refuses other requests with their own target.
 fn answer(mut socket: TcpStream, bodies: &Mutex<String>) -> std::io::Result<()> {
     let mut first = [0];
     socket.peek(&mut first)?;
+    if first[0] == 0x16 {
+        return socket.read_to_end(&mut Vec::new()).map(drop);
+    }
     if !first[0].is_ascii_alphabetic() {
         return Ok(());
     }
@@ -61,16 +64,14 @@ fn answer(mut socket: TcpStream, bodies: &Mutex<String>) -> std::io::Result<()> 
         .next()
         .and_then(|it| it.rsplit_once(' '))
         .unwrap_or_default();
-    if request.contains("/silent") {
-        return socket.read(&mut first).map(drop);
-    }
     let status = if request.contains("/events") {
         200
     } else {
         503
     };
     let echo = url::decode(request);
-    let headers = "CSeq: 1\r\nContent-Length: 0\r\nConnection: close";
+    // The error for a wrong number quotes the reason of an RTSP response.
+    let headers = "CSeq: 9\r\nContent-Length: 0\r\nConnection: close";
     write!(
         socket,
         "{protocol} {status} {echo} {request}\r\n{headers}\r\n\r\n"
@@ -95,7 +96,7 @@ fn process_list(parent: &Process) -> String {
 /// Gives each of the API's secret fields a canary, in valid and in mistyped requests.
 fn use_api(canaries: &Canaries, api: &Api, server: SocketAddr) {
     let (secret, key) = (canary("api"), "cnry-key!(1),*$~");
-    let pull = format!("rtsp://amy:{secret}@{server}/silent?token={secret}");
+    let pull = format!("rtsps://amy:{secret}@{server}/silent?token={secret}");
     let push = format!("rtmp://{server}/live?token={secret}");
     for (path, body) in [
         (
@@ -207,7 +208,7 @@ fn a_running_cluster_shows_no_secret() {
         let all = api.must("GET /jobs");
         let rules = all["rules"].as_array().unwrap().iter();
         let failed = rules.filter(|it| it["jobs"][0]["error"]["message"].is_string());
-        let is_echoed = all.to_string().contains("OPTIONS rtsp://***");
+        let is_echoed = all.to_string().contains("DESCRIBE rtsp://***");
         // Three pushes, and the two pulls that get an answer.
         (failed.count() >= 5 && is_echoed)
             .then_some(())
@@ -234,7 +235,7 @@ fn a_running_cluster_shows_no_secret() {
     until("the webhook hears of the refused file", PLAYER, || {
         echo.bodies().contains("push.0.key_file")
     });
-    until("a span has the error of FFmpeg", SOON, || {
+    until("a span has the error of the camera", SOON, || {
         collector.text().contains("rtsp://***")
     });
 

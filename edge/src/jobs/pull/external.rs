@@ -3,6 +3,7 @@
 use futures_util::stream;
 use jobs::endpoint::Endpoint;
 use jobs::memory::Price;
+use jobs::pull::Treatment;
 use jobs::wire::Failure;
 use model::{Frame, Kind, Unwrapper};
 use tokio::io::AsyncWriteExt as _;
@@ -18,9 +19,19 @@ struct Reader<'a> {
     times: Unwrapper,
 }
 
+/// Treats the audio as the rule says.
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
+    open_with(job, endpoint, Treatment::of(&job.rule.definition, false)).await
+}
+
+/// `audio` is what FFmpeg itself does with the audio.
+pub(super) async fn open_with<'a>(
+    job: &'a Job,
+    endpoint: &'a Endpoint,
+    audio: Treatment,
+) -> Result<Frames<'a>, Failure> {
     let definition = &job.rule.definition;
-    let arguments = |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, definition.copy_audio, pipes[0]);
+    let arguments = |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, audio, pipes[0]);
     let launch = Launch {
         permit: job.child_permit("FFmpeg".to_owned(), Price::PULL)?,
         has_ceiling: true,

@@ -4,9 +4,11 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod audio;
 mod bounds;
 mod exchanges;
 mod machines;
+mod pulls;
 mod rules;
 mod secrets;
 mod srt_urls;

@@ -9,6 +9,7 @@ use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::process::PLANTED;
+use selvage_cluster_tests::lab::rtsp::{RtspCamera, Script};
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, http, ports, until_ok};
 
@@ -107,16 +108,18 @@ pub(super) fn pulls(timeouts: Timeouts) {
     }
     valve.set(Flow::Closed);
     for (name, _, code, cause) in failures {
-        // A pull gives up on a silent source after 10 s, just when the default timeouts would report the silence.
+        // A pull gives up on a source whose time stands after 10 s, just when the default timeouts would report that.
         match (code, timeouts) {
-            ("no_media", Timeouts::Default) => scene.begins("job_failed job silent", "rtmp://"),
+            ("no_media" | "time_stopped", Timeouts::Default) => {
+                scene.begins(&format!("job_failed job {name}"), "rtmp://")
+            }
             _ => scene.begins(&format!("{code} stream live/{name}"), cause),
         };
     }
     scene.begins("job_failed job dead", "rtmp://");
-    for name in ["dark", "frozen"] {
-        scene.site.until_job(name, |it| it["state"] == "stalled");
-    }
+    scene.site.until_job("dark", |it| it["state"] == "stalled");
+    let why = scene.site.until_error("frozen", "stalled");
+    assert!(why.contains("have not advanced"), "{why}");
     until_ok(PLAYER, || {
         match http::get(scene.site.public(0), "/live/dead.flv").unwrap() {
             (404, text) if text.contains("comes from a pull, which fails") => Ok(()),
@@ -135,6 +138,30 @@ pub(super) fn pulls(timeouts: Timeouts) {
         assert_eq!(problem.trace, publish.trace);
         jaeger.find("selvage.stream.path=live/dead error.type=pull_failed");
     }
+}
+
+pub(super) fn audio(timeouts: Timeouts) {
+    let camera = RtspCamera::start(|_, _| Script {
+        audio: Some("PCMA/8000"),
+        ..Script::default()
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let (script, real) = (folder.path().join("ffmpeg"), Ffmpeg::Legacy.command());
+    fs::write(
+        &script,
+        format!("#!/bin/sh\nexec {:?} \"$@\"\n", real.get_program()),
+    )
+    .unwrap();
+    let rules = format!("[jobs]\nffmpeg = {script:?}\nhosts = ['{}']\n", camera.addr);
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    let add = format!("pull add live/door rtsp://{}/door --name door", camera.addr);
+    scene.site.cli(&add).well("pull add");
+    scene.fail();
+    scene.begins("audio_lost job door", "Permission denied");
+    scene.site.until_running("door");
+    fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+    scene.all_end();
+    assert_eq!(camera.count("PLAY door"), 1);
 }
 
 pub(super) fn workers(timeouts: Timeouts) {
