@@ -166,6 +166,18 @@ impl Column {
         })
     }
 
+    /// As [`Self::each`], for cells that start an edge. Thirty at once would leave the origin too little CPU time to answer them.
+    fn in_turns(&self, cell: impl Fn(usize, Route) + Sync) {
+        const AT_ONCE: usize = 4;
+        std::thread::scope(|scope| {
+            for first in 0..AT_ONCE {
+                let (cell, routes) = (&cell, self.routes.iter().enumerate());
+                let own = routes.skip(first).step_by(AT_ONCE);
+                scope.spawn(move || own.for_each(|(index, route)| cell(index, *route)));
+            }
+        });
+    }
+
     fn allows(&self, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Vec<Session> {
         self.each(|_, route| match is_closed(route, self.mechanism) {
             true => {
@@ -380,7 +392,7 @@ fn guessing(column: &Column) {
         "shards = 1\nlimits.guesses_per_second = 1\n{}",
         rules.concat()
     );
-    column.each(|index, route| {
+    column.in_turns(|index, route| {
         // An edge of its own shows that the guesses of this route count, and that they limit it.
         let edge = stage.edge(1 + index, &settings);
         drop(allow(route, &stage, &edge, &Visitor::with("key=first")));

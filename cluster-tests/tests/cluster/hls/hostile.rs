@@ -8,7 +8,7 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::raw::{dial, dial_from_elsewhere, until_closed};
 use selvage_cluster_tests::lab::weight::Streams;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until, until_ok};
 
 /// A stream is there, and players get it.
 fn plays(edge: SocketAddr) {
@@ -195,7 +195,12 @@ fn requests_for_streams_that_do_not_exist_leave_nothing_behind() {
             .find_map(|line| line.strip_prefix("selvage_origin_streams "));
         streams.unwrap().parse::<u32>().unwrap() <= 1
     });
-    let grown = cluster.edges[1].process.resident().saturating_sub(before);
+    // The edge may still be closing connections, and its allocator returns freed pages with a delay.
+    let grown = until_ok(PLAYER, || {
+        let grown = cluster.edges[1].process.resident().saturating_sub(before);
+        (grown < 100 << 20)
+            .then_some(grown)
+            .ok_or(format!("{grown} bytes more"))
+    });
     println!("{} kB more", grown / 1024);
-    assert!(grown < 100 << 20, "{grown} bytes");
 }
