@@ -99,7 +99,7 @@ fn each_refusal_has_its_reason_a_log_line_and_a_span() {
         (
             format!("passphrase={PASSPHRASE}"),
             "live/a?key=other",
-            "1403",
+            "PREDEFINED:403",
         ),
     ] {
         let ended =
