@@ -25,7 +25,7 @@ pub struct Script {
     pub redirect: Option<String>,
     /// It asks for [`LOGIN`], with basic authentication.
     pub is_locked: bool,
-    /// The audio track as `a=rtpmap` names it, such as `PCMA/8000`. Its packets are always those of G.711.
+    /// The audio track as `a=rtpmap` names it, such as `PCMA/8000`. Its packets always have 500 Hz in G.711.
     pub audio: Option<&'static str>,
     /// No audio is sent from this time on.
     pub audio_ends: Option<u32>,

@@ -245,6 +245,20 @@ fn g711_becomes_aac_in_step_with_the_video_and_ffmpeg_ends_with_its_whole_group(
     let mut site = Site::start_with(1, 1, &format!("[jobs]\nffmpeg = {script:?}\n{rule}"));
     site.until_running("door");
     plays_with_audio(&site, "live/door");
+    let (url, samples) = (
+        site.cluster.url(0, "live", "door"),
+        folder.path().join("samples"),
+    );
+    let arguments = format!("-i {url} -ss 1 -t 1 -ar 8000 -f s8 {}", samples.display());
+    encoder(Ffmpeg::Legacy, &arguments)
+        .wait(PLAYER)
+        .well("ffmpeg");
+    let samples = fs::read(samples).unwrap();
+    let periods = samples
+        .windows(2)
+        .filter(|it| it[0] >= 0x80 && it[1] < 0x80)
+        .count();
+    assert!((495..=505).contains(&periods), "the tone has {periods} Hz");
 
     let followers = || processes_with(marker.to_str().unwrap());
     let first = followers();

@@ -10,6 +10,9 @@ pub(super) struct Format {
     private: Bytes,
 }
 
+/// The codec ID for formats of Windows.
+const G711: &str = "A_MS/ACM";
+
 /// The segment's ID with an unknown size.
 const SEGMENT: &[u8] = b"\x18\x53\x80\x67\xff";
 
@@ -28,18 +31,23 @@ impl Format {
             b"ec-3" => ("A_EAC3", Bytes::new()),
             b".mp3" if data.get(1)? & 0x06 == 0x04 => ("A_MPEG/L2", Bytes::new()),
             b".mp3" => ("A_MPEG/L3", Bytes::new()),
-            b"alaw" => ("A_MS/ACM", Bytes::from_static(ALAW)),
-            b"ulaw" => ("A_MS/ACM", Bytes::from_static(ULAW)),
+            b"alaw" => (G711, Bytes::from_static(ALAW)),
+            b"ulaw" => (G711, Bytes::from_static(ULAW)),
             _ => return None,
         };
         Some(Self { codec, private })
     }
 
-    /// The beginning of the stream. The decoders take the true rate and channels from the frames or the configuration.
+    /// The beginning of the stream.
     pub(super) fn header(&self) -> Bytes {
+        // Only the decoders of G.711 use these values. The others read the frames or the configuration.
+        let (rate, channels): (f32, u8) = match self.codec {
+            G711 => (8_000.0, 1),
+            _ => (48_000.0, 2),
+        };
         let audio = [
-            element(b"\xb5", &[&48_000_f32.to_be_bytes()]),
-            element(b"\x9f", &[&[2]]),
+            element(b"\xb5", &[&rate.to_be_bytes()]),
+            element(b"\x9f", &[&[channels]]),
         ];
         let track = element(
             b"\xae",
