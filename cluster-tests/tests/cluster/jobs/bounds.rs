@@ -24,6 +24,8 @@ use crate::product::site::Plan;
 struct Recorder {
     addr: SocketAddr,
     refusals: Arc<AtomicUsize>,
+    /// Each open connection without an answer has a clone.
+    unanswered: Arc<()>,
 }
 
 impl Recorder {
@@ -37,8 +39,9 @@ impl Recorder {
             refusals.clone(),
             std::fs::read(Fixture::H264.path()).unwrap(),
         );
+        let unanswered = Arc::new(());
+        let open = Arc::downgrade(&unanswered);
         std::thread::spawn(move || {
-            let mut unanswered = Vec::new();
             for mut socket in listener.incoming().flatten() {
                 let (head, file) = (http::read_head(&mut socket), file.clone());
                 let head = head.unwrap_or_default();
@@ -49,11 +52,19 @@ impl Recorder {
                     counted.fetch_add(1, Ordering::Relaxed);
                     let _ = socket.write_all(b"HTTP/1.0 404 Not Found\r\n\r\n");
                 } else {
-                    unanswered.push(socket);
+                    let open = open.upgrade();
+                    std::thread::spawn(move || {
+                        let _open = open;
+                        io::copy(&mut socket, &mut io::sink())
+                    });
                 }
             }
         });
-        Self { addr, refusals }
+        Self {
+            addr,
+            refusals,
+            unanswered,
+        }
     }
 
     /// A worker with 512 MiB, and the rule `cams` for this source.
@@ -113,17 +124,12 @@ fn until_problem(site: &Site, code: &str, subject: &str) -> String {
 }
 
 #[test]
-fn a_flood_of_invented_names_starts_eight_processes_and_keeps_no_other_viewer_out() {
+fn a_flood_of_invented_names_opens_eight_connections_and_keeps_no_other_viewer_out() {
     let recorder = Recorder::start();
     let site = recorder.site();
     let _flood = flood(&site);
     until("the trials have begun", PLAYER, || {
-        let children = site.children();
-        let is_first = |id: &i32| {
-            std::fs::read_to_string(format!("/proc/{id}/oom_score_adj"))
-                .is_ok_and(|it| it.trim() == "1000")
-        };
-        children.len() == 8 && children.keys().all(is_first)
+        Arc::strong_count(&recorder.unanswered) == 1 + 8
     });
     until_problem(&site, "demand_limited", "cams/*");
 
@@ -259,6 +265,8 @@ fn a_worker_with_512_mib_transcodes_4k_and_refuses_larger_video_however_it_arriv
             .find_map(|it| it.strip_prefix("Max data size"));
         let ceiling = data.unwrap().split_whitespace().next().unwrap();
         assert!(ceiling.parse::<u64>().unwrap() < 400 << 20, "{limits}");
+        let score = std::fs::read_to_string(format!("/proc/{child}/oom_score_adj")).unwrap();
+        assert_eq!(score.trim(), "1000");
     }
 
     lies.lock().unwrap()[1].clone_from(&huge[1]);
