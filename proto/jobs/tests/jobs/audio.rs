@@ -13,7 +13,8 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use remux::audio::{self, Codec};
 use selvage_jobs::pull::{Audio, AudioAction, Treatment};
-use selvage_jobs::wire::Failure;
+use selvage_jobs::wire::{Failure, Report};
+use selvage_jobs::{Definition, Rule, Scheduler};
 
 struct Bench {
     audio: Audio,
@@ -182,5 +183,36 @@ proptest! {
         }).collect();
         times.iter().for_each(|ms| bench.g711(*ms));
         prop_assert_eq!(bench.times(), &times[..times.len() - 2]);
+    }
+}
+
+#[test]
+fn a_camera_prefers_a_worker_with_ffmpeg_and_runs_without_one() {
+    let definition = Definition {
+        kind: selvage_jobs::Kind::Pull,
+        streams: "cams/door".to_owned(),
+        urls: vec!["rtsp://camera/".into()],
+        ..Definition::default()
+    };
+    let about = Rule::new(definition).unwrap().about;
+    for (misses, chosen) in [
+        ([true, false], "1"),
+        ([false, true], "0"),
+        ([true, true], "0"),
+    ] {
+        let (mut scheduler, now) = (Scheduler::default(), Instant::now());
+        for (edge, misses_ffmpeg) in misses.into_iter().enumerate() {
+            let report = Report {
+                edge: edge.to_string(),
+                is_worker: true,
+                lacks_ffmpeg: Some("it is not checked".to_owned()),
+                misses_ffmpeg,
+                rules: [(about.name.clone(), about.clone())].into(),
+                ..Report::default()
+            };
+            scheduler.handle_report(report, now);
+        }
+        scheduler.schedule(&[].into(), now);
+        assert_eq!(scheduler.plan(chosen, 1).offers.len(), 1, "{misses:?}");
     }
 }
