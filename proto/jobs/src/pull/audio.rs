@@ -341,3 +341,31 @@ fn has_standard_layout(config: &[u8]) -> bool {
     bits <<= if bits >> 60 == 15 { 28 } else { 4 };
     bits >> 60 != 0
 }
+
+#[cfg(test)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "a test needs one instant to count from"
+)]
+mod tests {
+    use remux::audio::{Codec, frame};
+
+    use super::*;
+
+    #[test]
+    fn ffmpeg_is_replaced_before_its_clock_overflows() {
+        let (mut audio, start) = (Audio::new(Treatment::Convert, 1), Instant::now());
+        let starts = [0, 1, 2].map(|second| {
+            let g711 = frame(Codec::Alaw, 0, MediaTime(second * 1_000), b"a");
+            audio.push(g711, start + Duration::from_secs(second));
+            if second == 0 {
+                // The next frame is the first beyond the limit.
+                let process = audio.process.as_mut().unwrap();
+                process.written = LAST_MS - 1;
+                process.splices[0].offset = 1 - LAST_MS;
+            }
+            std::iter::from_fn(|| audio.poll()).any(|it| it == AudioAction::Start)
+        });
+        assert_eq!((starts, audio.is_lost), ([true, false, true], false));
+    }
+}

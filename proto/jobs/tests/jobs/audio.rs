@@ -149,18 +149,6 @@ fn video_passes_while_ffmpeg_hangs_and_ffmpeg_is_replaced_with_a_back_off() {
 }
 
 #[test]
-fn ffmpeg_is_replaced_before_its_clock_overflows() {
-    let mut bench = Bench::new(Treatment::Convert);
-    for second in 0..2_200_000 {
-        bench.g711(second * 1_000);
-        if let Some(frame) = bench.published.pop() {
-            assert_eq!(frame.time.0, (second - 2) * 1_000);
-        }
-    }
-    assert_eq!((bench.starts, bench.lost), (2, None));
-}
-
-#[test]
 fn the_frames_that_ffmpeg_has_kept_during_a_pause_are_dropped() {
     let mut bench = Bench::new(Treatment::Convert);
     (0..100).step_by(20).for_each(|ms| bench.g711(ms));
