@@ -93,6 +93,9 @@ pub(crate) struct Pull {
     /// Publish the stream without the source's audio.
     #[arg(long, conflicts_with = "copy_audio")]
     drop_audio: bool,
+    /// Take this variant of an HLS source, such as 720p, instead of the best one.
+    #[arg(long, value_name = "NAME")]
+    variant: Option<String>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -136,6 +139,7 @@ impl Arguments for Pull {
             "copy_audio": self.copy_audio,
             // A server of 0.3.0 refuses fields that it does not know.
             "drop_audio": self.drop_audio.then_some(true),
+            "variant": self.variant,
         }))
     }
 }

@@ -79,6 +79,8 @@ pub struct Pull {
     pub copy_audio: bool,
     /// Whether the stream is published without the source's audio.
     pub drop_audio: bool,
+    /// The variant of an HLS source, such as `720p`, if it is not the best one.
+    pub variant: String,
 }
 
 /// The variants of streams in HLS.
@@ -329,6 +331,7 @@ impl Pull {
             on_demand: self.on_demand,
             copy_audio: self.copy_audio,
             drop_audio: self.drop_audio,
+            variant: self.variant.clone(),
             ..Definition::default()
         }))
     }

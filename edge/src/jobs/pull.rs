@@ -5,6 +5,7 @@
 mod converter;
 mod driver;
 mod external;
+mod hls;
 mod rtmp;
 mod rtsp;
 mod srt;
@@ -15,6 +16,7 @@ use jobs::wire::Failure;
 use model::Frame;
 
 pub(super) use self::driver::run;
+pub(super) use self::hls::Cursors;
 use super::job::Job;
 
 /// A failure with this code does not end [`Frames`]. It says why the source's audio is left out.
@@ -36,7 +38,7 @@ async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Fa
     match endpoint.scheme {
         Scheme::Rtmp | Scheme::Rtmps => rtmp::open(job, endpoint).await,
 
-        Scheme::Http | Scheme::Https => external::open(job, endpoint).await,
+        Scheme::Http | Scheme::Https => hls::open(job, endpoint).await,
 
         Scheme::Srt if endpoint.is_native_srt() => srt::open(job, endpoint).await,
         Scheme::Srt => external::open(job, endpoint).await,

@@ -434,6 +434,7 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
         on_demand: body.option("on_demand")?,
         copy_audio: body.option("copy_audio")?,
         drop_audio: body.option("drop_audio")?,
+        variant: body.text("variant")?.unwrap_or_default(),
         rendition: body.text("rendition")?.unwrap_or_default(),
         renditions: Renditions {
             default_ladder: body.option("transcode")?,

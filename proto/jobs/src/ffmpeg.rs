@@ -1,9 +1,6 @@
 //! The arguments of FFmpeg, for releases from 5.1 on. None of them has a URL or the name of a stream, because every user
 //! of a machine can read arguments.
 
-use std::fmt::Write as _;
-use std::path::Path;
-
 use model::StreamKey;
 
 use crate::endpoint::{Endpoint, Scheme};
@@ -55,14 +52,11 @@ const AS_FLV: &str = "-flush_packets 1 -flvflags no_duration_filesize -f flv";
 /// The arguments with which FFmpeg reads the source that its standard input names, and writes FLV to a pipe.
 #[must_use]
 pub fn pull(endpoint: &Endpoint, audio: Treatment, pipe: i32) -> Vec<String> {
-    // A playlist must not name local files.
-    let (protocols, pace) = match endpoint.scheme {
-        Scheme::Rtsp => ("tcp", ""),
-        Scheme::Rtsps => ("tcp,tls", ""),
-        Scheme::Http => ("http,https,tcp,tls,crypto", "-re"),
-        Scheme::Https => ("https,tcp,tls,crypto", "-re"),
-        Scheme::Srt => ("srt", ""),
-        Scheme::Rtmp | Scheme::Rtmps => ("", ""),
+    let protocols = match endpoint.scheme {
+        Scheme::Rtsp => "tcp",
+        Scheme::Rtsps => "tcp,tls",
+        Scheme::Srt => "srt",
+        Scheme::Rtmp | Scheme::Rtmps | Scheme::Http | Scheme::Https => "",
     };
     let audio = match audio {
         Treatment::Keep => "-map 0:a:0? -c:a copy".to_owned(),
@@ -70,7 +64,7 @@ pub fn pull(endpoint: &Endpoint, audio: Treatment, pipe: i32) -> Vec<String> {
         Treatment::Convert => format!("-map 0:a:0? -af {LAYOUTS} -c:a aac -ar 48000"),
     };
     words(&format!(
-        "{QUIET} -filter_threads 1 {pace} -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
+        "{QUIET} -filter_threads 1 -protocol_whitelist pipe,{protocols} -analyzeduration 500000 -fpsprobesize 0 \
          -f concat -safe 0 -auto_convert 0 -i pipe:0 -map 0:v:0? -c:v copy {audio} \
          -max_interleave_delta 1000000 {AS_FLV} pipe:{pipe}"
     ))
@@ -78,7 +72,7 @@ pub fn pull(endpoint: &Endpoint, audio: Treatment, pipe: i32) -> Vec<String> {
 
 /// The standard input for [`pull`]. It has the secrets.
 #[must_use]
-pub fn source(endpoint: &Endpoint, stream: &StreamKey, ca: Option<&Path>) -> String {
+pub fn source(endpoint: &Endpoint, stream: &StreamKey) -> String {
     let quote = |text: &str| {
         format!(
             "'{}'",
@@ -92,12 +86,6 @@ pub fn source(endpoint: &Endpoint, stream: &StreamKey, ca: Option<&Path>) -> Str
     if matches!(endpoint.scheme, Scheme::Rtsp | Scheme::Rtsps) {
         // Datagrams do not come back through a NAT, or into a pod.
         list += "option rtsp_transport tcp\n";
-    }
-    if endpoint.scheme == Scheme::Https {
-        list += "option tls_verify 1\n";
-        if let Some(ca) = ca {
-            let _ = writeln!(list, "option ca_file {}", quote(&ca.to_string_lossy()));
-        }
     }
     // Some cameras describe their video only in its key frames.
     list + "option analyzeduration 3000000\noption fpsprobesize 0\n"

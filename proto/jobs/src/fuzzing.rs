@@ -31,7 +31,7 @@ pub fn rule(input: &[u8]) {
     if let Ok(filled) = Endpoint::parse(&endpoint.url(&stream), "") {
         assert_eq!(filled.host, endpoint.host);
     }
-    let list = ffmpeg::source(&endpoint, &stream, None);
+    let list = ffmpeg::source(&endpoint, &stream);
     assert!(list.lines().skip(2).all(|line| line.starts_with("option ")));
 }
 

@@ -18,6 +18,7 @@
 //! |---|---|
 //! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
 //! | [`demand`] | which requests of its viewers an edge reports |
+//! | [`hls`] | sources with `http` and `https` URLs |
 //! | [`memory`] | the prices of jobs and child processes |
 //! | [`pull`] | which URL a pull reads, when it reconnects, and what becomes of its audio |
 //! | [`via`] | loop detection |
@@ -35,6 +36,7 @@ pub mod ffmpeg;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod hls;
 pub mod ladder;
 pub mod limits;
 pub mod memory;

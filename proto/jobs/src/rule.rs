@@ -51,6 +51,8 @@ pub struct Definition {
     pub copy_audio: bool,
     /// A pull publishes no audio. A worker of 0.3.0 ignores this.
     pub drop_audio: bool,
+    /// The variant of an HLS source that a pull takes instead of the best one. A worker of 0.3.0 ignores this.
+    pub variant: String,
     /// A push sends this rendition instead of the source.
     pub rendition: String,
     /// For [`Kind::Renditions`].
@@ -159,6 +161,8 @@ impl Rule {
             it.scheme == Scheme::Rtsps || it.scheme == Scheme::Srt && !it.is_native_srt()
         };
         let is_per_stream = endpoints.iter().all(Endpoint::is_per_stream);
+        let has_http =
+            (endpoints.iter()).any(|it| matches!(it.scheme, Scheme::Http | Scheme::Https));
         let is_one = streams.only().is_some();
         let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
         let rules = [
@@ -203,6 +207,11 @@ impl Rule {
                 !it.drop_audio || is_pull && !it.copy_audio,
                 "drop_audio",
                 "it only for a pull, and not together with copy_audio",
+            ),
+            (
+                it.variant.is_empty() || has_http && crate::hls::is_variant_name(&it.variant),
+                "variant",
+                "a name such as 720p of up to 64 bytes, only for a pull from http:// or https://",
             ),
             (
                 it.rendition.is_empty() || is_push && ladder::is_name(&it.rendition),

@@ -7,6 +7,7 @@ use jobs::pull::Treatment;
 use jobs::wire::Failure;
 use model::{Frame, Kind, Unwrapper};
 use tokio::io::AsyncWriteExt as _;
+use tokio::process::ChildStdin;
 
 use super::Frames;
 use crate::jobs::ffmpeg::{Ffmpeg, Launch, Tags};
@@ -30,31 +31,44 @@ pub(super) async fn open_with<'a>(
     endpoint: &'a Endpoint,
     audio: Treatment,
 ) -> Result<Frames<'a>, Failure> {
-    let definition = &job.rule.definition;
-    let arguments = |pipes: &[i32]| jobs::ffmpeg::pull(endpoint, audio, pipes[0]);
+    let (frames, mut input) = start(job, endpoint, |pipe| {
+        jobs::ffmpeg::pull(endpoint, audio, pipe)
+    })?;
+    let source = jobs::ffmpeg::source(endpoint, &job.stream);
+    // If FFmpeg has ended already, reading says why.
+    let _ = input.write_all(source.as_bytes()).await;
+    Ok(frames)
+}
+
+/// Starts an FFmpeg that writes FLV to the pipe which `arguments` is given. Returns its standard input, too.
+pub(super) fn start<'a>(
+    job: &'a Job,
+    endpoint: &'a Endpoint,
+    arguments: impl FnOnce(i32) -> Vec<String>,
+) -> Result<(Frames<'a>, ChildStdin), Failure> {
+    let arguments = |pipes: &[i32]| arguments(pipes[0]);
     let launch = Launch {
         permit: job.child_permit("FFmpeg".to_owned(), Price::PULL)?,
         has_ceiling: true,
         outputs: 1,
     };
-    let (ffmpeg, mut input, mut outputs) = Ffmpeg::start(
+    let (ffmpeg, input, mut outputs) = Ffmpeg::start(
         &job.context.settings,
         job.wrong_passphrases.clone(),
         launch,
         arguments,
     )?;
-    let source = jobs::ffmpeg::source(endpoint, &job.stream, definition.ca.as_deref());
-    // If FFmpeg has ended already, reading says why.
-    let _ = input.write_all(source.as_bytes()).await;
     let reader = Box::new(Reader {
         endpoint,
         ffmpeg,
         tags: outputs.remove(0),
         times: Unwrapper::default(),
     });
-    Ok(Box::pin(stream::try_unfold(reader, |mut it| async move {
-        Ok(Some((it.next().await?, it)))
-    })))
+    let frames = stream::try_unfold(
+        reader,
+        |mut it| async move { Ok(Some((it.next().await?, it))) },
+    );
+    Ok((Box::pin(frames), input))
 }
 
 impl Reader<'_> {

@@ -52,7 +52,7 @@ fn the_key_is_sent_as_it_is_given() {
 #[test]
 fn a_name_stays_in_the_path() {
     let endpoint = Endpoint::parse("rtsp://u:it's@cam.example/{name}?id={name}", "").unwrap();
-    let source = ffmpeg::source(&endpoint, &key("live/@x:1?a=' #{stream}"), None);
+    let source = ffmpeg::source(&endpoint, &key("live/@x:1?a=' #{stream}"));
     let name = "%40x%3A1%3Fa%3D%27%20%23%7Bstream%7D";
     assert_eq!(
         source.lines().nth(1).unwrap(),
