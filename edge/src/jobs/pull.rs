@@ -34,15 +34,11 @@ async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Fa
         );
         Failure::new("ffmpeg", &why)
     })?;
-    #[allow(clippy::match_same_arms, reason = "one line for each protocol")]
     match endpoint.scheme {
         Scheme::Rtmp | Scheme::Rtmps => rtmp::open(job, endpoint).await,
-
         Scheme::Http | Scheme::Https => hls::open(job, endpoint).await,
-
         Scheme::Srt if endpoint.is_native_srt() => srt::open(job, endpoint).await,
         Scheme::Srt => external::open(job, endpoint).await,
-
         Scheme::Rtsp | Scheme::Rtsps => rtsp::open(job, endpoint).await,
     }
 }

@@ -68,9 +68,9 @@ const CREDENTIALS: [&str; 8] = [
 ];
 
 impl Scheme {
-    /// Whether Selvage speaks the protocol itself. The others need FFmpeg.
+    /// Whether it is `rtmp` or `rtmps`.
     #[must_use]
-    pub const fn is_native(self) -> bool {
+    pub const fn is_rtmp(self) -> bool {
         matches!(self, Self::Rtmp | Self::Rtmps)
     }
 
@@ -103,7 +103,7 @@ impl Endpoint {
         let host = Host::of(parts, usual, scheme == Scheme::Srt);
         // Otherwise the beginning of such a password would be shown as a host and a port.
         let is_ambiguous = login.is_empty()
-            && !scheme.is_native()
+            && !scheme.is_rtmp()
             && parts.server.contains(':')
             && url::without_query(rest).contains('@');
         // FFmpeg ends the host at `#`, and would connect to another one than `jobs.hosts` has allowed.
@@ -116,15 +116,15 @@ impl Endpoint {
                     }
                     false => "a host and a port such as example.com:1935, without placeholders",
                 })?;
-        if scheme.is_native() && !login.is_empty() {
+        if scheme.is_rtmp() && !login.is_empty() {
             return Err(
                 "no user and password, which RTMP jobs cannot log in with: use a key or a query",
             );
         }
-        if scheme.is_native() && url::without_query(rest).trim_matches('/').is_empty() {
+        if scheme.is_rtmp() && url::without_query(rest).trim_matches('/').is_empty() {
             return Err("an application after the host, such as rtmp://example.com/live");
         }
-        if !scheme.is_native() && scheme != Scheme::Srt && !key.is_empty() {
+        if !scheme.is_rtmp() && scheme != Scheme::Srt && !key.is_empty() {
             return Err("no key beside a URL that is neither RTMP nor SRT");
         }
         Ok(Self {
@@ -141,7 +141,7 @@ impl Endpoint {
     pub fn is_per_stream(&self) -> bool {
         let has = |text: &str| PLACEHOLDERS.iter().any(|it| text.contains(it));
         let (rest, key) = (self.rest.expose(), self.key.expose());
-        let lacks_name = self.scheme.is_native() && split(rest).1.is_none();
+        let lacks_name = self.scheme.is_rtmp() && split(rest).1.is_none();
         has(rest) || has(key) || lacks_name && key.is_empty() && !rest.contains('#')
     }
 
@@ -229,7 +229,7 @@ impl Endpoint {
             redactor.add_credential(user_or_password);
         }
         redactor.add_credential(&unfilled(&self.key));
-        if self.scheme.is_native() && self.key.expose().is_empty() {
+        if self.scheme.is_rtmp() && self.key.expose().is_empty() {
             // The stream name of RTMP is usually the key.
             let template = self.rest.expose();
             let fragment = template.split_once('#').map(|(_, name)| name);

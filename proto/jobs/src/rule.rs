@@ -156,7 +156,7 @@ impl Rule {
             field: "url",
             expected,
         })?;
-        let is_rtmp = endpoints.iter().all(|it| it.scheme.is_native());
+        let is_rtmp = endpoints.iter().all(|it| it.scheme.is_rtmp());
         let is_external = |it: &Endpoint| {
             it.scheme == Scheme::Rtsps || it.scheme == Scheme::Srt && !it.is_native_srt()
         };

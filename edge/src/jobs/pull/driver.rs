@@ -201,7 +201,7 @@ impl<'a> Driver<'a> {
         job.set_publish(grant.trace().place());
         let ingests = &job.context.ingests;
         let ingest = ingests.open(grant, ingest::Options::default()).await?;
-        let is_rtmp = job.rule.endpoints[main.url].scheme.is_native();
+        let is_rtmp = job.rule.endpoints[main.url].scheme.is_rtmp();
         let treatment = Treatment::of(&job.rule.definition, is_rtmp);
         self.output = Some(Output {
             ingest,
