@@ -438,6 +438,7 @@ impl Edge {
             exchanges: exchanges.clone(),
             failures,
             permits: crate::jobs::Permits::new(self.budget.clone()),
+            cursors: crate::jobs::Cursors::default(),
         };
         let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);

@@ -20,3 +20,4 @@ pub(crate) use self::ffmpeg::check as check_ffmpeg;
 pub use self::ffmpeg::exec_if_child;
 pub(crate) use self::job::Context;
 pub(crate) use self::permits::Permits;
+pub(crate) use self::pull::Cursors;

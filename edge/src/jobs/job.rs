@@ -48,6 +48,7 @@ pub(crate) struct Context {
     pub(crate) failures: Counters,
     pub(crate) problems: Problems,
     pub(crate) permits: Permits,
+    pub(crate) cursors: super::Cursors,
 }
 
 /// See the [module](self).
@@ -61,8 +62,6 @@ pub(super) struct Job {
     is_behind: AtomicBool,
     /// See [`problems::job::Progress::is_on_fallback`].
     pub(super) is_on_fallback: AtomicBool,
-    /// Keeps a pull from publishing a segment of HLS again in a later attempt.
-    pub(super) cursors: super::pull::Cursors,
     /// See [`problems::job::Progress::wrong_passphrases`].
     pub(super) wrong_passphrases: Arc<AtomicU64>,
     /// See [`Offer::is_for_viewers`].
@@ -166,7 +165,6 @@ impl Job {
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
             is_on_fallback: AtomicBool::new(false),
-            cursors: super::pull::Cursors::default(),
             wrong_passphrases: Arc::default(),
             restarted: Notify::new(),
             role_changed: Notify::new(),

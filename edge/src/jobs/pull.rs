@@ -16,7 +16,7 @@ use jobs::wire::Failure;
 use model::Frame;
 
 pub(super) use self::driver::run;
-pub(super) use self::hls::Cursors;
+pub(crate) use self::hls::Cursors;
 use super::job::Job;
 
 /// A failure with this code does not end [`Frames`]. It says why the source's audio is left out.

@@ -360,16 +360,15 @@ mod needs_system {
             playlist.exists()
         });
         let fallback = format!("fallback = ['http://{}/spare.m3u8']", web.other);
-        let site = Site::start_with(
-            1,
-            1,
-            &pull(
-                "a",
-                "live/a",
-                &format!("http://{}/live.m3u8", web.plain),
-                &fallback,
-            ),
-        );
+        let url = format!("http://{}/live.m3u8", web.plain);
+        let hosts = format!("[jobs]\nhosts = ['{}']\n", web.plain);
+        let site = Site::start_with(1, 1, &(hosts + &pull("a", "live/a", &url, &fallback)));
+        let add = |name: &str| {
+            site.cli(&format!("pull add live/b {url} --name {name}"))
+                .well("pull add")
+        };
+        add("first");
+        site.until_running("first");
         site.until_running("a");
         assert!(video_times(&site, "a", 50).is_sorted_by(|a, b| a < b));
         source.kill();
@@ -390,6 +389,10 @@ mod needs_system {
         until("the first URL is probed", PLAYER, || {
             count("m3u8") >= playlists + 2
         });
+        // Another job for the same stream and URL, as the next viewer of a pull on demand starts it.
+        site.cli("pull remove first").well("pull remove");
+        add("second");
+        site.until_error("second", "stalled");
         assert_eq!(count("ts"), segments);
     }
 }

@@ -3,7 +3,8 @@
 mod file;
 mod http;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
@@ -12,9 +13,10 @@ use jobs::endpoint::Endpoint;
 use jobs::hls::file::Content;
 use jobs::hls::limits::PLAYLIST_BYTES_MAX;
 use jobs::hls::{Action, Cursor, Fault, RequestId, Response, Source};
-use jobs::limits::STALL;
+use jobs::limits::{JOBS_MAX, STALL};
 use jobs::wire::Failure;
 use model::Frame;
+use quick_cache::sync::Cache;
 use tracing::info;
 
 use self::http::Http;
@@ -23,9 +25,8 @@ use crate::jobs::job::Job;
 use crate::jobs::permits::BufferPermit;
 use crate::runtime::timer::sleep_until;
 
-/// How far each URL of a job has been published.
-#[derive(Default)]
-pub(in crate::jobs) struct Cursors(Mutex<Vec<(Endpoint, Cursor)>>);
+/// How far the worker has published each source. It outlasts jobs, since each viewer of a pull on demand may start a new one.
+pub(crate) struct Cursors(Cache<u64, Cursor>, RandomState);
 
 struct Reader<'a> {
     job: &'a Job,
@@ -33,7 +34,8 @@ struct Reader<'a> {
     http: Arc<Http<'a>>,
     source: Source,
     requests: FuturesUnordered<BoxFuture<'a, (RequestId, Result<Response, Fault>)>>,
-    /// The cursor as the job has it.
+    /// The entry of the source in [`Cursors`].
+    key: u64,
     cursor: Cursor,
     permit: BufferPermit,
 }
@@ -48,13 +50,16 @@ pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Fra
         return file::open(job, endpoint, http, body, content).await;
     }
     let first = body.read_all(PLAYLIST_BYTES_MAX).await.map_err(fail)?;
-    let (cursor, variant) = (job.cursors.get(endpoint), &job.rule.definition.variant);
+    let (cursors, variant) = (&job.context.cursors, &job.rule.definition.variant);
+    let key = cursors.key(job, endpoint);
+    let cursor = cursors.0.get(&key).unwrap_or_default();
     let reader = Box::new(Reader {
         job,
         endpoint,
         http: Arc::new(http),
         source: Source::new(&first, variant, cursor, Instant::now()).map_err(fail)?,
         requests: FuturesUnordered::new(),
+        key,
         cursor,
         permit: job.buffer_permit(),
     });
@@ -80,7 +85,7 @@ impl Reader<'_> {
             self.permit.cover(self.source.held())?;
             if self.cursor != self.source.cursor() {
                 self.cursor = self.source.cursor();
-                self.job.cursors.set(self.endpoint, self.cursor);
+                self.job.context.cursors.0.insert(self.key, self.cursor);
             }
             match action {
                 Action::Frame(frame) => return Ok(Some(frame)),
@@ -108,18 +113,15 @@ impl Reader<'_> {
     }
 }
 
-impl Cursors {
-    fn get(&self, endpoint: &Endpoint) -> Cursor {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = all.iter().find(|(known, _)| known == endpoint);
-        found.map(|(_, cursor)| *cursor).unwrap_or_default()
+impl Default for Cursors {
+    fn default() -> Self {
+        Self(Cache::new(JOBS_MAX), RandomState::new())
     }
+}
 
-    fn set(&self, endpoint: &Endpoint, cursor: Cursor) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match all.iter_mut().find(|(known, _)| known == endpoint) {
-            Some((_, known)) => *known = cursor,
-            None => all.push((endpoint.clone(), cursor)),
-        }
+impl Cursors {
+    fn key(&self, job: &Job, endpoint: &Endpoint) -> u64 {
+        let (url, variant) = (endpoint.url(&job.stream), &job.rule.definition.variant);
+        self.1.hash_one((job.stream.path(), url, variant))
     }
 }

@@ -44,6 +44,8 @@ pub struct Writer {
     version: u8,
     tables_time: Option<u64>,
     clock: Option<u64>,
+    /// How far the other tracks were ahead of the clock after the last frame of the track that has the clock.
+    lead: Option<u64>,
     notices: Notices,
 }
 
@@ -214,7 +216,10 @@ impl Writer {
         let clock_pid = self.streams.keys().next().copied().unwrap_or(pid);
         let is_own = pid == clock_pid;
         let is_back = is_own && self.clock.is_some_and(|clock| time + LATE_MS < clock);
-        // Audio advances the clock only while video pauses.
+        // Audio advances the clock only while video pauses, not because it is sent ahead of video.
+        let ahead = (self.clock).map_or(0, |clock| time.saturating_sub(clock + CLOCK_MS));
+        self.lead = (!is_own).then(|| self.lead.unwrap_or(ahead));
+        let time = time.saturating_sub(self.lead.unwrap_or_default());
         let wait = if is_own { 1 } else { CLOCK_MS };
         let is_due = is_back || self.clock.is_none_or(|clock| time >= clock + wait);
         let is_apart = is_due && (is_back || !is_own);

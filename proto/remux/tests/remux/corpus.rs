@@ -82,6 +82,17 @@ fn a_player_can_join_a_written_stream_at_any_key_frame_and_gets_a_clock() {
     );
 }
 
+#[test]
+fn audio_that_is_sent_seconds_ahead_does_not_move_the_clock_past_video() {
+    let mut frames = read(&input("mpegts/avc_aac"));
+    let audio = frames.iter_mut().filter(|it| it.kind == Kind::Audio);
+    audio.for_each(|it| it.time.0 += 5_000);
+    let stream = written(&frames);
+    let packets = stream.chunks(ts::PACKET).map(Packet::new);
+    let clocks = packets.filter_map(|it| Some(it.adaptation_field()?.pcr().ok()?.base()));
+    assert!(clocks.collect::<Vec<_>>().is_sorted());
+}
+
 proptest! {
     #![proptest_config(seeded(256))]
 
