@@ -43,7 +43,9 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("relay", &["ledger", "media", "model"]),
     (
         "jobs",
-        &["access", "flv", "media", "model", "remux", "segment", "srt"],
+        &[
+            "access", "amf", "flv", "media", "model", "remux", "segment", "srt",
+        ],
     ),
     ("problems", &["model"]),
     // The protocol between edges and origins.
