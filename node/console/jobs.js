@@ -23,6 +23,12 @@ function form() {
   return element;
 }
 
+/** @param {Json} srt The network path of an SRT connection. */
+export function network(srt) {
+  const roundTrip = srt.round_trip_ms === null ? "" : `, round trip ${srt.round_trip_ms} ms`;
+  return `latency ${srt.latency_ms} ms${roundTrip}; packets: ${srt.lost_packets} lost, ${srt.repaired_packets} repaired, ${srt.dropped_packets} dropped`;
+}
+
 /**
  * The cause of a job's problem, or else its last error.
  * @param {Json} job
@@ -45,7 +51,7 @@ function rows(rule) {
     rule.name,
     rule.kind,
     job.stream ? link("streams", job.stream) : rule.streams,
-    rule.target,
+    job.srt ? h("span", {}, rule.target, h("br"), h("small", { class: "dim" }, network(job.srt))) : rule.target,
     badge(COLOURS[job.state] ?? "dim", job.state),
     job.edge,
     scaled(job.bytes, "B"),

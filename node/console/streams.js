@@ -1,7 +1,7 @@
 // The pages of live streams and their clients.
 
 import { call, find, get, pathOf, site } from "./api.js";
-import { jobTable } from "./jobs.js";
+import { jobTable, network } from "./jobs.js";
 import { map } from "./map.js";
 import { health, problemList } from "./problems.js";
 import { stopping } from "./recordings.js";
@@ -16,12 +16,6 @@ const BAN_SECONDS = 3600;
 function picture(video) {
   const parts = [video?.codec, video?.width && `${video.width}×${video.height}`, video?.frame_rate && `${Math.round(video.frame_rate)} fps`];
   return parts.filter(Boolean).join(", ") || null;
-}
-
-/** @param {Json} srt The network path of an SRT client. */
-function network(srt) {
-  const roundTrip = srt.round_trip_ms === null ? "" : `, round trip ${srt.round_trip_ms} ms`;
-  return `latency ${srt.latency_ms} ms${roundTrip}; packets: ${srt.lost_packets} lost, ${srt.repaired_packets} repaired, ${srt.dropped_packets} dropped`;
 }
 
 /** @param {Json} answer A page of streams. */

@@ -14,4 +14,5 @@ mod rooms;
 mod rules;
 mod sessions;
 pub(crate) mod stage;
+mod turns;
 mod webhooks;

@@ -87,8 +87,6 @@ struct Progress {
     has_begun: bool,
     /// The number of the last failure that was a timeout, although its code does not say so.
     timeout: Option<u64>,
-    /// The statistics of its SRT connection, while it has one.
-    link: Option<srt::Stats>,
     /// See [`problems::job::Progress::lost_audio`].
     lost_audio: Option<String>,
 }
@@ -159,7 +157,6 @@ impl Job {
                 publish: None,
                 has_begun: false,
                 timeout: None,
-                link: None,
                 lost_audio: None,
             }),
             bytes: AtomicU64::new(0),
@@ -409,6 +406,14 @@ impl Job {
             &|| Subject::job(&about.name, &status.id.stream),
             inspection,
         );
+        if let Some(it) = status.srt {
+            let figures = problems::link::Figures {
+                latency_ms: it.latency_ms,
+                round_trip_ms: it.round_trip_ms.unwrap_or(0),
+                dropped_packets: it.dropped_packets,
+            };
+            watch.link.inspect(figures, &|| Subject::job(&about.name, &status.id.stream), inspection);
+        }
         for finding in &mut inspection.findings[before..] {
             finding.tracing = Some(self.tracing(&progress));
         }
@@ -440,13 +445,7 @@ impl Job {
     }
 
     pub(super) fn set_link(&self, link: Option<srt::Stats>) {
-        self.progress().link = link;
-    }
-
-    /// The statistics of the job's SRT connection, at most a second old.
-    #[allow(dead_code, reason = "for the status of jobs")]
-    pub(super) fn link(&self) -> Option<srt::Stats> {
-        self.progress().link
+        self.progress().status.srt = link.as_ref().map(jobs::wire::Link::from);
     }
 
     pub(super) fn set_lag(&self, ms: u64) {

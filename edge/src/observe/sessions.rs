@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
 use model::{Epoch, Frame, StreamKey};
@@ -269,13 +269,13 @@ impl Session {
 
     /// `dropped_frames` are those that the connection itself does not count.
     pub(crate) fn set_link(&self, stats: &srt::Stats, is_encrypted: bool, dropped_frames: u64) {
-        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        let link = jobs::wire::Link::from(stats);
         *lock(self.link.get_or_init(Box::default)) = v1::LinkFigures {
-            latency_ms: millis(stats.latency),
-            round_trip_ms: stats.round_trip.map_or(0, |time| millis(time).max(1)),
-            lost_packets: stats.lost,
-            repaired_packets: stats.repaired,
-            dropped_packets: stats.dropped,
+            latency_ms: link.latency_ms,
+            round_trip_ms: link.round_trip_ms.unwrap_or(0),
+            lost_packets: link.lost_packets,
+            repaired_packets: link.repaired_packets,
+            dropped_packets: link.dropped_packets,
             dropped_frames: stats.dropped_frames + dropped_frames,
             is_encrypted,
         };

@@ -86,6 +86,34 @@ pub struct Status {
     pub lag_ms: u64,
     /// The last failure. It stays when the job runs again.
     pub error: Option<Failure>,
+    /// Set while it has an SRT connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub srt: Option<Link>,
+}
+
+/// The network path of an SRT connection. The fields are those of [`srt::Stats`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[allow(missing_docs, reason = "srt::Stats describes the fields")]
+pub struct Link {
+    pub latency_ms: u32,
+    pub round_trip_ms: Option<u32>,
+    pub lost_packets: u64,
+    pub repaired_packets: u64,
+    pub dropped_packets: u64,
+}
+
+impl From<&srt::Stats> for Link {
+    fn from(stats: &srt::Stats) -> Self {
+        let millis = |time: std::time::Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        Self {
+            latency_ms: millis(stats.latency),
+            round_trip_ms: stats.round_trip.map(|time| millis(time).max(1)),
+            lost_packets: stats.lost,
+            repaired_packets: stats.repaired,
+            dropped_packets: stats.dropped,
+        }
+    }
 }
 
 /// What an edge does about a job that it is offered. Only exchanges have roles other than [`Self::Worker`].
@@ -202,6 +230,7 @@ impl Status {
             "skips": self.skips,
             "lag_ms": self.lag_ms,
             "error": self.error,
+            "srt": self.srt,
         })
     }
 }

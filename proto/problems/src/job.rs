@@ -60,6 +60,8 @@ pub struct Progress<'a> {
 /// Follows one job.
 #[derive(Debug, Default)]
 pub struct Watch {
+    /// Follows its SRT connection.
+    pub link: crate::link::Watch,
     failures: u64,
     failing: Option<Failing>,
     /// When the last series of failures began, the newest first.

@@ -1,4 +1,4 @@
-//! Judges the network path of a source that repairs lost packets, as SRT does.
+//! Judges the network path of a connection that repairs lost packets, as SRT does.
 
 use crate::code::Code;
 use crate::inspection::{Counted, Inspection};
@@ -25,11 +25,11 @@ pub struct Watch {
 const ROUND_TRIPS_MIN: u32 = 3;
 
 impl Watch {
-    /// `path` returns the path of the stream.
+    /// `subject` returns the stream or the job that has the connection.
     pub fn inspect(
         &mut self,
         figures: Figures,
-        path: &dyn Fn() -> String,
+        subject: &dyn Fn() -> Subject,
         inspection: &mut Inspection,
     ) {
         let Figures {
@@ -41,10 +41,10 @@ impl Watch {
         let whole_for = self.dropped.still_for(dropped_packets, inspection);
         if dropped_packets > 0 && whole_for < stall {
             let cause = format!(
-                "Packets of the source are lost for good, {dropped_packets} so far, so frames are missing. \
+                "Packets are lost for good, {dropped_packets} so far, so frames are missing. \
                  The latency is {latency_ms} ms, and the round trip {round_trip_ms} ms."
             );
-            inspection.find(Code::PacketsLost, Subject::stream(&path()), &cause);
+            inspection.find(Code::PacketsLost, subject(), &cause);
         }
         if latency_ms < round_trip_ms.saturating_mul(ROUND_TRIPS_MIN) {
             let cause = format!(
@@ -52,7 +52,7 @@ impl Watch {
                  so lost packets may not be repaired in time."
             );
             inspection
-                .find(Code::SrtLatency, Subject::stream(&path()), &cause)
+                .find(Code::SrtLatency, subject(), &cause)
                 .confirm = stall;
         }
     }
@@ -85,7 +85,7 @@ mod tests {
             round_trip_ms,
             dropped_packets,
         };
-        watch.inspect(figures, &|| "live/a".to_owned(), &mut inspection);
+        watch.inspect(figures, &|| Subject::stream("live/a"), &mut inspection);
         inspection.findings.iter().map(|it| it.code).collect()
     }
 

@@ -74,6 +74,7 @@ fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
     assert!(why.contains("wrong passphrase (SRT reason 10)"), "{why}");
     site.until_running("listener");
     site.until_running("caller");
+    site.until_job("listener", |it| it["srt"]["round_trip_ms"].is_u64());
     // A second encoder does not disturb the first.
     assert!(!send(&call).wait(PLAYER).status.success());
     show_the_fixture(&["listener", "caller"].map(|name| site.cluster.url(0, "live", name)));
