@@ -412,7 +412,11 @@ impl Job {
                 round_trip_ms: it.round_trip_ms.unwrap_or(0),
                 dropped_packets: it.dropped_packets,
             };
-            watch.link.inspect(figures, &|| Subject::job(&about.name, &status.id.stream), inspection);
+            watch.link.inspect(
+                figures,
+                &|| Subject::job(&about.name, &status.id.stream),
+                inspection,
+            );
         }
         for finding in &mut inspection.findings[before..] {
             finding.tracing = Some(self.tracing(&progress));

@@ -59,7 +59,9 @@ impl Publishes {
                         round_trip_ms: it.round_trip_ms,
                         dropped_packets: it.dropped_packets,
                     };
-                    watch.link.inspect(figures, &|| Subject::stream(&path()), inspection);
+                    watch
+                        .link
+                        .inspect(figures, &|| Subject::stream(&path()), inspection);
                 }
             }
         }

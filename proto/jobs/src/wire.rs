@@ -105,7 +105,8 @@ pub struct Link {
 
 impl From<&srt::Stats> for Link {
     fn from(stats: &srt::Stats) -> Self {
-        let millis = |time: std::time::Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        let millis =
+            |time: std::time::Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         Self {
             latency_ms: millis(stats.latency),
             round_trip_ms: stats.round_trip.map(|time| millis(time).max(1)),

@@ -51,9 +51,7 @@ impl Watch {
                 "The SRT latency of {latency_ms} ms is less than three round trips of {round_trip_ms} ms, \
                  so lost packets may not be repaired in time."
             );
-            inspection
-                .find(Code::SrtLatency, subject(), &cause)
-                .confirm = stall;
+            inspection.find(Code::SrtLatency, subject(), &cause).confirm = stall;
         }
     }
 }

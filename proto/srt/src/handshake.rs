@@ -7,7 +7,7 @@ use crate::packet::{self, HEADER, Header, Stamp, control};
 use crate::{Reason, Settings, StreamId};
 
 /// The bytes of a handshake's body before its blocks.
-pub(crate) const FIXED: usize = 48;
+const FIXED: usize = 48;
 
 pub(crate) const INDUCTION: u32 = 1;
 pub(crate) const CONCLUSION: u32 = u32::MAX;
@@ -91,6 +91,14 @@ pub(crate) struct Terms {
     pub(crate) latencies: Latencies,
     pub(crate) mtu: u32,
     pub(crate) peer_window: u32,
+}
+
+/// Whether a datagram is a handshake for a [`Listener`](crate::Listener): a control packet of type 0 for socket 0.
+#[must_use]
+pub fn is_handshake(datagram: &[u8]) -> bool {
+    datagram.len() >= HEADER + FIXED
+        && Header::parse(datagram)
+            .is_some_and(|it| it.control() == Some(control::HANDSHAKE) && it.socket == 0)
 }
 
 impl Handshake {

@@ -93,14 +93,6 @@ impl Stamp {
     }
 }
 
-/// Whether a datagram is a handshake for a [`Listener`](crate::Listener): a control packet of type 0 for socket 0.
-#[must_use]
-pub fn is_handshake(datagram: &[u8]) -> bool {
-    datagram.len() >= HEADER + crate::handshake::FIXED
-        && Header::parse(datagram)
-            .is_some_and(|it| it.control() == Some(control::HANDSHAKE) && it.socket == 0)
-}
-
 pub(crate) fn words(bytes: &[u8]) -> impl Iterator<Item = u32> {
     bytes.as_chunks().0.iter().map(|it| u32::from_be_bytes(*it))
 }

@@ -1,5 +1,6 @@
 //! Reads `http` and `https` sources. It obeys [`jobs::hls`]; [`file`] reads a URL that has no playlist.
 
+mod digest;
 mod file;
 mod http;
 

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls;
 use zlib_rs::{InflateConfig, ReturnCode};
 
+use super::digest::Digest;
 use crate::jobs::job::Job;
 use crate::jobs::permits::BufferPermit;
 
@@ -30,6 +31,7 @@ pub(super) struct Http<'a> {
     job: &'a Job,
     client: Client,
     session: Mutex<Session>,
+    digest: Digest,
 }
 
 /// The wanted bytes of a successful response.
@@ -78,6 +80,7 @@ impl<'a> Http<'a> {
             job,
             client,
             session,
+            digest: Digest::default(),
         };
         Ok((http, url))
     }
@@ -112,9 +115,14 @@ impl<'a> Http<'a> {
         range: Option<Range<u64>>,
         patience: Duration,
     ) -> Result<Body, Fault> {
+        let mut was_challenged = false;
         for _ in 0..=REDIRECTS_MAX {
             let hop = self.session().hop(&url, |host| self.job.may_reach(host))?;
-            let mut request = self.client.get(hop.url).header(USER_AGENT, AGENT);
+            let has_login = !hop.url.username().is_empty();
+            let mut request = self
+                .digest
+                .get(&self.client, hop.url)
+                .header(USER_AGENT, AGENT);
             if !hop.cookies.is_empty() {
                 request = request.header(COOKIE, hop.cookies);
             }
@@ -135,6 +143,13 @@ impl<'a> Http<'a> {
             }
             if let Some(location) = headers.get(LOCATION).filter(|_| status.is_redirection()) {
                 url = Session::redirect(&url, location.as_bytes())?;
+                continue;
+            }
+            if has_login
+                && status == StatusCode::UNAUTHORIZED
+                && !std::mem::replace(&mut was_challenged, true)
+                && self.digest.take_challenge(headers)
+            {
                 continue;
             }
             if !status.is_success() {
