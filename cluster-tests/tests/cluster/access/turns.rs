@@ -26,12 +26,17 @@ mod timed {
             client.send(kind::COMMAND, 0, 0, &connect).unwrap();
             client.socket().set_nonblocking(true).unwrap();
         }
-        publisher.command(0, "createStream", 9.0, &[Amf::Null]).unwrap();
+        publisher
+            .command(0, "createStream", 9.0, &[Amf::Null])
+            .unwrap();
         cluster.edges[0].process.thaw();
 
         let is_answer = |command: Vec<Amf>| command[1].as_number() == Some(9.0);
         while !publisher.read().unwrap().command().is_some_and(is_answer) {}
-        let answered = crowd.iter_mut().filter_map(|it| it.socket().peek(&mut [0]).ok()).count();
+        let answered = crowd
+            .iter_mut()
+            .filter_map(|it| it.socket().peek(&mut [0]).ok())
+            .count();
         assert!(answered < crowd.len() / 2, "{answered} commands came first");
     }
 }
