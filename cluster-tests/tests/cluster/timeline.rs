@@ -1,5 +1,6 @@
 //! Imperfect encoders: gaps, jumps, and tracks that start, stop and drift apart.
 
+mod carriers;
 mod cases;
 mod encoder;
 mod jobs;

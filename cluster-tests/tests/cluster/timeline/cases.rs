@@ -47,7 +47,7 @@ pub(super) fn regular(end: i64) -> Encoder {
     encoder
 }
 
-/// All cases, or those that `SELVAGE_CASES` lists.
+/// The cases that every test of the matrix has.
 pub(super) fn all() -> Vec<Case> {
     const END: i64 = i64::MAX;
     let (short, long) = (|| regular(12_000), || regular(24_000));
@@ -98,17 +98,65 @@ pub(super) fn all() -> Vec<Case> {
         ("still-screen", only(AUDIO).without(VIDEO, 4_500..10_000)),
         ("voice-message", only(VIDEO).without(AUDIO, 2_500..END)),
     ];
-    let files = FILES.map(|name| (name, file(name)));
+    chosen(FILES.map(|name| (name, file(name))).into_iter().chain(made))
+}
+
+/// [`all`], and further cases for the ways into the server.
+pub(super) fn of_sources() -> Vec<Case> {
+    const HOUR: i64 = 3_600_000;
+    const WRAP: i64 = 1 << 32;
+    let short = || regular(8_000);
+    let wrong = |kind, by| short().jump(0, 2 * HOUR).misstamp(kind, 4_500, by);
+    let a_day = [1_000, 2_000, 3_000].into_iter();
+    let made = [
+        // The clock of MPEG-TS wraps after 95,443,718 ms, and that of RTP video twice in that time.
+        (
+            "clock-wraps-after-a-day",
+            a_day.fold(short(), |encoder, at| encoder.jump(at, 31_812_900)),
+        ),
+        ("clock-wraps-at-once", short().jump(0, WRAP - 10)),
+        (
+            "clock-wraps-for-pts-first",
+            (short().change(Some(VIDEO), |it| it.body[4] = 100)).jump(0, WRAP - 4_050),
+        ),
+        ("clock-restarts", short().jump(4_023, -4_023)),
+        ("counters-pass-32-bits", short()),
+        ("counters-wrap", regular(12_000)),
+        ("one-video-frame-far-ahead", wrong(VIDEO, 13 * HOUR)),
+        ("one-video-frame-far-behind", wrong(VIDEO, -HOUR)),
+        ("one-video-frame-5s-ahead", wrong(VIDEO, 5_000)),
+        ("one-video-frame-2s-behind", wrong(VIDEO, -2_000)),
+        ("one-audio-frame-far-ahead", wrong(AUDIO, HOUR)),
+        ("one-audio-frame-far-behind", wrong(AUDIO, -HOUR)),
+        (
+            "one-radio-frame-2s-behind",
+            wrong(AUDIO, -2_000)
+                .without(VIDEO, 0..i64::MAX)
+                .unannounced(VIDEO),
+        ),
+        ("first-key-frame-late", short().without_keys(0..4_000)),
+        (
+            "later-key-frames-late",
+            regular(16_000).without_keys(3_000..14_000),
+        ),
+        (
+            "audio-pauses-with-delay",
+            regular(12_000).pauses_with_delay(AUDIO, 3_000..9_000),
+        ),
+        ("parameter-sets-apart", short().parameter_sets_apart()),
+    ];
+    all().into_iter().chain(chosen(made)).collect()
+}
+
+/// All of these cases, or those that `SELVAGE_CASES` lists.
+fn chosen(cases: impl IntoIterator<Item = (&'static str, Encoder)>) -> Vec<Case> {
     let wanted = std::env::var("SELVAGE_CASES").ok().filter(|it| it != "all");
     let is_wanted = |name| {
         wanted
             .as_ref()
             .is_none_or(|it| it.split(',').any(|it| it == name))
     };
-    let all = files
-        .into_iter()
-        .chain(made)
-        .filter(|(name, _)| is_wanted(*name));
+    let all = cases.into_iter().filter(|(name, _)| is_wanted(*name));
     all.map(|(name, encoder)| Case { name, encoder }).collect()
 }
 
@@ -120,6 +168,10 @@ pub(super) struct Stage {
 }
 
 impl Stage {
+    pub(super) fn srt(&mut self) -> SocketAddr {
+        self.cluster.srt(0)
+    }
+
     /// Whether `live/NAME` has been published.
     pub(super) fn has_had(&self, name: &str) -> bool {
         let log = self.cluster.edges[0].process.stderr();

@@ -38,6 +38,23 @@ impl Sent {
         }
     }
 
+    /// The NAL units of an H.264 frame.
+    pub(super) fn units(&self) -> Vec<&[u8]> {
+        let (mut rest, mut units) = (&self.body[5..], Vec::new());
+        while let Some((len, after)) = rest.split_first_chunk() {
+            let (unit, after) = after.split_at(u32::from_be_bytes(*len) as usize);
+            units.push(unit);
+            rest = after;
+        }
+        units
+    }
+
+    /// Whether it is an H.264 frame that has only parameter sets.
+    pub(super) fn lacks_picture(&self) -> bool {
+        let is_set = |unit: &&[u8]| matches!(unit[0] & 31, 7 | 8);
+        self.body.starts_with(&[0x17, 1]) && self.units().iter().all(is_set)
+    }
+
     pub(super) fn wire_time(&self) -> u32 {
         u32::try_from(self.stamped.rem_euclid(1 << 32)).unwrap()
     }
@@ -170,6 +187,59 @@ impl Encoder {
         {
             frame.stamped -= frame.due - before.0 + by;
             self.steps.push(frame.due);
+        }
+        self
+    }
+
+    /// The first frame of a track from this time on has a wrong timestamp.
+    pub(super) fn misstamp(mut self, kind: u8, at: i64, by: i64) -> Self {
+        let is_meant = |it: &&mut Sent| it.kind == kind && it.is_frame() && it.due >= at;
+        self.all.iter_mut().find(is_meant).unwrap().stamped += by;
+        self
+    }
+
+    /// A track pauses, and its last frame before the pause is sent when the pause is over.
+    pub(super) fn pauses_with_delay(self, kind: u8, times: Range<i64>) -> Self {
+        let this = self.without(kind, times.clone());
+        let dues = || this.frames(kind).map(|it| it.due);
+        let last = dues().filter(|due| *due < times.start).max();
+        let next = dues().find(|due| *due >= times.end).unwrap();
+        this.change(Some(kind), |it| {
+            it.sent = if Some(it.due) == last { next } else { it.sent };
+        })
+    }
+
+    /// Video has no key frames in this time.
+    pub(super) fn without_keys(mut self, times: Range<i64>) -> Self {
+        let is_gone = |it: &Sent| it.body.starts_with(&[0x17, 1]) && times.contains(&it.due);
+        self.all.retain(|it| !is_gone(it));
+        self
+    }
+
+    /// The SPS and the PPS in the H.264 configuration, if there is one.
+    pub(super) fn parameter_sets(&self) -> Option<[&[u8]; 2]> {
+        let config = self.all.iter().find(|it| it.body.starts_with(&[0x17, 0]))?;
+        let (sps, rest) = config.body[13..].split_at(config.body[12].into());
+        Some([sps, &rest[3..][..rest[2].into()]])
+    }
+
+    /// Before each key frame, the SPS and the PPS are messages of their own.
+    pub(super) fn parameter_sets_apart(mut self) -> Self {
+        let bodies = self.parameter_sets().unwrap().map(|set| {
+            let len = u32::try_from(set.len()).unwrap().to_be_bytes();
+            [&[0x17, 1, 0, 0, 0], &len[..], set].concat()
+        });
+        for sent in std::mem::take(&mut self.all) {
+            if sent.body.starts_with(&[0x17, 1]) {
+                // All three have one timestamp. FFmpeg reads such a source wrongly, so they are due one after the other.
+                let early = bodies.clone().into_iter().zip([2, 1]);
+                self.all.extend(early.map(|(body, ms)| Sent {
+                    body,
+                    due: sent.due - ms,
+                    ..sent.clone()
+                }));
+            }
+            self.all.push(sent);
         }
         self
     }

@@ -165,22 +165,39 @@ fn judge(stage: &Stage, case: &Case) -> Vec<String> {
     let (live, mut faults) = (folder.join("live/all.m3u8"), Vec::new());
     let recorded = stored(edge, &format!("live/{name}"), &folder.join("recorded"));
     let vod = stored(edge, &format!("vod/{name}"), &folder.join("vod"));
-    let source = folder.join("source.flv");
-    std::fs::write(&source, case.encoder.clone().corrected().file()).unwrap();
-    let (whole, mut carried) = (probe(&source), probe(&source));
+    let (source, mut encoder) = (folder.join("source.flv"), case.encoder.clone().corrected());
+    std::fs::write(&source, encoder.file()).unwrap();
+    let whole = probe(&source);
+    let mut carried = whole.clone();
+    let has_sets_apart = name == "parameter-sets-apart";
+    if has_sets_apart {
+        encoder.all.retain(|it| !it.lacks_picture());
+        std::fs::write(&source, encoder.file()).unwrap();
+        carried = probe(&source);
+    }
+    let mut in_hls = carried.clone();
+    if name == "audio-pauses-with-delay" {
+        // Silence has taken the place of the late frame.
+        in_hls.tracks[1].remove_last_before(3_000.0);
+    }
     assert!(whole.tracks.iter().any(Track::has_frames), "{name}");
     if name == "g711-audio" {
-        carried.tracks[1] = Track::default();
+        (carried.tracks[1], in_hls.tracks[1]) = Default::default();
     }
     for output in [live].into_iter().chain(recorded).chain(vod) {
         let is_flv = output.extension().is_some_and(|it| it == "flv");
-        let source = if is_flv { &whole } else { &carried };
+        let is_hls = output.ends_with("all.m3u8");
+        let source = match (is_flv, is_hls) {
+            (true, _) => &whole,
+            (_, true) => &in_hls,
+            _ => &carried,
+        };
         let is_converted =
-            name == "annex-b" && !is_flv || name == "mp3-audio" && output.ends_with("all.m3u8");
+            name == "annex-b" && !is_flv || is_hls && (name == "mp3-audio" || has_sets_apart);
         let mut probed = probe(&output);
         // Browsers stall in a pause of audio, or close it. So HLS and MP4 have silence there.
-        let is_paused = ["audio-pauses", "audio-ends", "audio-ends-for-good"].contains(&name);
-        if is_paused && output.ends_with("all.m3u8") && probed.longest_without_audio_ms() > 600.0 {
+        let is_paused = name.starts_with("audio-pauses") || name.starts_with("audio-ends");
+        if is_paused && is_hls && probed.longest_without_audio_ms() > 600.0 {
             faults.push(format!("{}: silence is missing", output.display()));
         }
         if !is_flv && (is_paused || ["audio-3s-ahead", "runs-of-2s"].contains(&name)) {
@@ -204,7 +221,7 @@ fn judge(stage: &Stage, case: &Case) -> Vec<String> {
 pub(super) fn for_all(
     stage: &Stage,
     cases: &[Case],
-    step: fn(&Stage, &Case) -> Vec<String>,
+    step: impl Fn(&Stage, &Case) -> Vec<String> + Sync,
 ) -> Vec<String> {
     let named = |case: &Case| {
         let (name, faults) = (case.name, step(stage, case));
@@ -225,7 +242,9 @@ pub(super) fn for_all(
 
 #[test]
 fn every_case_has_all_its_frames_at_their_times_in_every_output() {
-    let cases = cases::all();
+    let mut cases = cases::of_sources();
+    // RTMP has no counters.
+    cases.retain(|it| !it.name.starts_with("counters-"));
     let stage = Stage::start(&cases, "");
     let faults = [follow, judge]
         .map(|step| for_all(&stage, &cases, step))

@@ -110,6 +110,12 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
         let more = ["jump-back", "video-ends", "audio-ends"];
         cases.retain(|it| cases::FILES.contains(&it.name) || more.contains(&it.name));
     }
+    let more = ["audio-pauses-with-delay", "parameter-sets-apart"];
+    cases.extend(
+        cases::of_sources()
+            .into_iter()
+            .filter(|it| more.contains(&it.name)),
+    );
     let stage = stage(&cases);
     assert_eq!(matrix::for_all(&stage, &cases, matrix::follow), [""; 0]);
     let lists = cases.iter().flat_map(|case| {

@@ -1,10 +1,14 @@
 //! FFmpeg as the judge of an output.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
 use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
 use selvage_cluster_tests::lab::{PLAYER, Process};
 use serde_json::Value;
+
+use super::encoder::Encoder;
 
 /// By how much audio and video may be out of sync, in milliseconds.
 const SYNC_MS: f64 = 25.0;
@@ -13,14 +17,14 @@ const SYNC_MS: f64 = 25.0;
 const FRAME_MS: f64 = 100.0;
 
 /// What FFmpeg finds in the first video track and the first audio track.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Probed {
     pub(super) tracks: [Track; 2],
     pub(super) duration_ms: f64,
     complaints: String,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Track {
     /// Presentation times in milliseconds, and hashes.
     packets: Vec<(f64, String)>,
@@ -30,6 +34,12 @@ pub(super) struct Track {
 impl Track {
     pub(super) const fn has_frames(&self) -> bool {
         self.decoded > 0
+    }
+
+    pub(super) fn remove_last_before(&mut self, ms: f64) {
+        let count = self.packets.partition_point(|(time, _)| *time < ms);
+        self.packets.remove(count - 1);
+        self.decoded -= 1;
     }
 }
 
@@ -69,6 +79,37 @@ pub(super) fn probe(file: &Path) -> Probed {
 }
 
 impl Probed {
+    /// The H.264 and audio frames of an encoder at the times when they are due, without FFmpeg. A video frame counts by its
+    /// slices, from the first key frame on: protocols differ in the other NAL units, and no decoder can use earlier frames.
+    pub(super) fn of(encoder: &Encoder) -> Self {
+        let hash = |data: &[u8]| {
+            let mut hasher = DefaultHasher::new();
+            data.hash(&mut hasher);
+            hasher.finish().to_string()
+        };
+        let video = encoder.frames(VIDEO).skip_while(|it| it.body[0] != 0x17);
+        let video = video.map(|it| {
+            let mut slices = it.units();
+            slices.retain(|unit| matches!(unit[0] & 31, 1..=5));
+            let shift = i32::from_be_bytes([it.body[2], it.body[3], it.body[4], 0]) >> 8;
+            let content = [&it.body[..1], &slices.concat()].concat();
+            ((it.due + i64::from(shift)) as f64, hash(&content))
+        });
+        let audio = encoder.frames(AUDIO);
+        let audio = audio.map(|it| (it.due as f64, hash(&it.body[1..])));
+        let tracks = [video.collect(), audio.collect()].map(|packets: Vec<_>| Track {
+            decoded: packets.len(),
+            packets,
+        });
+        let mut this = Self {
+            tracks,
+            duration_ms: 0.0,
+            complaints: String::new(),
+        };
+        this.duration_ms = this.length_ms();
+        this
+    }
+
     /// Leaves out audio frames that the source does not have.
     pub(super) fn remove_silence(&mut self, source: &Self) {
         let (own, source) = (&mut self.tracks[1], &source.tracks[1].packets);
