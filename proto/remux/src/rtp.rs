@@ -54,8 +54,9 @@ pub struct Packet<'a> {
 
 /// See the [module](self).
 ///
-/// Audio begins with the first key frame, because browsers cannot add video to a playlist that has begun. Until that key
-/// frame, each skipped video frame yields a frame without a payload, as a sign of life.
+/// Audio waits for the first key frame, because browsers cannot add video to a playlist that has begun. If the session joins
+/// between two key frames, audio begins with the next one. Until then each skipped video frame yields a frame without a
+/// payload, as a sign of life.
 #[derive(Debug)]
 pub struct Reader {
     video: Option<Video>,
@@ -64,6 +65,7 @@ pub struct Reader {
     /// The arrival of the first packet.
     began_ms: Option<i64>,
     has_video_packets: bool,
+    has_skipped_video: bool,
     has_key_frame: bool,
     /// The newest audio frames, until audio is passed on.
     waiting: Option<VecDeque<Frame>>,
@@ -75,8 +77,9 @@ pub struct Reader {
 const SILENT_VIDEO_MS: i64 = 3_000;
 const KEY_FRAME_MS: i64 = 30_000;
 
-/// The waiting audio frames that are kept, and how far they may be before the key frame.
-const WAITING_MAX: usize = 32;
+/// The waiting audio frames that are kept: [`SILENT_VIDEO_MS`] of usual codecs. After skipped video, they may be only
+/// [`LEAD_MS`] before the key frame.
+const WAITING_MAX: usize = 160;
 const LEAD_MS: u64 = 200;
 
 /// The value of `a=fmtp` for a payload type, in the first section of a session description that has it. `media` is
@@ -117,6 +120,7 @@ impl Reader {
             audio,
             began_ms: None,
             has_video_packets: false,
+            has_skipped_video: false,
             has_key_frame: false,
             waiting: Some(VecDeque::new()),
             frames: VecDeque::new(),
@@ -140,6 +144,7 @@ impl Reader {
                     return;
                 }
                 let Some(first) = self.frames.get(before) else {
+                    self.has_skipped_video = true;
                     return self.frames.push_back(Frame {
                         kind: Kind::Video,
                         class: Class::Delta,
@@ -180,10 +185,11 @@ impl Reader {
         self.sync.report(kind, stamp, ntp);
     }
 
-    /// Bytes of the video frame that is being received.
+    /// Bytes of the video frame that is being received, and of waiting audio.
     #[must_use]
     pub fn held(&self) -> usize {
-        self.video.as_ref().map_or(0, Video::held)
+        let waiting = self.waiting.iter().flatten().map(|it| it.payload.len());
+        self.video.as_ref().map_or(0, Video::held) + waiting.sum::<usize>()
     }
 
     /// The next frame.
@@ -209,7 +215,8 @@ impl Reader {
             self.frames
                 .insert(index, crate::metadata(video, audio, time));
         }
-        let is_wanted = |it: &Frame| it.class == Class::Config || it.time.0 + LEAD_MS >= time.0;
+        let from = time.0.saturating_sub(LEAD_MS) * u64::from(self.has_skipped_video);
+        let is_wanted = |it: &Frame| it.class == Class::Config || it.time.0 >= from;
         let timed = |it: Frame| match it.class == Class::Config {
             true => Frame { time, ..it },
             false => it,

@@ -1,7 +1,8 @@
 //! Gives the tracks of an RTP session one time. Each has its own clock, which begins anywhere and may drift.
 //!
 //! Video keeps its clock, and audio follows: at first by `RTP-Info`, later by sender reports. Cameras get both wrong, so
-//! they count only if they roughly agree with the times of arrival. Those are also used if there is nothing else.
+//! they count only if they roughly agree with the times of arrival, or with each other. The times of arrival are also used if
+//! there is nothing else.
 
 use model::Kind;
 
@@ -57,6 +58,10 @@ const DOUBTFUL_INFO_MS: i64 = 250;
 /// How far sender reports may differ from the times of arrival.
 const PLAUSIBLE_MS: i64 = 3_000;
 
+/// How far both may differ from the times of arrival if they agree with each other. An encoder may send one track that much
+/// before the other.
+const AGREED_MS: i64 = 10_000;
+
 /// Smaller differences are not corrected, if they come from reports or from the times of arrival.
 const REPORTED_MS: i64 = 50;
 const ARRIVED_MS: i64 = 400;
@@ -103,6 +108,7 @@ impl Sync {
                 clock.report = report.and_then(|(it, left)| Some((it, left.checked_sub(1)?)));
             }
         }
+        let is_agreed = self.reported().is_some_and(|it| it.abs() <= REPORTED_MS);
         let [video, audio] = &mut self.clocks;
         let (own, other) = match kind {
             Kind::Audio => (audio, video),
@@ -120,9 +126,12 @@ impl Sync {
         own.last_transit = transit;
         if own.offset.is_none() {
             own.has_info = ticks != 0;
-            own.offset = Some(other.offset.map_or(FIRST_MS - ms, |offset| {
+            // The other track may begin as early as `RTP-Info` says.
+            let lead = if is_agreed { ms.clamp(0, AGREED_MS) } else { 0 };
+            own.offset = Some(other.offset.map_or(FIRST_MS + lead - ms, |offset| {
                 let skew = transit - other.transit.unwrap_or(other.last_transit);
                 let most = match own.has_info || other.has_info {
+                    _ if is_agreed => AGREED_MS,
                     true => INFO_MS,
                     false => DOUBTFUL_INFO_MS,
                 };
@@ -154,8 +163,15 @@ impl Sync {
         }
     }
 
+    /// By how much sender reports say that the audio's offset exceeds the video's. By `RTP-Info` it is 0.
+    fn reported(&self) -> Option<i64> {
+        let [video, audio] = &self.clocks;
+        Some(audio.report?.0 - video.report?.0)
+    }
+
     /// Moves the audio if two comparisons in a row suggest that. The first reports count at once.
     fn compare(&mut self, is_for_first_reports: bool) {
+        let reported = self.reported();
         let [video, audio] = &mut self.clocks;
         let (Some((video_offset, offset)), Some((video_transit, transit))) = (
             video.offset.zip(audio.offset),
@@ -164,11 +180,11 @@ impl Sync {
             return;
         };
         let (present, arrived) = (offset - video_offset, transit - video_transit);
-        let reported = audio
-            .report
-            .zip(video.report)
-            .map(|(own, other)| own.0 - other.0);
-        let reported = reported.filter(|it| (it - arrived).abs() <= PLAUSIBLE_MS);
+        let most = |reported: i64| match reported.abs() <= REPORTED_MS {
+            true => AGREED_MS,
+            false => PLAUSIBLE_MS,
+        };
+        let reported = reported.filter(|it| (it - arrived).abs() <= most(*it));
         let (target, tolerance) = match reported {
             Some(reported) => {
                 (self.bias, self.has_used_reports) = (Some(reported - arrived), true);

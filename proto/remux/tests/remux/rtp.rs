@@ -243,7 +243,7 @@ fn aac_comes_in_groups_in_fragments_and_with_headers_of_adts() {
 
 #[test]
 fn audio_waits_for_a_late_key_frame_but_not_for_video_that_never_comes() {
-    for (sends_video, first) in [(true, 21_000), (false, 4_000)] {
+    for (sends_video, first) in [(true, 21_000), (false, 1_000)] {
         let mut camera = Camera::with_g711();
         for ms in (0..21_000).step_by(250) {
             camera.now_ms = ms;
