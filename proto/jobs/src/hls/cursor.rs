@@ -8,6 +8,9 @@ use super::playlist::Media;
 /// A playlist that is this many segments behind may come from a cache. It is not taken for a restart.
 const CACHE_SEGMENTS: u64 = 2;
 
+/// The widths of the counters with which servers number their segments.
+const COUNTER_BITS: [u32; 2] = [31, 32];
+
 /// How far a live playlist has been read. It outlasts connections, so that no segment is published twice.
 ///
 /// Only media sequence numbers count, because some servers give segments other names in each session.
@@ -85,6 +88,18 @@ impl Cursor {
         let Some(next) = self.next.filter(|_| !media.segments.is_empty()) else {
             return Relation::Continues;
         };
+        // A counter that wraps is no restart: the playlist has the next segment, or will have it, under another number.
+        let wrapped = COUNTER_BITS.map(|bits| next.checked_sub(1 << bits));
+        let is_next = |it: &u64| (media.first..=end).contains(it);
+        if let Some(wrapped) = wrapped
+            .into_iter()
+            .flatten()
+            .find(is_next)
+            .filter(|_| end < next)
+        {
+            self.next = Some(wrapped);
+            return Relation::Continues;
+        }
         // An old copy from a cache has low numbers, too. Only a playlist that grows belongs to a new run.
         let has_restarted = before.is_some_and(|before| {
             let has_grown = before.end < end && end + CACHE_SEGMENTS < next;
