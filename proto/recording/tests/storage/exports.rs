@@ -46,8 +46,9 @@ fn audio(ms: u64, number: usize) -> Frame {
 
 fn video(ms: u64, number: usize, is_key: bool, composition: i8) -> Frame {
     let [_, a, b, c] = i32::from(composition).to_be_bytes();
-    let head = [if is_key { 0x17 } else { 0x27 }, 1, a, b, c, 0, 0, 0, 12];
-    frame(Kind::Video, ms, &[&head[..], &mark(number)].concat())
+    let head = [if is_key { 0x17 } else { 0x27 }, 1, a, b, c, 0, 0, 0, 13];
+    let slice = [&b"\x41"[..], &mark(number)].concat();
+    frame(Kind::Video, ms, &[&head[..], &slice].concat())
 }
 
 /// Segments of `len` frames. Each has a discontinuity of its own, so that plans read all of them.
@@ -206,7 +207,7 @@ fn a_tag_names_the_segments_of_its_version_while_the_recording_only_grows() {
     assert_eq!(EntityTag::read(&text), Some(tags[0]));
     for other in [
         format!("W/{text}"),
-        text.replacen('2', "1", 1),
+        text.replacen('3', "2", 1),
         text.replace('"', ""),
     ] {
         assert_eq!(EntityTag::read(&other), None, "{other}");
