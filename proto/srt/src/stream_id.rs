@@ -98,15 +98,20 @@ impl StreamId {
             Some(("publish", rest)) => Parts::mediamtx(Action::Publish, rest),
             Some(("read", rest)) => Parts::mediamtx(Action::Play, rest),
             _ if text.starts_with('#') => return Err(BadStreamId::NoStream),
-            // Users of OvenMediaEngine write a whole URL.
-            Some(("srt", _)) => {
+            // Users of OvenMediaEngine write a whole URL, and others paste that of RTMP.
+            Some(("srt" | "rtmp" | "rtmps", _)) => {
                 let url = url::Url::parse(&text).ok_or(BadStreamId::NoStream)?;
                 Parts::new(Action::Publish, url.path_and_query())
             }
             Some(_) | None => Parts::new(Action::Publish, &text),
         };
         let (path, query) = url::split_query(parts.resource.trim_start_matches('/'));
-        if path.is_empty() {
+        // `streamid=live/a` and `live/a&key=KEY` are slips that would publish under another name, or log the key.
+        let has_parameter = path.split('/').next().is_some_and(|app| app.contains('='))
+            || path
+                .split_once('&')
+                .is_some_and(|(_, rest)| rest.contains('='));
+        if path.is_empty() || has_parameter {
             return Err(BadStreamId::NoStream);
         }
         let queries = [query, parts.query].into_iter().filter(|it| !it.is_empty());

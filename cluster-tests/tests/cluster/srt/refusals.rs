@@ -31,7 +31,7 @@ fn each_refusal_has_its_reason_a_log_line_and_a_span() {
     let mut cluster = Cluster::start_with(1, 1, &settings.args());
     let edge = cluster.srt(0);
     let call = |id| Caller::call(edge, id, Some(PASSPHRASE));
-    let holder = call("#!::r=live/taken,m=publish,s=s3cret-key")
+    let holder = call("#!::r=live/taken,m=publish,u=s3cret-key,s=s3cret-key")
         .unwrap()
         .keep();
     for (called, code, line, kind) in [
@@ -119,6 +119,7 @@ fn each_refusal_has_its_reason_a_log_line_and_a_span() {
         )
     });
     assert!(!holder.is_closed(), "a running call stays during the drain");
+    assert!(!cluster.edges[0].process.stderr().contains("s3cret"));
     assert!(!collector.text().contains("s3cret"));
 }
 

@@ -4,7 +4,7 @@ use model::{AppName, StreamKey};
 
 use super::request::{Asked, Wanted};
 use super::{Caller, Gate, Grant, Knowledge, Request};
-use crate::{Peer, Verb};
+use crate::{Key, Peer, Verb};
 
 /// A request without its secrets.
 #[derive(Debug)]
@@ -87,7 +87,17 @@ impl Gate {
         let keys = caller.keys.iter().map(String::as_str);
         let mut secrets = keys.chain(path.as_deref().map(last_segment));
         let issued = secrets.find_map(|secret| self.issued.find(secret));
-        let user = || caller.user.as_ref().map(|(user, _)| user.clone());
+        // A client that a key has let in can claim any name, even the key itself.
+        let is_known = |(user, password): &&(String, Key)| {
+            self.policy.passwords(user).any(|it| it.is(password.text()))
+        };
+        let user = || {
+            caller
+                .user
+                .as_ref()
+                .filter(is_known)
+                .map(|(user, _)| user.clone())
+        };
         issued.map(|it| it.key.name.clone()).or_else(user)
     }
 

@@ -42,6 +42,8 @@ fn a_refused_id_has_a_reason_and_a_form() {
     for (text, error, form) in [
         ("", BadStreamId::Empty, ""),
         ("?key=K", BadStreamId::NoStream, "?key=*"),
+        ("streamid=live/a", BadStreamId::NoStream, "*=*/*"),
+        ("read:live/a&key=K", BadStreamId::NoStream, "read:*/*&key=*"),
         ("publish:", BadStreamId::NoStream, "publish:"),
         (
             "#!::h=a/b,m=publish",
