@@ -24,6 +24,7 @@ use problems::End;
 use relay::Recording as Recorded;
 use relay::publisher::{Action, Cause, Input, Notice, Publisher};
 use relay::{Parting, PublicationId, Reason, ToPublisher};
+use segment::timeline::Line;
 use segment::{Cut, Cutter};
 use tracing::{debug, info};
 
@@ -58,6 +59,9 @@ pub(crate) struct Options {
     pub(crate) record: Option<RecordMode>,
     /// It sends the segment boundaries of another stream, as a rendition does.
     pub(crate) has_stamps: bool,
+    /// Its frames get the times of the timeline, also for viewers of RTMP and FLV. The clocks of other protocols wrap and
+    /// jump where those players expect none to.
+    pub(crate) is_retimed: bool,
 }
 
 /// One publish, from its request to its end.
@@ -73,6 +77,8 @@ pub(crate) struct Ingest {
     sampler: Sampler,
     /// The time of the last frame.
     time: MediaTime,
+    /// See [`Options::is_retimed`].
+    line: Option<Box<Line>>,
     /// Where HLS segments begin, unless the source says so.
     cutter: Option<Cutter>,
     /// The last segment boundary of the publish before.
@@ -127,6 +133,7 @@ impl Ingest {
             sampler: Sampler::new(setup.trace.clone(), id.0),
             time: MediaTime::default(),
             cutter: (!options.has_stamps).then(Cutter::default),
+            line: options.is_retimed.then(Box::default),
             last_cut: None,
             meter: grant.bitrate().map(Meter::new),
             is_hinted: false,
@@ -146,7 +153,7 @@ impl Ingest {
     /// The source sends more than it may. The text is for people.
     pub(crate) fn push(
         &mut self,
-        frame: Frame,
+        mut frame: Frame,
         read_micros: impl FnOnce() -> u64,
     ) -> Result<(), String> {
         let (class, bytes) = (frame.class, frame.payload.len());
@@ -156,6 +163,9 @@ impl Ingest {
             session.note(&frame);
         }
         let now_micros = wall_micros();
+        if let Some(line) = &mut self.line {
+            frame.time = line.place(&frame, Some(now_micros / 1000));
+        }
         if self.figures.note(&frame, now_micros / 1000) {
             self.report_figures();
         }

@@ -7,6 +7,7 @@ mod align;
 pub(crate) mod exchange;
 mod ffmpeg;
 mod job;
+mod losses;
 mod permits;
 mod pull;
 mod push;

@@ -27,6 +27,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::exchange::Exchanges;
+use super::losses::Losses;
 use super::permits::{BufferPermit, ChildPermit, Permits};
 use crate::access::Gate;
 use crate::cluster::streams;
@@ -68,6 +69,9 @@ pub(super) struct Job {
     is_for_viewers: AtomicBool,
     /// See [`Offer::is_trial`].
     is_trial: AtomicBool,
+    pub(super) losses: Losses,
+    /// How often a camera has numbered its packets in a way that only FFmpeg tolerates.
+    pub(super) disorders: AtomicU64,
     restarted: Notify,
     role_changed: Notify,
 }
@@ -163,6 +167,8 @@ impl Job {
             is_behind: AtomicBool::new(false),
             is_on_fallback: AtomicBool::new(false),
             wrong_passphrases: Arc::default(),
+            losses: Losses::default(),
+            disorders: AtomicU64::new(0),
             restarted: Notify::new(),
             role_changed: Notify::new(),
         })
@@ -347,6 +353,13 @@ impl Job {
     /// Counts media that it has sent or published.
     pub(super) fn count(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// A part of the stream is left out.
+    pub(super) fn note_skipped(&self, notice: remux::Notice) {
+        let (name, stream) = (&self.rule.about.name, self.stream.path());
+        warn!(name, stream, %notice, "a job leaves out a part of its stream");
+        self.losses.note_skipped(notice);
     }
 
     pub(super) fn count_skip(&self) {

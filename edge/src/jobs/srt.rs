@@ -30,16 +30,22 @@ const STATS_EVERY: Duration = Duration::from_secs(1);
 /// A listener logs a refused caller as a warning at most this often.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
+/// A caller sends a keep-alive each second. One that is silent for this long loses its place to the next.
+const SILENT: Duration = Duration::from_millis(1_500);
+
 /// An open connection. Dropping it sends a shutdown.
 pub(super) struct Link<'a> {
-    job: &'a Job,
+    pub(super) job: &'a Job,
     pub(super) endpoint: &'a Endpoint,
     pub(super) options: Options,
     socket: Socket,
     route: Route,
     connection: Connection,
-    /// Refuses further callers, if this end has listened.
+    /// Answers further callers, if this end has listened.
     listener: Option<Listener>,
+    guesses: Guesses,
+    /// The socket ID of the last further caller, and the time of its first request.
+    called: Option<(u32, Instant)>,
     /// The datagram that waits for room in the socket.
     out: Vec<u8>,
     timer: Pin<Box<Sleep>>,
@@ -83,6 +89,8 @@ impl<'a> Link<'a> {
             route: opened.route,
             connection: opened.connection,
             listener: opened.listener,
+            guesses: Guesses::default(),
+            called: None,
             out: Vec::new(),
             timer: Box::pin(sleep_until(now.into())),
             stats_at: now,
@@ -124,7 +132,7 @@ impl<'a> Link<'a> {
     }
 
     fn handle(&mut self, from: Route, now: Instant, deliver: &mut dyn FnMut(Received<'_>)) {
-        let mut answer = None;
+        let (mut answer, mut newcomer) = (None, None);
         for datagram in self.socket.datagrams() {
             if from.peer == self.route.peer && self.connection.owns(datagram) {
                 self.connection.handle(datagram, now, &mut *deliver);
@@ -132,12 +140,51 @@ impl<'a> Link<'a> {
                 answer = match listener.handle(datagram, from.peer, now) {
                     Heard::Nothing => None,
                     Heard::Reply(reply) | Heard::Unsupported { reply, .. } => Some(reply),
-                    Heard::Call(call) => Some(call.refuse(Reason::CONFLICT)),
+                    Heard::Call(call) => {
+                        newcomer = Some(call);
+                        None
+                    }
                 };
             }
         }
-        if let Some(answer) = answer {
+        let refusal = newcomer.and_then(|call| self.handle_call(call, from, now, deliver));
+        if let Some(answer) = refusal.or(answer) {
             self.socket.send_or_lose(from, &answer);
+        }
+    }
+
+    /// A caller takes the place of one that has fallen silent, as a restarted encoder does. Returns the refusal, if any.
+    fn handle_call(
+        &mut self,
+        call: Call,
+        from: Route,
+        now: Instant,
+        deliver: &mut dyn FnMut(Received<'_>),
+    ) -> Option<Vec<u8>> {
+        let silence = now.saturating_duration_since(self.connection.last_heard());
+        if silence < SILENT {
+            // Only a packet after the first request shows that the present caller is alive.
+            let called = self.called.filter(|(id, _)| *id == call.socket_id());
+            let (_, since) = *self
+                .called
+                .insert(called.unwrap_or((call.socket_id(), now)));
+            return (self.connection.last_heard() > since).then(|| call.refuse(Reason::CONFLICT));
+        }
+        if !self.guesses.allows(from.peer.ip(), now) {
+            return None;
+        }
+        match unlock(&self.options, &call) {
+            Ok(unlocked) => {
+                let (settings, seed) = (&self.options.settings, client::random_bytes());
+                (self.connection, self.route) = (call.accept(unlocked, settings, seed, now), from);
+                self.out.clear();
+                deliver(Received::Gap);
+                None
+            }
+            Err(reason) => {
+                self.guesses.add(from.peer.ip(), now);
+                Some(call.refuse(reason))
+            }
         }
     }
 
@@ -170,12 +217,6 @@ impl<'a> Link<'a> {
                 Err(Failure::new("broken", &why))
             }
         })
-    }
-
-    /// Logs what the job leaves out of its stream.
-    pub(super) fn log(&self, notice: remux::Notice) {
-        let (name, stream) = (&self.job.rule.about.name, self.job.stream.path());
-        warn!(name, stream, %notice, "a job leaves out a part of its stream");
     }
 }
 
@@ -290,7 +331,7 @@ impl Opening<'_> {
                 }
                 Some(Heard::Unsupported { reason, reply }) => (reason, reply),
                 Some(Heard::Call(call)) if guesses.allows(caller.ip(), now) => {
-                    match self.unlock(&call) {
+                    match unlock(self.options, &call) {
                         Ok(unlocked) => {
                             let (settings, seed) = (&self.options.settings, client::random_bytes());
                             return Ok(Opened {
@@ -320,14 +361,6 @@ impl Opening<'_> {
         }
     }
 
-    fn unlock(&self, call: &Call) -> Result<Unlocked, Reason> {
-        let mut passphrases = self.options.passphrases.iter();
-        let first = call.unlock(passphrases.next());
-        passphrases.fold(first, |result, it| {
-            result.or_else(|_| call.unlock(Some(it)))
-        })
-    }
-
     /// Counts a refusal, of either end, for the problem `wrong_passphrase`.
     fn count(&self, reason: Reason) {
         let count = u64::from(reason.is_about_passphrase());
@@ -337,6 +370,14 @@ impl Opening<'_> {
     fn unreachable(&self, why: &str) -> Failure {
         Failure::new("unreachable", &format!("{}: {why}", self.endpoint))
     }
+}
+
+fn unlock(options: &Options, call: &Call) -> Result<Unlocked, Reason> {
+    let mut passphrases = options.passphrases.iter();
+    let first = call.unlock(passphrases.next());
+    passphrases.fold(first, |result, it| {
+        result.or_else(|_| call.unlock(Some(it)))
+    })
 }
 
 fn broken(endpoint: &Endpoint, error: &io::Error) -> Failure {

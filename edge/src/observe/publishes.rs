@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use problems::{Code, Inspection, Subject, encoder, link};
+use problems::{Code, Inspection, Subject, encoder, link, losses};
 
 use super::sessions::Sessions;
 
@@ -14,6 +14,7 @@ pub(crate) struct Publishes(HashMap<u64, Watch>);
 struct Watch {
     encoder: encoder::Watch,
     link: link::Watch,
+    losses: losses::Watch,
 }
 
 impl Publishes {
@@ -43,16 +44,10 @@ impl Publishes {
                     .confirm = stall;
             } else {
                 let watch = self.0.entry(number).or_default();
-                session.with_progress(|progress, format| {
+                session.with_progress(|progress, format, losses| {
+                    watch.losses.inspect(losses, progress, &path, inspection);
                     watch.encoder.inspect(progress, format, &path, inspection);
                 });
-                if let Some(notice) = session.skipped_media() {
-                    inspection.find(
-                        Code::TrackSkipped,
-                        Subject::stream(&path()),
-                        &format!("{notice}."),
-                    );
-                }
                 if let Some(it) = session.link() {
                     let figures = link::Figures {
                         latency_ms: it.latency_ms,

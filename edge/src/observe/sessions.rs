@@ -14,7 +14,9 @@ use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
 use model::{Epoch, Frame, StreamKey};
 use node::clock::now_ms;
 use problems::encoder::{Format, Progress};
+use problems::losses::Losses;
 use remux::Notice;
+use remux::limits::NOTICES_MAX;
 use tracing::info;
 
 /// The sessions that have begun, by number. Clones are the same.
@@ -70,6 +72,8 @@ struct Measured {
     progress: Progress,
     /// What is left out of the source.
     skipped: Vec<Notice>,
+    /// See [`Losses::damaged`].
+    damaged: u64,
 }
 
 #[derive(Debug)]
@@ -281,30 +285,22 @@ impl Session {
         };
     }
 
-    /// A part of what a publisher sends is left out. The demuxer limits the number of notices.
+    /// A part of what a publisher sends is left out.
     pub(crate) fn note_skipped(&self, notice: Notice) {
         if let Some(measured) = &self.measured {
-            lock(measured).skipped.push(notice);
+            let skipped = &mut lock(measured).skipped;
+            if skipped.len() < NOTICES_MAX && !skipped.contains(&notice) {
+                skipped.push(notice);
+            }
         }
     }
 
-    /// The first notice that a track of media is left out for good.
-    pub(super) fn skipped_media(&self) -> Option<Notice> {
-        let is_media = |notice: &&Notice| {
-            matches!(
-                notice,
-                Notice::Scrambled(_)
-                    | Notice::SkippedPid {
-                        stream_type: 0x01 | 0x02 | 0x10,
-                        ..
-                    }
-            )
-        };
-        lock(self.measured.as_ref()?)
-            .skipped
-            .iter()
-            .find(is_media)
-            .copied()
+    /// Takes the count of a source's connection. A second connection that only probes has a lower one.
+    pub(crate) fn set_damaged(&self, count: u64) {
+        if let Some(measured) = self.measured.as_ref().filter(|_| count > 0) {
+            let damaged = &mut lock(measured).damaged;
+            *damaged = count.max(*damaged);
+        }
     }
 
     pub(super) fn link(&self) -> Option<v1::LinkFigures> {
@@ -341,10 +337,13 @@ impl Session {
     }
 
     /// Calls `judge` with what a publish has sent.
-    pub(super) fn with_progress(&self, judge: impl FnOnce(&Progress, Format<'_>)) {
+    pub(super) fn with_progress(&self, judge: impl FnOnce(&Progress, Format<'_>, &Losses<'_>)) {
         if let Some(measured) = &self.measured {
             let Measured {
-                encoder, progress, ..
+                encoder,
+                progress,
+                skipped,
+                damaged,
             } = &*lock(measured);
             let format = Format {
                 video: &encoder.video,
@@ -352,7 +351,20 @@ impl Session {
                 key_frame_interval_ms: encoder.key_frame_interval_ms,
                 uncarried: &encoder.uncarried,
             };
-            judge(progress, format);
+            let skipped = |kind| {
+                skipped
+                    .iter()
+                    .find(|it| it.may_be(kind))
+                    .map(Notice::to_string)
+            };
+            judge(
+                progress,
+                format,
+                &Losses {
+                    damaged: *damaged,
+                    skipped: &skipped,
+                },
+            );
         }
     }
 

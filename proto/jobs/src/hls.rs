@@ -90,8 +90,10 @@ pub enum Action {
     Frame(Frame),
     /// Tells operators that media is missing, and why.
     Skipped(String),
-    /// Tells operators of a track or a variant that is left out.
+    /// Tells operators of a variant that is left out.
     Notice(String),
+    /// Tells operators what the demuxer leaves out.
+    LeftOut(remux::Notice),
     /// The source has ended in order, or has failed.
     End(Result<(), Fault>),
     /// Waits for a response, or until this time.
@@ -195,6 +197,12 @@ impl Source {
     #[must_use]
     pub fn held(&self) -> usize {
         self.main.held() + self.audio.as_ref().map_or(0, Lane::held)
+    }
+
+    /// The number of damaged frames that were dropped.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        self.main.damaged() + self.audio.as_ref().map_or(0, Lane::damaged)
     }
 
     /// A request has ended.

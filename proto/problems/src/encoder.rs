@@ -40,6 +40,8 @@ struct Track {
     has_key_frame: bool,
     /// Its codec cannot be decoded without a configuration.
     needs_config: bool,
+    /// It is MPEG audio of layer II, which FLV labels as MP3.
+    is_mp2: bool,
 }
 
 /// What the ingest has measured of the encoder's settings.
@@ -110,6 +112,15 @@ const UNDECODABLE_MS: u64 = 12_000;
 const VOICE_CODECS: [&str; 2] = ["Speex", "Nellymoser"];
 
 impl Progress {
+    /// Whether a frame of this kind has arrived.
+    pub(crate) const fn has(&self, kind: Kind) -> bool {
+        0 < match kind {
+            Kind::Video => self.video.frames,
+            Kind::Audio => self.audio.frames,
+            Kind::Data => self.messages,
+        }
+    }
+
     /// Counts a frame.
     pub fn note(&mut self, frame: &Frame) {
         let track = match frame.kind {
@@ -123,6 +134,8 @@ impl Progress {
             Class::Key | Class::Delta | Class::Audio => {
                 track.has_key_frame |= frame.class != Class::Delta;
                 track.needs_config = CONFIGURED_CODECS.contains(&&frame.codec.0);
+                track.is_mp2 = frame.codec.0 == *b".mp3"
+                    && matches!(frame.payload[..], [_, 0xff, second, ..] if second & 0xe6 == 0xe4);
                 track.note(frame.time.0);
             }
             Class::Config => track.is_announced = true,
@@ -282,6 +295,21 @@ impl Watch {
         } else if speeds().max().is_some_and(|speed| speed < SLOW) {
             let cause = "The stream arrives more slowly than real time, so viewers stall.";
             find(Code::EncoderSlow, cause, Duration::ZERO);
+        } else if let Some((own, other)) = video_verdict.speed.zip(audio_verdict.speed)
+            && video.is_continuous()
+            && audio.is_continuous()
+            && own.min(other).saturating_mul(100) < own.max(other).saturating_mul(SLOW)
+        {
+            let cause =
+                "The clocks of audio and video run at different speeds, so the tracks drift apart.";
+            // A jump of one clock changes its speed for one window.
+            let finding = inspection.find(Code::OutOfSync, Subject::stream(&path()), cause);
+            finding.confirm = 2 * settings.stall.max(WINDOW_MIN);
+        }
+        if audio.is_mp2 {
+            let cause = "Browsers and FFmpeg's FLV reader cannot play MP2; send AAC, or use a pull, which converts it.";
+            let finding = inspection.find(Code::NotInHls, Subject::stream(&path()), cause);
+            finding.subject.part = Some("MP2".to_owned());
         }
 
         // Slides have no frames between their key frames that a shorter interval could turn into one.

@@ -30,6 +30,7 @@ mod inspection;
 pub mod job;
 mod journal;
 pub mod link;
+pub mod losses;
 mod monitor;
 mod node;
 mod peers;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::FourCc;
+use model::{FourCc, Kind};
 
 use crate::limits::{FRAME_BYTES_MAX, NOTICES_MAX};
 
@@ -20,6 +20,10 @@ pub enum Notice {
     Scrambled(u16),
     /// Many bytes have arrived, but no PAT and PMT.
     NoProgram,
+    /// The PAT lists further programs.
+    SkippedProgram,
+    /// Video arrives, but no key frame to begin with.
+    NoKeyFrame,
     /// An MP4 track with this sample entry is not read.
     SkippedTrack(FourCc),
     /// Key frames are dropped, because the parameter sets are missing or invalid.
@@ -28,6 +32,41 @@ pub enum Notice {
     TooLarge,
     /// The writer cannot put this codec, or this configuration of it, into MPEG-TS.
     NotCarried(FourCc),
+}
+
+impl Notice {
+    /// Whether what is left out may be the source's video or audio.
+    #[must_use]
+    pub const fn may_be(self, kind: Kind) -> bool {
+        let is_video = matches!(kind, Kind::Video);
+        match self {
+            Self::SkippedPid {
+                stream_type: 0x01 | 0x02 | 0x10,
+                ..
+            }
+            | Self::NoParameterSets
+            | Self::NoKeyFrame
+            | Self::TooLarge => is_video,
+            Self::SkippedPid {
+                stream_type: 0x82 | 0x85 | 0x8a,
+                ..
+            } => !is_video,
+            // Sections, metadata and SCTE-35.
+            Self::SkippedPid {
+                stream_type: 0x05 | 0x0b..=0x0d | 0x15 | 0x86,
+                ..
+            }
+            | Self::NotCarried(_) => false,
+            Self::SkippedTrack(entry) => !matches!(
+                &entry.0,
+                b"wvtt" | b"stpp" | b"tx3g" | b"c608" | b"mett" | b"urim" | b"tmcd"
+            ),
+            Self::SkippedPid { .. }
+            | Self::Scrambled(_)
+            | Self::NoProgram
+            | Self::SkippedProgram => true,
+        }
+    }
 }
 
 impl fmt::Display for Notice {
@@ -41,6 +80,7 @@ impl fmt::Display for Notice {
                     0x10 => "MPEG-4 video",
                     0x15 => "metadata",
                     0x1b | 0x24 => "a further video track",
+                    0x82 | 0x85 | 0x8a => "DTS audio",
                     0x86 => "SCTE-35",
                     _ => "unknown content",
                 };
@@ -51,6 +91,8 @@ impl fmt::Display for Notice {
             }
             Self::Scrambled(pid) => write!(f, "PID {pid} is skipped: it is scrambled"),
             Self::NoProgram => f.write_str("the data is not MPEG-TS, or has no PAT and PMT"),
+            Self::SkippedProgram => f.write_str("all programs but the first are skipped"),
+            Self::NoKeyFrame => f.write_str("video is skipped: it has no key frame"),
             Self::SkippedTrack(entry) => write!(f, "an MP4 track of type {entry} is skipped"),
             Self::NoParameterSets => {
                 f.write_str("video is skipped: its parameter sets are missing or invalid")

@@ -71,6 +71,7 @@ pub struct Reader {
     waiting: Option<VecDeque<Frame>>,
     frames: VecDeque<Frame>,
     notices: Notices,
+    damaged: u64,
 }
 
 /// How long audio waits for a video track that sends nothing, and for the key frame of one that sends.
@@ -125,6 +126,7 @@ impl Reader {
             waiting: Some(VecDeque::new()),
             frames: VecDeque::new(),
             notices: Notices::default(),
+            damaged: 0,
         }
     }
 
@@ -137,6 +139,7 @@ impl Reader {
             (Kind::Video, Some(video), _) => {
                 self.has_video_packets = true;
                 let has_ended_one = video.push(packet, ms, &mut self.frames);
+                self.damaged += video.take_dropped();
                 if let Some(notice) = video.take_notice() {
                     self.notices.add(notice);
                 }
@@ -195,6 +198,12 @@ impl Reader {
     /// The next frame.
     pub fn poll_frame(&mut self) -> Option<Frame> {
         self.frames.pop_front()
+    }
+
+    /// The number of video frames that were dropped after a loss.
+    #[must_use]
+    pub const fn damaged(&self) -> u64 {
+        self.damaged
     }
 
     /// The next notice.

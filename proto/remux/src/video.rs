@@ -79,10 +79,15 @@ pub struct Builder {
     /// The source marks its key frames. Otherwise an intra picture with parameter sets counts as one.
     has_marked_keys: bool,
     needs_key: bool,
+    /// Pictures that were skipped before the first key frame.
+    before_key: u32,
     first_field: Option<FirstField>,
     dropped: u64,
     notice: Option<Notice>,
 }
+
+/// Pictures after which a missing first key frame is reported: 12 s at 25 frames a second.
+const BEFORE_KEY_MAX: u32 = 300;
 
 #[derive(Debug)]
 struct FirstField {
@@ -105,6 +110,7 @@ impl Builder {
             interlace: None,
             has_marked_keys: false,
             needs_key: true,
+            before_key: 0,
             first_field: None,
             dropped: 0,
             notice: None,
@@ -170,6 +176,12 @@ impl Builder {
         if self.needs_key {
             // Frames before the first key frame are no loss: the source was joined there.
             self.dropped += u64::from(!self.configured.is_empty());
+            self.before_key = self
+                .before_key
+                .saturating_add(self.configured.is_empty().into());
+            if self.before_key == BEFORE_KEY_MAX && self.configured.is_empty() {
+                self.notice.get_or_insert(Notice::NoKeyFrame);
+            }
             return;
         }
 

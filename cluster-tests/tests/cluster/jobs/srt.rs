@@ -83,8 +83,25 @@ fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
 
     first.terminate();
     site.until_job("listener", |it| it["state"] == "idle");
-    let _second = send(&call);
+    let mut second = send(&call);
     site.until_running("listener");
+
+    // An encoder that restarts takes its own place, and the times of viewers go on although its clock begins anew.
+    let mut viewer = Raw::connect(site.public(0), "live").unwrap();
+    let stream = viewer.create_stream().unwrap();
+    viewer.play(stream, "listener").unwrap();
+    let mut next_time = || loop {
+        let message = viewer.read_media().unwrap();
+        if message.kind == kind::VIDEO && message.body[1] == 1 {
+            break message.time;
+        }
+    };
+    let mut times: Vec<_> = (0..50).map(|_| next_time()).collect();
+    second.kill();
+    let mut third = send(&call);
+    times.extend((0..100).map(|_| next_time()));
+    assert!(times.is_sorted_by(|a, b| a < b), "{times:?}");
+    assert_eq!(third.ended(), None);
 }
 
 #[test]

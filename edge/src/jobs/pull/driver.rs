@@ -174,6 +174,7 @@ impl<'a> Driver<'a> {
     /// The connection is made when its frames are first read.
     fn connect(&self, url: usize) -> Connection<'a> {
         let (job, endpoint) = (self.job, &self.job.rule.endpoints[url]);
+        job.losses.begin_connection();
         let frames = stream::once(node::task::boxed(super::open(job, endpoint))).try_flatten();
         // The job would otherwise keep its last state for ever.
         let frames = AssertUnwindSafe(frames).catch_unwind().map(move |caught| {
@@ -200,8 +201,16 @@ impl<'a> Driver<'a> {
         let grant = Grant::publish_as_pull(&job.context.gate, job.stream.clone());
         job.set_publish(grant.trace().place());
         let ingests = &job.context.ingests;
-        let ingest = ingests.open(grant, ingest::Options::default()).await?;
+        grant
+            .trace()
+            .session()
+            .inspect(|it| job.losses.set_session(it));
         let is_rtmp = job.rule.endpoints[main.url].scheme.is_rtmp();
+        let options = ingest::Options {
+            is_retimed: !is_rtmp,
+            ..ingest::Options::default()
+        };
+        let ingest = ingests.open(grant, options).await?;
         let treatment = Treatment::of(&job.rule.definition, is_rtmp);
         self.output = Some(Output {
             ingest,

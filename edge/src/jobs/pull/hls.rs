@@ -38,6 +38,8 @@ struct Reader<'a> {
     /// The entry of the source in [`Cursors`].
     key: u64,
     cursor: Cursor,
+    /// Segments that this connection has missed.
+    skips: u64,
     permit: BufferPermit,
 }
 
@@ -62,6 +64,7 @@ pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Fra
         requests: FuturesUnordered::new(),
         key,
         cursor,
+        skips: 0,
         permit: job.buffer_permit(),
     });
     Ok(Box::pin(stream::try_unfold(reader, |mut it| async move {
@@ -73,17 +76,14 @@ fn failure(endpoint: &Endpoint, fault: &Fault) -> Failure {
     Failure::new(fault.code, &format!("{endpoint}: {}", fault.text))
 }
 
-/// Logs what a source has that is not published.
-fn log_notice(job: &Job, notice: &str) {
-    let (name, stream) = (&job.rule.about.name, job.stream.path());
-    info!(name, stream, notice, "a pull leaves something out");
-}
-
 impl Reader<'_> {
     async fn next(&mut self) -> Result<Option<Frame>, Failure> {
         loop {
             let action = self.source.poll(Instant::now());
             self.permit.cover(self.source.held())?;
+            self.job
+                .losses
+                .set_damaged(self.source.damaged() + self.skips);
             if self.cursor != self.source.cursor() {
                 self.cursor = self.source.cursor();
                 self.job.context.cursors.0.insert(self.key, self.cursor);
@@ -96,11 +96,16 @@ impl Reader<'_> {
                     self.requests.push(Box::pin(fetch));
                 }
                 Action::Skipped(why) => {
+                    self.skips += 1;
                     self.job.count_skip();
                     let why = format!("{}: media is skipped: {why}", self.endpoint);
                     self.job.report(Failure::new("broken", &why));
                 }
-                Action::Notice(notice) => log_notice(self.job, &notice),
+                Action::Notice(notice) => {
+                    let (name, stream) = (&self.job.rule.about.name, self.job.stream.path());
+                    info!(name, stream, notice, "a pull leaves something out");
+                }
+                Action::LeftOut(notice) => self.job.note_skipped(notice),
                 Action::End(Ok(())) => return Ok(None),
                 Action::End(Err(fault)) => return Err(failure(self.endpoint, &fault)),
                 Action::Wait(until) => tokio::select! {

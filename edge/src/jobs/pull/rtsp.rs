@@ -6,6 +6,7 @@
 
 mod describe;
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt as _};
@@ -20,7 +21,6 @@ use retina::client::{
     Playing, Session, SetupOptions, UnknownRtcpSsrcPolicy,
 };
 use tokio::time::timeout;
-use tracing::warn;
 
 use super::{Frames, WITHOUT_AUDIO, external};
 use crate::jobs::job::Job;
@@ -32,6 +32,9 @@ const FFMPEG_BEGINS: Duration = Duration::from_secs(6);
 
 /// After this many invalid packets without a valid one of the leading track, the camera has begun another stream.
 const REFUSED_MAX: u32 = 32;
+
+/// After this many connections that have ended so, FFmpeg reads the camera.
+const DISORDERS_MAX: u64 = 2;
 
 /// Why a source is not read with the library.
 enum Obstacle {
@@ -64,6 +67,13 @@ struct Reader<'a> {
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
     if endpoint.scheme == Scheme::Rtsps {
         return with_ffmpeg(job, endpoint).await;
+    }
+    if job.disorders.load(Ordering::Relaxed) >= DISORDERS_MAX {
+        // Without FFmpeg, or if it fails, too, the library gets its next try.
+        match with_ffmpeg(job, endpoint).await {
+            Ok(frames) => return Ok(frames),
+            Err(_) => job.disorders.store(0, Ordering::Relaxed),
+        }
     }
     let codec = match natively(job, endpoint, !job.rule.definition.drop_audio).await {
         Ok(frames) => return Ok(frames),
@@ -232,15 +242,23 @@ impl Reader<'_> {
                 return Ok(frame);
             }
             while let Some(notice) = self.frames.poll_notice() {
-                let (name, stream) = (&self.job.rule.about.name, &self.job.stream);
-                warn!(name, %stream, "{endpoint}: {notice}");
+                self.job.note_skipped(notice);
             }
+            self.job.losses.set_damaged(self.frames.damaged());
             self.permit.cover(self.frames.held())?;
             match self.session.next().await {
                 Some(Ok(item)) => self.push(&item),
                 // The library skips an invalid packet, and repeats the errors of its connection.
                 Some(Err(_)) if self.refused < REFUSED_MAX => self.refused += 1,
                 Some(Err(error)) => {
+                    let text = error.to_string();
+                    if text.starts_with("wrong ssrc") || text.starts_with("Out-of-order") {
+                        self.job.disorders.fetch_add(1, Ordering::Relaxed);
+                        let why = format!(
+                            "{endpoint} has begun its RTP sequence numbers or its SSRC anew"
+                        );
+                        return Err(Failure::new("broken", &why));
+                    }
                     return Err(Failure::new("broken", &describe::explain(&error, endpoint)));
                 }
                 None => {

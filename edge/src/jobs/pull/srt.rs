@@ -72,9 +72,10 @@ impl Source<'_> {
             self.last_payload = now;
         }
         while let Some(notice) = self.reader.poll_notice() {
-            self.link.log(notice);
+            self.link.job.note_skipped(notice);
             self.last_notice = Some(notice);
         }
+        self.link.job.losses.set_damaged(self.reader.damaged());
         self.end = self.link.ended().or_else(|| self.overdue(now).map(Err));
         if let Some(end) = &self.end {
             // The last frame of a lost connection may be incomplete.

@@ -88,7 +88,7 @@ impl Destination<'_> {
         self.packets.clear();
         self.writer.write(frame, time, &mut self.packets);
         while let Some(notice) = self.writer.poll_notice() {
-            self.link.log(notice);
+            self.link.job.note_skipped(notice);
         }
         if self.packets.is_empty() {
             return Ok(false);

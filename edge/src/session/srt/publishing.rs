@@ -82,6 +82,7 @@ impl State {
     ) {
         let options = Options {
             token: publisher_token(query),
+            is_retimed: true,
             ..Options::default()
         };
         match own.open_publication(grant, options, now) {

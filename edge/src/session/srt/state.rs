@@ -180,6 +180,7 @@ impl State {
     fn report(&mut self, now: Instant) {
         if let Some((session, connection)) = self.trace.session().zip(self.connection.as_ref()) {
             let dropped = self.inflow.as_ref().map_or(0, |it| it.dropped());
+            session.set_damaged(dropped);
             session.set_link(&connection.stats(), connection.is_encrypted(), dropped);
             self.reported = now + REPORT_EVERY;
         }

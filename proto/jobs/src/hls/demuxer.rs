@@ -134,6 +134,10 @@ impl Demuxer {
         }
     }
 
+    pub(super) const fn damaged(&self) -> u64 {
+        self.ts.damaged()
+    }
+
     pub(super) fn poll_notice(&mut self) -> Option<remux::Notice> {
         self.ts.poll_notice().or_else(|| self.mp4.poll_notice())
     }

@@ -152,6 +152,15 @@ impl Reader {
         Ok(self.queue.pop().map_or(Step::Read, Step::Frame))
     }
 
+    /// The number of damaged frames that were dropped.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        match &self.container {
+            Container::Flv { .. } | Container::Audio { .. } => 0,
+            Container::Ts(reader) => reader.damaged(),
+        }
+    }
+
     /// The next notice.
     pub fn poll_notice(&mut self) -> Option<remux::Notice> {
         match &mut self.container {

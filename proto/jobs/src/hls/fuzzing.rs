@@ -48,7 +48,7 @@ pub fn run(input: &[u8], mut now: Instant) -> usize {
                 now = until.unwrap_or(now) + Duration::from_millis(1);
             }
             Action::End(_) => break,
-            Action::Frame(_) | Action::Skipped(_) | Action::Notice(_) => {}
+            Action::Frame(_) | Action::Skipped(_) | Action::Notice(_) | Action::LeftOut(_) => {}
         }
     }
     requests

@@ -176,6 +176,10 @@ impl Lane {
         self.listed_bytes + self.ready_bytes() + self.demuxer.held() + self.queue.held()
     }
 
+    pub(super) const fn damaged(&self) -> u64 {
+        self.demuxer.damaged()
+    }
+
     /// Whether the lane has nothing to download or to pass on at present.
     pub(super) fn is_idle(&self) -> bool {
         self.listed.is_empty()
@@ -605,7 +609,7 @@ impl Lane {
             }
         }
         while let Some(notice) = self.demuxer.poll_notice() {
-            actions.push_back(Action::Notice(notice.to_string()));
+            actions.push_back(Action::LeftOut(notice));
         }
     }
 

@@ -80,7 +80,7 @@ impl Pull {
                 }
                 Action::Frame(frame) => run.frames.push((self.ms(), frame)),
                 Action::Skipped(why) => run.skips.push(why),
-                Action::Notice(_) => {}
+                Action::Notice(_) | Action::LeftOut(_) => {}
                 Action::End(end) => run.end = Some(end),
                 Action::Wait(until) => {
                     self.now = until.unwrap().max(self.now + Duration::from_millis(1));

@@ -282,3 +282,27 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn tracks_whose_clocks_differ_in_speed_are_out_of_sync() {
+    let run = |audio_step_ms: u64| {
+        let (mut publish, mut count) = (Publish::new(), 0);
+        let Publish {
+            bench,
+            watch,
+            progress,
+            format,
+            ..
+        } = &mut publish;
+        bench.run(40, |inspection| {
+            for _ in 0..10 {
+                count += 1;
+                progress.note(&frame(Kind::Video, Class::Key, count * 50));
+                progress.note(&frame(Kind::Audio, Class::Audio, count * audio_step_ms));
+            }
+            watch.inspect(progress, *format, &|| "live/a".to_owned(), inspection);
+        })
+    };
+    assert_eq!(run(51), "");
+    assert!(run(100).contains("out_of_sync"));
+}

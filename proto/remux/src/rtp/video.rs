@@ -108,6 +108,10 @@ impl Video {
         self.bytes.capacity()
     }
 
+    pub(super) fn take_dropped(&mut self) -> u64 {
+        self.builder.take_dropped()
+    }
+
     pub(super) fn take_notice(&mut self) -> Option<Notice> {
         self.notice.take().or_else(|| self.builder.take_notice())
     }

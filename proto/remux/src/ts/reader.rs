@@ -15,7 +15,7 @@ use crate::notice::{Notice, Notices};
 const SYNC_PACKETS: usize = 3;
 
 /// Bytes after which a stream without a PMT is reported. Muxers repeat it several times a second.
-const UNLISTED_BYTES_MAX: usize = 1 << 20;
+const UNLISTED_BYTES_MAX: usize = 64 << 10;
 
 /// Reads the first program of a transport stream: its first video track, and its audio tracks in the order of the PMT.
 ///
@@ -226,6 +226,9 @@ impl Reader {
 
     /// Applies a new PMT. A stream that keeps its PID and codec is not interrupted, and keeps its track.
     fn follow(&mut self, entries: &[Entry]) {
+        if self.tables.has_other_programs {
+            self.notices.add(Notice::SkippedProgram);
+        }
         let is_listed = |stream: &Stream| {
             (entries.iter()).any(|it| (it.pid, it.content) == (stream.pid, Some(stream.content)))
         };

@@ -36,6 +36,8 @@ pub(super) struct Tables {
     pmt: Sections,
     /// The number of the program, and the PID of its PMT.
     program: Option<(u16, u16)>,
+    /// A PAT has listed more than one program.
+    pub(super) has_other_programs: bool,
     /// The PMT that is in force.
     current: Vec<u8>,
 }
@@ -53,7 +55,9 @@ impl Tables {
     pub(super) fn push(&mut self, pid: u16, is_start: bool, payload: &[u8]) -> Option<Vec<Entry>> {
         if pid == 0 {
             for section in self.pat.push(is_start, payload) {
-                self.program = first_program(&section).or(self.program);
+                let programs = programs(&section).unwrap_or_default();
+                self.program = programs.first().copied().or(self.program);
+                self.has_other_programs |= programs.len() > 1;
             }
             return None;
         }
@@ -76,16 +80,18 @@ fn content(section: &[u8]) -> Option<&[u8]> {
     (section[5] & 1 == 1 && mpegts_crc::sum32(section) == 0).then_some(content)
 }
 
-fn first_program(section: &[u8]) -> Option<(u16, u16)> {
+/// The number of each program, and the PID of its PMT.
+fn programs(section: &[u8]) -> Option<Vec<(u16, u16)>> {
     let content = content(section).filter(|_| section[0] == 0 && section[6] == 0)?;
     let pat = PatSection::new(&content[..content.len() / 4 * 4]);
-    pat.programs().find_map(|program| match program {
+    let programs = pat.programs().filter_map(|program| match program {
         ProgramDescriptor::Program {
             program_number,
             pid,
         } => Some((program_number, pid.into())),
         ProgramDescriptor::Network { .. } => None,
-    })
+    });
+    Some(programs.collect())
 }
 
 /// A descriptor with its tag and length.

@@ -33,15 +33,27 @@ pub(super) fn publishers(timeouts: Timeouts) {
     });
     lost.kill();
     let sources =
-        "-re -f lavfi -i color=s=64x48:r=25 -re -f lavfi -i sine=r=16000 -c:v mpeg2video -c:a aac";
+        "-re -f lavfi -i color=s=64x48:r=25 -re -f lavfi -i sine=r=16000 -c:v mpeg2video -c:a mp2";
     let mut old = encoder(FFMPEG, &format!("{sources} -f mpegts {}", url(edge, "old")));
+    let mut blind = publish(
+        Fixture::H264,
+        &["-bsf:v", "h264_mp4toannexb,filter_units=remove_types=7|8"],
+        &url(edge, "blind"),
+    );
     scene.begins("track_skipped stream live/old", "MPEG-2 video");
+    scene.begins("frames_dropped stream live/far", "frames are dropped");
+    scene.begins("not_in_hls stream live/old", "MP2");
+    scene.begins(
+        "track_skipped stream live/blind",
+        "parameter sets are missing",
+    );
     scene.begins("packets_lost stream live/far", "lost for good");
     scene.begins("srt_latency stream live/far", "less than three round trips");
     scene.begins("publisher_lost stream live/lost", "connection has broken");
 
     weather.turns(&clear);
     old.terminate();
+    blind.terminate();
     let _returned = publish(Fixture::H264, &[], &url(edge, "lost"));
     scene.all_end();
 }

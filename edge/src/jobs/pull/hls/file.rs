@@ -14,8 +14,8 @@ use model::Frame;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::ChildStdin;
 
+use super::failure;
 use super::http::{Body, Http};
-use super::{failure, log_notice};
 use crate::jobs::job::Job;
 use crate::jobs::permits::BufferPermit;
 use crate::jobs::pull::{Frames, external};
@@ -109,8 +109,9 @@ impl Reader<'_> {
                     self.reader.push(chunk.as_deref());
                     self.permit.cover(self.reader.held())?;
                     while let Some(notice) = self.reader.poll_notice() {
-                        log_notice(self.job, &notice.to_string());
+                        self.job.note_skipped(notice);
                     }
+                    self.job.losses.set_damaged(self.reader.damaged());
                 }
             }
         }
