@@ -79,7 +79,8 @@ def test_pods_are_unprivileged_and_publishers_need_a_key(release: Release, clien
     until("the old key is no longer valid", lambda: first.poll() is not None)
     publish("three", "another")
     srt = f"srt://{release.address('edge-udp')}?latency=2000000&streamid=live/four?key=another"
-    clients.start("srt", "ffmpeg", "-nostdin", "-re", "-stream_loop", -1, "-i", clients.file(), "-c", "copy", "-f", "mpegts", srt)
+    source = ["-re", "-stream_loop", -1, "-i", clients.file()]
+    clients.start("srt", "ffmpeg", "-nostdin", *source, "-c", "copy", "-f", "mpegts", srt)
     clients.play(f"rtmp://{edge}/live/four").until_more()
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{edge}/selvage/hls.js") as answer:
         assert answer.read() == (libraries / "hls.js/dist/hls.min.js").read_bytes()
