@@ -23,6 +23,9 @@ pub(super) const FORMAT: Format = Format {
 /// The time of the first frame, milliseconds. Audio that follows a picture may be a little older.
 const START_MS: u64 = 100;
 
+/// An encoder may send one track this many milliseconds after the other.
+const LAG_MS: u64 = 5_000;
+
 /// Bytes of configurations that wait for the first frame: as many as are in force when a reader joins.
 const OPENING_MAX: usize = media::Limits::DEFAULT.config_bytes;
 
@@ -156,6 +159,10 @@ impl File {
     fn run(&mut self, run: &Run) -> Image {
         if self.opening.is_none()
             && let Some(began) = self.began
+            && !run
+                .frames()
+                .last()
+                .is_some_and(|it| is_before(it, it.time, began))
         {
             let shape = Shape {
                 began,
@@ -197,9 +204,17 @@ impl File {
             }
             out.copy(&opening.finish());
         }
+        self.began.take_if(|began| is_before(frame, time, *began));
         let began = *self.began.get_or_insert(time);
         tag(frame, time, began, out);
     }
+}
+
+/// Whether the publisher's clock has stepped back to before a client began. The client's times then begin anew, since they would
+/// otherwise stand at 0 until the clock has caught up.
+const fn is_before(frame: &Frame, time: MediaTime, began: MediaTime) -> bool {
+    matches!(frame.class, Class::Key | Class::Delta | Class::Audio)
+        && time.0.saturating_add(LAG_MS) < began.0
 }
 
 /// Adds a frame to the file of a client that began at this time.
@@ -318,6 +333,13 @@ mod tests {
         let tags = std::iter::from_fn(|| reader.handle_bytes(&mut input).unwrap()).collect();
         assert!(input.is_empty(), "an incomplete tag");
         tags
+    }
+
+    #[test]
+    fn times_advance_after_the_publishers_clock_has_stepped_back() {
+        let frames = [80_000, 80_040, 0, 40, 80].map(|time| frame(Kind::Video, time, KEY));
+        let times: Vec<_> = file(&frames).1.iter().map(|it| it.time).collect();
+        assert_eq!(times, [100, 140, 100, 140, 180]);
     }
 
     #[test]
