@@ -214,6 +214,7 @@ async fn run(
     state: watch::Sender<State>,
 ) {
     let (id, stream) = (ingest.id(), ingest.stream().clone());
+    let mut batch = Vec::new();
     let (why, parting) = 'publish: loop {
         while let Some(event) = ingest.poll_event() {
             match event {
@@ -235,17 +236,21 @@ async fn run(
                 ToTask::Trace(name, request, reply) => drop(reply.send(ingest.trace(&name, &request))),
                 ToTask::Kick => break ("an operator has ended it".to_owned(), Some(End::Closed)),
             },
-            frame = frames.recv(), if takes_frames => match frame {
-                Some(Some(frame)) => {
+            count = frames.recv_many(&mut batch, FRAMES_AHEAD), if takes_frames => {
+                if count == 0 {
+                    break ("its source is gone".to_owned(), Some(End::Closed));
+                }
+                for frame in batch.drain(..) {
+                    let Some(frame) = frame else {
+                        break 'publish ("its source ended it".to_owned(), Some(End::Unpublished));
+                    };
                     ingests.frames.inc();
                     if let Err(why) = ingest.push(frame, || 0) {
-                        break (why, Some(End::Closed));
+                        break 'publish (why, Some(End::Closed));
                     }
-                    ingest.send(Instant::now());
                 }
-                Some(None) => break ("its source ended it".to_owned(), Some(End::Unpublished)),
-                None => break ("its source is gone".to_owned(), Some(End::Closed)),
-            },
+                ingest.send(Instant::now());
+            }
             () = sleep_until(ingest.deadline().map(Into::into)) => {
                 ingest.handle_timeout(Input::Paused, Instant::now());
             }

@@ -9,18 +9,20 @@ mod describe;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::STALL;
 use jobs::pull::Treatment;
 use jobs::wire::Failure;
 use model::{Frame, Kind};
+use node::moderation;
 use remux::rtp;
 use retina::client::{
     Described, InitialSequenceNumberPolicy, InitialTimestampPolicy, PacketItem, PlayOptions,
     Playing, Session, SetupOptions, UnknownRtcpSsrcPolicy,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Frames, WITHOUT_AUDIO, external};
 use crate::jobs::job::Job;
@@ -35,6 +37,15 @@ const REFUSED_MAX: u32 = 32;
 
 /// After this many connections that have ended so, FFmpeg reads the camera.
 const DISORDERS_MAX: u64 = 2;
+
+/// A busy thread leaves a camera's packets in the socket for this long, because a wake-up costs more than a frame.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// There is no pause after this many bytes were read at once, so that TCP's window stays open.
+const PAUSE_BYTES_MAX: usize = 64 * 1024;
+
+/// There is no pause at first, because the arrival of the first packets may decide how audio and video are aligned.
+const PAUSE_AFTER: Duration = Duration::from_secs(3);
 
 /// Why a source is not read with the library.
 enum Obstacle {
@@ -62,6 +73,8 @@ struct Reader<'a> {
     permit: BufferPermit,
     began: Instant,
     refused: u32,
+    /// Bytes since the socket was last empty.
+    burst: usize,
 }
 
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
@@ -222,6 +235,7 @@ async fn play<'a>(
         permit: job.buffer_permit(),
         began: Instant::now(),
         refused: 0,
+        burst: 0,
     });
     let frames = stream::try_unfold(
         reader,
@@ -246,7 +260,7 @@ impl Reader<'_> {
             }
             self.job.losses.set_damaged(self.frames.damaged());
             self.permit.cover(self.frames.held())?;
-            match self.session.next().await {
+            match self.read().await {
                 Some(Ok(item)) => self.push(&item),
                 // The library skips an invalid packet, and repeats the errors of its connection.
                 Some(Err(_)) if self.refused < REFUSED_MAX => self.refused += 1,
@@ -269,6 +283,20 @@ impl Reader<'_> {
         }
     }
 
+    async fn read(&mut self) -> Option<Result<PacketItem, retina::Error>> {
+        if moderation::is_busy() {
+            // This poll leaves no waker behind, so packets do not wake the task during the pause.
+            if let Some(item) = self.session.next().now_or_never() {
+                return item;
+            }
+            let burst = std::mem::take(&mut self.burst);
+            if burst <= PAUSE_BYTES_MAX && self.began.elapsed() > PAUSE_AFTER {
+                sleep(PAUSE).await;
+            }
+        }
+        self.session.next().await
+    }
+
     fn push(&mut self, item: &PacketItem) {
         let kind = |index| match Some(index) == self.video {
             true => Kind::Video,
@@ -276,6 +304,7 @@ impl Reader<'_> {
         };
         if let PacketItem::Rtp(packet) = item {
             let (index, header) = (packet.stream_id(), packet.header());
+            self.burst = self.burst.saturating_add(packet.payload().len());
             if Some(index) == self.video.or(self.audio) {
                 self.refused = 0;
             }
