@@ -137,7 +137,8 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     }
     origin.set_local_address(address.clone());
     let origins = edge::Origins::Given(vec![address.into()]);
-    let edge = Edge::build(settings.edge.value.clone(), origins, &drain).await?;
+    let mut edge = Edge::build(settings.edge.value.clone(), origins, &drain).await?;
+    edge.is_only_edge = true;
     edge.metrics().include(origin.metrics().clone());
     let reloaded = flags.clone();
     edge.follow(Followed {

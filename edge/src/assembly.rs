@@ -82,6 +82,8 @@ pub struct Edge {
     pub http_addr: SocketAddr,
     /// Address for operators.
     pub admin_addr: Option<SocketAddr>,
+    /// Set it if no other edge can ever reach the origins. Jobs then need no leases, and connect without the Raft log.
+    pub is_only_edge: bool,
     config: Config,
     link_tls: Option<Mutual>,
     sockets: Sockets,
@@ -256,6 +258,7 @@ impl Edge {
         let admin = interface.bind(&config.admin).await?;
         Ok(Self {
             id,
+            is_only_edge: false,
             rtmp_addr: sockets.rtmp.1,
             rtmps_addr: sockets.rtmps.as_ref().map(|(_, addr, _)| *addr),
             rtmfp_addr: sockets.udp.rtmfp,
@@ -433,7 +436,7 @@ impl Edge {
             streams,
             readers,
             ingests: parts.ingests.clone(),
-            leases: leases.clone(),
+            leases: (!self.is_only_edge).then(|| leases.clone()),
             gate: gate.clone(),
             exchanges: exchanges.clone(),
             failures,

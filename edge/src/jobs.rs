@@ -1,12 +1,14 @@
 //! Work that one edge does for the whole cluster: pushes, pulls, renditions, and exchanges with RTMFP groups.
 //!
 //! The decisions are in the crate `jobs`. [`worker`] reports to the origins and starts a task for each job that it is
-//! offered; [`job`] runs its attempts under the lease.
+//! offered; [`job`] runs its attempts, and opens connections only under its [`lease`].
 
 mod align;
+mod compat;
 pub(crate) mod exchange;
 mod ffmpeg;
 mod job;
+mod lease;
 mod losses;
 mod permits;
 mod pull;

@@ -1,9 +1,9 @@
 //! Drives the [`Holder`] of a process's leases. Edges and origins differ only in how a request reaches the log.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use ledger::lease::{Fence, Holder, Keep, Reply, Standing, TERM};
+use ledger::lease::{Fence, Holder, HolderId, Keep, Reply, Standing, TERM};
 use model::Epoch;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -99,6 +99,44 @@ impl Leases {
         }
     }
 
+    /// Identifies the holder of this process.
+    #[must_use]
+    pub fn holder(&self) -> HolderId {
+        self.0.holder().id()
+    }
+
+    /// See [`Holder::rest_until`].
+    pub fn rest_for(&self, time: Duration) {
+        self.0.holder().rest_until(now() + time);
+    }
+
+    /// What is known of a lease.
+    #[must_use]
+    pub fn standing(&self, name: &str) -> Standing {
+        self.0.holder().standing(name)
+    }
+
+    /// Resolves when an answer has changed the standing of a lease to one that is `wanted`, or at once if it is.
+    pub async fn until(&self, name: &str, wanted: impl Fn(Standing) -> bool) {
+        let mut answered = self.0.answered.subscribe();
+        while !wanted(self.standing(name)) {
+            let _ = answered.changed().await;
+        }
+    }
+
+    /// Resolves when a requested lease may be used. It is renewed for that, even while the holder rests.
+    pub async fn until_confirmed(&self, name: &str) {
+        self.until(name, |standing| {
+            let is_usable = matches!(standing, Standing::Held { until, .. } if now() < until);
+            if !is_usable {
+                self.0.holder().confirm();
+                self.0.wake.notify_one();
+            }
+            is_usable
+        })
+        .await;
+    }
+
     /// Resolves when all leases are given back, or after a term: then they have expired.
     pub async fn until_released(&self) {
         let mut answered = self.0.answered.subscribe();
@@ -135,8 +173,10 @@ impl Lease {
             Standing::Held { until, .. } if now() < until => Validity::Until(until),
             Standing::Held { .. } => Validity::Suspended,
             Standing::Taken { node } => Validity::Lost(node),
-            Standing::Undecided if self.epoch.get().is_some() => Validity::Lost(String::new()),
-            Standing::Undecided => Validity::Undecided,
+            Standing::Undecided | Standing::Occupied => match self.epoch.get() {
+                Some(_) => Validity::Lost(String::new()),
+                None => Validity::Undecided,
+            },
         }
     }
 

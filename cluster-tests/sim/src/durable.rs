@@ -4,7 +4,8 @@
 //! it in its own time, and its proposals may be late or lost.
 //!
 //! * [`leases`]: at most one node may use a lease at any moment, and the ledger refuses the requests of earlier holders.
-//! * [`jobs`]: at most one worker works on a job at any moment, and exactly one once the faults are over.
+//! * [`jobs`]: only the holder of a lease opens a connection, a former holder stops when it learns of its successor, and exactly
+//!   one worker works on each job once the faults are over.
 //! * [`pulls`]: a pull does not stay on a source that stands, and reads the first URL once the faults are over.
 //! * [`recordings`]: every recorded frame is played once and in order, a deletion is final, and copies return to their number.
 //! * [`disks`]: no file is removed without proof, no damaged byte is served, and a ready cluster has verified copies.

@@ -1,7 +1,7 @@
 //! A TCP relay that a test can close, block and throttle.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -38,6 +38,7 @@ pub struct Valve {
     pub addr: SocketAddr,
     flow: Arc<Mutex<Flow>>,
     passed: Arc<AtomicUsize>,
+    connections: Arc<AtomicUsize>,
 }
 
 impl Valve {
@@ -47,16 +48,28 @@ impl Valve {
     /// There is no free port.
     #[must_use]
     pub fn before(server: SocketAddr) -> Self {
-        let listener = TcpListener::bind(ports::any()).expect("a free port");
+        Self::at(ports::host(), server)
+    }
+
+    /// An open one that listens at this address.
+    ///
+    /// # Panics
+    /// There is no free port.
+    #[must_use]
+    pub fn at(host: Ipv4Addr, server: SocketAddr) -> Self {
+        let listener = TcpListener::bind((host, 0)).expect("a free port");
         set_socket_recv_buffer_size(&listener, BUFFER).expect("a socket");
         let valve = Self {
             addr: listener.local_addr().expect("a bound listener"),
             flow: Arc::new(Mutex::new(Flow::Open)),
             passed: Arc::default(),
+            connections: Arc::default(),
         };
         let (flow, passed) = (valve.flow.clone(), valve.passed.clone());
+        let connections = valve.connections.clone();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
+                connections.fetch_add(1, Ordering::Relaxed);
                 let Ok(server) = TcpStream::connect(server) else {
                     continue;
                 };
@@ -77,6 +90,12 @@ impl Valve {
     #[must_use]
     pub fn passed(&self) -> usize {
         self.passed.load(Ordering::Relaxed)
+    }
+
+    /// How many connections it has accepted.
+    #[must_use]
+    pub fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
     }
 
     /// Applies to all connections, within 50 ms.

@@ -11,6 +11,7 @@ mod cell;
 mod checks;
 mod clients;
 mod faults;
+mod pushes;
 mod workload;
 
 use std::collections::BTreeSet;

@@ -1,6 +1,7 @@
 //! Pushes, pulls and renditions.
 
 mod bounds;
+mod continuity;
 mod digest;
 mod hls;
 mod ladders;

@@ -1,11 +1,9 @@
 //! One job at its worker: its lease, its attempts, and what operators see of it.
 
 use std::convert::Infallible;
-use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::future::pending;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use jobs::endpoint::Host;
@@ -13,10 +11,10 @@ use jobs::limits::TRIAL_PAUSE;
 use jobs::memory::Price;
 use jobs::via::Via;
 use jobs::wire::{Failure, Offer, Role, State, Status};
-use jobs::{Kind, Rule, Runner, Standing, Step};
+use jobs::{BUSY, Kind, Rule, Runner, Step};
 use model::{StreamKey, VhostName};
 use node::budget::Permit;
-use node::lease::{Lease, Leases, Validity};
+use node::lease::Leases;
 use node::metrics::{Counters, Metrics};
 use node::problems::Problems;
 use node::task::Boxed;
@@ -27,6 +25,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::exchange::Exchanges;
+use super::lease::JobLease;
 use super::losses::Losses;
 use super::permits::{BufferPermit, ChildPermit, Permits};
 use crate::access::Gate;
@@ -42,7 +41,8 @@ pub(crate) struct Context {
     pub(crate) streams: streams::Handle,
     pub(crate) readers: Readers,
     pub(crate) ingests: Ingests,
-    pub(crate) leases: Leases,
+    /// See [`JobLease::leases`].
+    pub(crate) leases: Option<Leases>,
     pub(crate) gate: Gate,
     pub(crate) exchanges: Exchanges,
     /// See [`Self::failures`].
@@ -72,8 +72,12 @@ pub(super) struct Job {
     pub(super) losses: Losses,
     /// How often a camera has numbered its packets in a way that only FFmpeg tolerates.
     pub(super) disorders: AtomicU64,
+    lease: JobLease,
+    /// The newest epoch of a successor that the runner does not know yet, or 0.
+    successor: AtomicU64,
     restarted: Notify,
-    role_changed: Notify,
+    /// The role or the successor has changed.
+    changed: Notify,
 }
 
 struct Progress {
@@ -141,10 +145,16 @@ impl Job {
     ) -> Option<Self> {
         let hosts = offer.stored.is_some().then(|| hosts.clone());
         let Offer { id, role, via, .. } = offer;
+        let stream = StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?;
         Some(Self {
             is_for_viewers: offer.is_for_viewers.into(),
             is_trial: offer.is_trial.into(),
-            stream: StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?,
+            lease: JobLease {
+                leases: context.leases.clone(),
+                name: rule.about.lease(&stream.path()),
+            },
+            successor: AtomicU64::new(0),
+            stream,
             rule,
             context,
             progress: Mutex::new(Progress {
@@ -170,77 +180,53 @@ impl Job {
             losses: Losses::default(),
             disorders: AtomicU64::new(0),
             restarted: Notify::new(),
-            role_changed: Notify::new(),
+            changed: Notify::new(),
         })
     }
 
-    /// Runs attempts for ever, whenever this edge has the lease.
+    /// Runs attempts for ever, except while another worker has the job.
     pub(super) async fn run<'a>(&'a self, work: &mut dyn Work<'a>) {
         let about = &self.rule.about;
         let seed = u64::from_be_bytes(client::random_bytes());
         let mut runner = Runner::new(about.kind, self.longest_pause(), seed);
-        let mut lease: Option<Lease> = None;
-        // After the lease, so that it is dropped first.
+        let mut request = None;
+        // After the request, so that its connections are closed before the lease is given back.
         let mut attempt = None;
         loop {
-            let role = self.progress().status.role;
+            let (role, now) = (self.progress().status.role, Instant::now());
             runner.set_role(role);
-            let validity = lease.as_ref().map_or(Validity::Undecided, Lease::validity);
-            let was_granted = lease.as_ref().and_then(Lease::fence).is_some();
-            let mut standing = standing(&validity);
-            if was_granted && standing == Standing::Absent {
-                standing = Standing::Lost;
-            }
-            let step = runner.poll(standing, Instant::now());
-            match step {
-                Step::Work(_) if attempt.is_none() => {
-                    attempt = Some(match self.context.permits.attempt(self.is_for_viewers()) {
-                        Ok(permit) => begin(work, runner.resumes(), permit),
-                        Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
-                    });
-                }
-                Step::Work(_) | Step::Hold(_) => {}
-                Step::Rest(_) | Step::Reacquire => {
-                    if attempt.take().is_some() {
-                        let why = "the lease is not confirmed: this edge reaches no majority of the origins, or was paused";
-                        self.fail(Failure::new("lease", why));
-                    }
-                }
-                Step::Yield(_) => attempt = None,
+            runner.handle_successor(self.successor.swap(0, Ordering::Relaxed));
+            let standing = self.lease.standing(now);
+            let step = runner.poll(standing, now);
+            if step == Step::Work && attempt.is_none() {
+                attempt = Some(match self.context.permits.attempt(self.is_for_viewers()) {
+                    Ok(permit) => begin(work, runner.resumes(), permit),
+                    Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
+                });
             }
             if matches!(step, Step::Reacquire | Step::Yield(_)) {
-                lease = None;
+                if attempt.take().is_some() && step == Step::Reacquire {
+                    let why = "another worker has taken the job over while this edge was paused or cut off";
+                    self.fail(Failure::new("lease", why));
+                }
+                request = None;
             }
-            if lease.is_none() && !matches!(step, Step::Yield(_)) {
-                lease = Some(
-                    self.context
-                        .leases
-                        .acquire(about.lease(&self.stream.path())),
-                );
+            if request.is_none() && !matches!(step, Step::Yield(_)) {
+                request = self.lease.request();
             }
-            self.set_epoch(
-                lease
-                    .as_ref()
-                    .and_then(Lease::fence)
-                    .map_or(0, |it| it.epoch.0),
-            );
+            self.set_epoch(runner.epoch());
             // The scheduler passes over an edge that reports `Waiting`, so that state ends with the back-off.
-            if about.kind == Kind::Exchange && matches!(step, Step::Yield(None) | Step::Rest(None))
-            {
+            if about.kind == Kind::Exchange && matches!(step, Step::Yield(None) | Step::Confirm) {
                 self.enter(State::Idle);
             }
             let is_idle = attempt.is_none();
             let waited = async {
-                match (step, &mut attempt, &lease) {
-                    (Step::Work(until), Some(attempt), _) => {
-                        return poll_until(attempt, until).await;
-                    }
-                    (Step::Hold(until), _, Some(lease)) => {
-                        changed(lease, &validity, Some(until)).await;
-                    }
-                    (Step::Rest(until), _, Some(lease)) => changed(lease, &validity, until).await,
-                    (Step::Yield(until), ..) => sleep_until(until.map(Into::into)).await,
-                    (Step::Work(_) | Step::Hold(_) | Step::Rest(_) | Step::Reacquire, ..) => {}
+                match (step, &mut attempt) {
+                    (Step::Work, Some(attempt)) => return Some(attempt.await),
+                    (Step::Confirm, _) => self.await_lease().await,
+                    (Step::Rest(until), _) => sleep_until(Some(until.into())).await,
+                    (Step::Yield(until), _) => sleep_until(until.map(Into::into)).await,
+                    (Step::Work | Step::Reacquire, _) => {}
                 }
                 None
             };
@@ -250,17 +236,47 @@ impl Job {
                     attempt = None;
                     runner.restart(Instant::now());
                 }
-                () = self.role_changed.notified() => {}
+                () = self.changed.notified() => {}
+                () = self.lease.changed(standing) => {}
                 ended = waited => if let Some(ended) = ended {
                     attempt = None;
-                    runner.handle_end(ended.is_err(), Instant::now());
-                    // The scheduler is about to end the job, and its source must not be asked again meanwhile.
-                    if ended.is_err() && self.is_trial.load(Ordering::Relaxed) {
-                        runner.postpone(Instant::now() + TRIAL_PAUSE);
-                    }
-                    ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
+                    self.conclude(ended, &mut runner);
                 },
                 never = work.wait(role), if is_idle => match never {},
+            }
+        }
+    }
+
+    /// An attempt has ended by itself.
+    fn conclude(&self, ended: Result<(), Failure>, runner: &mut Runner) {
+        let now = Instant::now();
+        match &ended {
+            Err(failure) if failure.code == BUSY => runner.handle_busy(now),
+            Ok(()) | Err(_) => runner.handle_end(ended.is_err(), now),
+        }
+        // The scheduler is about to end the job, and its source must not be asked again meanwhile.
+        if ended.is_err() && self.is_trial.load(Ordering::Relaxed) {
+            runner.postpone(now + TRIAL_PAUSE);
+        }
+        ended.map_or_else(|failure| self.fail(failure), |()| self.enter(State::Idle));
+    }
+
+    /// Must precede every new connection of an attempt to a source or a destination.
+    ///
+    /// # Errors
+    /// The Raft log does not confirm the lease, so another worker may have the job.
+    pub(super) async fn confirm(&self) -> Result<(), Failure> {
+        let why = "the job opens no connection, because this edge reaches no majority of the origins to confirm its lease";
+        let is_confirmed = self.lease.confirm().await;
+        (is_confirmed.then_some(())).ok_or_else(|| Failure::new("lease", why))
+    }
+
+    /// Waits until the lease is confirmed. A job that has failed shows why its next attempt does not begin.
+    async fn await_lease(&self) {
+        while let Err(failure) = self.confirm().await {
+            let status = self.status();
+            if status.state == State::Waiting && status.epoch > 0 {
+                self.report(failure);
             }
         }
     }
@@ -316,6 +332,12 @@ impl Job {
         self.restarted.notify_one();
     }
 
+    /// An origin says that another worker has the job in this epoch.
+    pub(super) fn supersede(&self, epoch: u64) {
+        self.successor.fetch_max(epoch, Ordering::Relaxed);
+        self.changed.notify_one();
+    }
+
     pub(super) fn status(&self) -> Status {
         Status {
             bytes: self.bytes.load(Ordering::Relaxed),
@@ -332,7 +354,7 @@ impl Job {
             .store(offer.is_for_viewers, Ordering::Relaxed);
         self.is_trial.store(offer.is_trial, Ordering::Relaxed);
         if std::mem::replace(&mut progress.status.role, offer.role) != offer.role {
-            self.role_changed.notify_one();
+            self.changed.notify_one();
         }
     }
 
@@ -403,6 +425,7 @@ impl Job {
             may_wait: about.kind == Kind::Exchange,
             bytes: self.bytes.load(Ordering::Relaxed),
             is_behind: self.is_behind.load(Ordering::Relaxed),
+            is_destination_busy: error.is_some_and(|it| it.code == BUSY),
             is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
             lost_audio: progress.lost_audio.as_deref(),
             is_unproven: about.on_demand && about.streams.only().is_none(),
@@ -605,37 +628,4 @@ fn begin<'a>(work: &mut dyn Work<'a>, resumes: bool, permit: Permit) -> Attempt<
         let _permit = permit;
         attempt.await
     })
-}
-
-/// Works on an attempt until a time. The clock is read before each step, since timers are late in a process that was paused.
-async fn poll_until(attempt: &mut Attempt<'_>, until: Instant) -> Option<Result<(), Failure>> {
-    let mut timer = std::pin::pin!(tokio::time::sleep_until(until.into()));
-    poll_fn(
-        |cx| match Instant::now() >= until || Pin::new(&mut timer).poll(cx).is_ready() {
-            true => Poll::Ready(None),
-            false => attempt.as_mut().poll(cx).map(Some),
-        },
-    )
-    .await
-}
-
-/// Resolves at a time, or when the lease is no longer as it was.
-async fn changed(lease: &Lease, before: &Validity, until: Option<Instant>) {
-    let is_other: fn(&Validity) -> bool = match standing(before) {
-        Standing::Until(_) => |it| !matches!(it, Validity::Until(_)),
-        Standing::Suspended => |it| *it != Validity::Suspended,
-        Standing::Absent | Standing::Lost => |it| standing(it) != Standing::Absent,
-    };
-    tokio::select! {
-        _ = lease.until(is_other) => {}
-        () = sleep_until(until.map(Into::into)) => {}
-    }
-}
-
-const fn standing(validity: &Validity) -> Standing {
-    match validity {
-        Validity::Until(until) => Standing::Until(*until),
-        Validity::Suspended => Standing::Suspended,
-        Validity::Undecided | Validity::Lost(_) => Standing::Absent,
-    }
 }

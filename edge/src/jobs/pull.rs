@@ -34,6 +34,7 @@ async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Fa
         );
         Failure::new("ffmpeg", &why)
     })?;
+    job.confirm().await?;
     match endpoint.scheme {
         Scheme::Rtmp | Scheme::Rtmps => rtmp::open(job, endpoint).await,
         Scheme::Http | Scheme::Https => hls::open(job, endpoint).await,

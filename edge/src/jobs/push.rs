@@ -53,6 +53,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         }
         job.set_publish(waiting.publish());
         job.enter(State::Connecting);
+        job.confirm().await?;
         if endpoint.scheme == Scheme::Srt {
             let link = Link::open(job, endpoint).await?;
             let reader = join();

@@ -70,6 +70,13 @@ pub(super) fn failure(error: &Error, endpoint: &Endpoint, is_early: bool) -> Fai
         let why = format!("{endpoint} accepts the connection, but does not answer");
         return Failure::new("unreachable", &why);
     }
+    if let Error::Refused { status, .. } = error
+        && jobs::is_busy(&status.code, &status.description)
+    {
+        let said = endpoint.redact(&status.description);
+        let why = format!("{endpoint} has another publisher of this stream: {said}");
+        return Failure::new(jobs::BUSY, &why);
+    }
     let is_closed = matches!(error, Error::Disconnected | Error::Io(_) | Error::Closed(_));
     if is_closed && is_early {
         return Failure::new(

@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
-use jobs::limits::REPORT_EVERY;
+use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER};
 use jobs::wire::{Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
 use model::Backoff;
 use node::failure::Failure;
+use node::lease::Leases;
 use node::link::{Address, PerAddress, Reconnect};
 use node::metrics::{Metrics, level};
 use node::resolve::Addresses;
@@ -26,6 +27,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Level, info, warn};
 
+use super::compat::EarlierOrigins;
 use super::job::{Context, Job};
 use super::reloading::Configured;
 use super::{align, exchange, ffmpeg, pull, push, transcode};
@@ -92,6 +94,35 @@ struct Link {
     incoming: tonic::Streaming<JobMessage>,
     /// The rules that the origin has; `None` if it needs them in each report.
     kept: Option<Rules>,
+}
+
+/// Takes the commands of all origins. Only plans and restarts wait for the worker, which may be busy. Clones are the same.
+#[derive(Clone)]
+struct Inbox {
+    commands: mpsc::Sender<Command>,
+    running: Running,
+    leases: Option<Leases>,
+    earlier: EarlierOrigins,
+}
+
+impl Inbox {
+    async fn take(&self, command: Command) -> Result<(), Failure> {
+        match command {
+            Command::Plan(_) | Command::Restart(_) => self.commands.send(command).await?,
+            Command::Heard => {
+                if let Some(leases) = self.leases.as_ref().filter(|_| self.earlier.is_empty()) {
+                    leases.rest_for(REST_AFTER_ANSWER);
+                }
+            }
+            Command::Superseded(successors) => {
+                let running = self.running.lock();
+                for (id, epoch) in successors {
+                    running.get(&id).inspect(|it| it.job.supersede(epoch));
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Outgoing {
@@ -168,6 +199,7 @@ impl Worker {
         let settings = &context.settings;
         let report = Report {
             edge,
+            holder: context.leases.as_ref().map(Leases::holder),
             has_same_rules: true,
             keeps_rules: true,
             is_worker: settings.worker,
@@ -247,6 +279,12 @@ impl Worker {
         self.check_ffmpeg(&directory.catalog().rules).await;
         let reports = watch::Sender::new(self.report());
         let (commands, mut commanded) = mpsc::channel(1);
+        let inbox = Inbox {
+            commands,
+            running: self.running.clone(),
+            leases: self.context.leases.clone(),
+            earlier: EarlierOrigins::default(),
+        };
         let mut links = PerAddress::new(addresses);
         let attend = |address, listed| {
             attend(
@@ -254,7 +292,7 @@ impl Worker {
                 following.clone(),
                 (address, listed),
                 reports.subscribe(),
-                commands.clone(),
+                inbox.clone(),
             )
         };
         links.update(attend);
@@ -268,6 +306,7 @@ impl Worker {
                         let running = self.running.lock();
                         running.iter().filter(|(id, _)| id.rule == name).for_each(|(_, it)| it.job.restart());
                     }
+                    Command::Heard | Command::Superseded(_) => {}
                 },
                 Ok(()) = rules.changed() => {
                     let configured = rules.borrow_and_update().clone();
@@ -290,6 +329,9 @@ impl Worker {
     }
 
     async fn follow(&mut self, mut plan: Plan) {
+        if std::mem::take(&mut plan.keeps_jobs) {
+            plan.offers = self.plan.take().map(|it| it.offers).unwrap_or_default();
+        }
         self.plan = Some(plan.clone());
         jobs::compat::offer_exchanges(&mut plan, &self.report);
         let Plan {
@@ -437,14 +479,14 @@ async fn attend(
     following: Following,
     (address, listed): (Address, watch::Receiver<Addresses>),
     reports: watch::Receiver<Outgoing>,
-    commands: mpsc::Sender<Command>,
+    inbox: Inbox,
 ) {
     let Dialling {
         settings,
         tls,
         calls,
     } = &dialling;
-    let (reports, commands) = (&reports, &commands);
+    let (reports, inbox) = (&reports, &inbox);
     let (following, at) = (&following, &address);
     let connect = |address| async move {
         let channel = node::link::dial(&address, settings, tls.as_ref()).await?;
@@ -471,6 +513,7 @@ async fn attend(
             mut incoming,
             mut kept,
         } = link;
+        let _earlier = kept.is_none().then(|| inbox.earlier.add());
         let send = async {
             while let (Ok(()), Ok(room)) = (reports.changed().await, out.reserve().await) {
                 let next = reports.borrow_and_update().clone();
@@ -486,9 +529,9 @@ async fn attend(
                 match &mut command {
                     Command::Plan(plan) if plan.has_same_rules => plan.rules.clone_from(&rules),
                     Command::Plan(plan) => rules.clone_from(&plan.rules),
-                    Command::Restart(_) => {}
+                    Command::Restart(_) | Command::Heard | Command::Superseded(_) => {}
                 }
-                commands.send(command).await?;
+                inbox.take(command).await?;
             }
             Ok(())
         };

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ledger::lease::{self, Keep, Observer, Reply};
+use ledger::lease::{self, HolderId, Keep, Observer, Reply};
 use ledger::tables::{self, Outcome, Path, Schema, Write};
 use ledger::{Command, Effect, Ledger};
 use member::Member;
@@ -34,6 +34,8 @@ pub(crate) enum Question {
     Barrier,
     Write(Option<Write>),
     Keep(Keep),
+    /// The node with this name and holder is alive. It has no answer.
+    Contact(String, HolderId),
 }
 
 /// Its answer.
@@ -70,6 +72,9 @@ impl Questions {
         answer: Option<oneshot::Sender<Answer>>,
         now: Instant,
     ) {
+        if let Question::Contact(node, holder) = question {
+            return self.observer.handle_contact(node, holder, now);
+        }
         if member.role().2.is_none() {
             return;
         }
@@ -83,6 +88,7 @@ impl Questions {
         }
         let command = match question {
             Question::Barrier => return member.handle_read(number),
+            Question::Contact(..) => return,
             Question::Write(write) => Command::Tables(tables::Entry { number, write }),
             Question::Keep(keep) => {
                 let leases = member.ledger().leases();
@@ -187,6 +193,14 @@ impl RaftHandle {
         match self.ask_log(Question::Keep(keep)).await.ok()? {
             Answer::Kept(reply) => reply,
             Answer::Reached | Answer::Written(_) => None,
+        }
+    }
+
+    /// See [`Observer::handle_contact`]. A contact is dropped while the log is busy; the next one follows within a second.
+    pub(crate) fn note_contact(&self, node: String, holder: HolderId) {
+        if let Ok((_, inputs)) = self.running() {
+            let (question, answer) = ((0, Question::Contact(node, holder)), None);
+            let _ = inputs.try_send(Input::Ask { question, answer });
         }
     }
 

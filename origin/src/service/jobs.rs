@@ -1,18 +1,18 @@
 //! Drives the [`Scheduler`] of jobs, and keeps the rules from the admin API in a replicated table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::problems::Known;
 use bytes::Bytes;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
-use jobs::limits::RULES_MAX;
-use jobs::wire::{Command, KEEPS_RULES, Plan, Report};
+use jobs::limits::{REPORT_EVERY, RULES_MAX};
+use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
 use jobs::{Definition, Kind, Reason, Rule, Scheduler};
 use ledger::tables::{Schema, Tables, Write};
 use model::VhostName;
@@ -46,6 +46,10 @@ pub(crate) struct Service {
 struct State {
     scheduler: Scheduler,
     edges: BTreeMap<String, Edge>,
+    /// When this origin last scheduled as the leader; `None` if it follows.
+    led: Option<Instant>,
+    /// How long the scheduler last took.
+    took: Duration,
 }
 
 struct Edge {
@@ -54,6 +58,8 @@ struct Edge {
     keeps_rules: bool,
     /// The version of the rules and the plan that this origin, as the leader, has last sent to the edge.
     plan: Option<(u64, Plan)>,
+    /// The successors that the edge was last told of; `None` for an edge of 0.3.0.
+    successors: Option<Vec<(JobId, u64)>>,
 }
 
 /// A rule from the API, with its secrets.
@@ -65,6 +71,9 @@ const TICK: Duration = Duration::from_millis(200);
 
 /// Reports are collected for this long, so that many edges do not cost more than a few.
 const COLLECT: Duration = Duration::from_millis(30);
+
+/// A slow scheduler pauses for this many times its own duration, so that it does not delay the Raft log.
+const COLLECT_FACTOR: u32 = 8;
 
 /// How long the jobs of a removed rule may take to end.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
@@ -106,14 +115,20 @@ impl Service {
         let mut updates = self.raft.updates();
         self.load();
         loop {
-            self.schedule().await;
             let is_leader = lead.borrow_and_update().here;
-            let is_due = is_leader && self.send_plans(false);
+            let is_due = self
+                .schedule(Some(is_leader))
+                .await
+                .is_some_and(|mut state| {
+                    state.send_successors();
+                    is_leader && state.send_plans(self.mark, false)
+                });
             // A leader that was paused must not end jobs by what it knew before.
             if is_due && self.raft.barrier().await.is_ok() && lead.borrow().here {
                 self.load();
-                self.schedule().await;
-                self.send_plans(true);
+                if let Some(mut state) = self.schedule(Some(true)).await {
+                    state.send_plans(self.mark, true);
+                }
             } else if !is_leader {
                 self.state()
                     .edges
@@ -121,6 +136,7 @@ impl Service {
                     .for_each(|edge| edge.plan = None);
             }
             let ticks = is_due || self.state().scheduler.has_rules();
+            let collect = (COLLECT_FACTOR * self.state().took).clamp(COLLECT, REPORT_EVERY / 2);
             let changed = async {
                 loop {
                     match updates.next().await {
@@ -132,9 +148,9 @@ impl Service {
             };
             tokio::select! {
                 () = changed => self.load(),
-                () = self.reported.notified() => tokio::time::sleep(COLLECT).await,
+                () = self.reported.notified() => tokio::time::sleep(collect).await,
                 Ok(()) = lead.changed() => {}
-                () = tokio::time::sleep(TICK), if ticks => {}
+                () = tokio::time::sleep(TICK.max(collect)), if ticks => {}
             }
         }
     }
@@ -184,7 +200,7 @@ impl Service {
     /// For the admin API.
     pub(crate) async fn list(&self, known: &Known) -> serde_json::Value {
         self.load();
-        self.schedule().await;
+        drop(self.schedule(None).await);
         api::jobs::list(&self.state().scheduler, known)
     }
 
@@ -352,29 +368,82 @@ impl Service {
         scheduler.set_stored(rules);
     }
 
-    async fn schedule(&self) {
-        let mut published = BTreeSet::new();
-        if self.state().scheduler.has_rules() {
-            let Ok(streams) = self.raft.streams(usize::MAX).await else {
-                return;
-            };
-            let public = VhostName::default_vhost();
-            let keys = streams
-                .into_iter()
-                .map(|(key, _)| key)
-                .filter(|key| key.at.vhost == public);
-            published.extend(keys.map(|key| key.canonical().path()));
+    /// `is_leader` is `None` if the caller does not know. The state is still locked, so its plans cover all reports.
+    async fn schedule(&self, is_leader: Option<bool>) -> Option<MutexGuard<'_, State>> {
+        let has_rules = self.state().scheduler.has_rules();
+        let streams = match has_rules {
+            true => self.raft.streams(usize::MAX).await.ok()?,
+            false => Vec::new(),
+        };
+        let public = VhostName::default_vhost();
+        let streams = streams.into_iter().filter(|it| it.0.at.vhost == public);
+        let publishers = streams.map(|(key, stream)| {
+            let edge = stream.holder.map(|it| it.edge.to_string());
+            (key.canonical().path(), edge.unwrap_or_default())
+        });
+        let publishers: BTreeMap<_, _> = publishers.collect();
+        let published = publishers.keys().cloned().collect();
+        let (mut state, now) = (self.state(), crate::now());
+        // The first rules have arrived meanwhile, and another call follows.
+        if !has_rules && state.scheduler.has_rules() {
+            return None;
         }
-        self.state().scheduler.schedule(&published, crate::now());
+        if let Some(is_leader) = is_leader {
+            state.led = is_leader.then_some(now);
+            state.scheduler.set_lead(is_leader, now);
+        }
+        state.scheduler.set_publishers(publishers);
+        state.scheduler.schedule(&published, now);
+        state.took = crate::now().saturating_duration_since(now);
+        Some(state)
     }
 
+    /// Takes the reports of an edge until its link ends, or it has a newer one.
+    async fn read(
+        &self,
+        name: &str,
+        own: &mpsc::Sender<JobMessage>,
+        mut incoming: Streaming<JobMessage>,
+    ) {
+        while let Ok(Some(message)) = incoming.message().await {
+            let report = Report::decode(&message.json);
+            let mut state = self.state();
+            match report.filter(|it| it.edge == name && state.is_link(name, own)) {
+                Some(report) => self.take_report(&mut state, report, own),
+                None => return,
+            }
+        }
+    }
+
+    /// A report also stands in for the renewal of the edge's leases, as long as the leader answers it.
+    fn take_report(&self, state: &mut State, report: Report, link: &mpsc::Sender<JobMessage>) {
+        let now = crate::now();
+        let holder = report.holder.unwrap_or_default();
+        self.raft.note_contact(report.edge.clone(), holder);
+        let leads = state.led.is_some_and(|at| now < at + 2 * REPORT_EVERY);
+        if leads && report.holder.is_some() && !report.jobs.is_empty() {
+            let json = Command::Heard.encode();
+            let _ = link.try_send(JobMessage { json });
+        }
+        state.scheduler.handle_report(report, now);
+        self.reported.notify_one();
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
     /// Returns whether a plan has changed. It is sent only if the lead `is_confirmed`.
-    fn send_plans(&self, is_confirmed: bool) -> bool {
-        let State { scheduler, edges } = &mut *self.state();
+    fn send_plans(&mut self, mark: u64, is_confirmed: bool) -> bool {
+        let Self {
+            scheduler, edges, ..
+        } = self;
         let mut has_changed = false;
         for (name, edge) in edges {
             let version = scheduler.rules_version();
-            let plan = (version, scheduler.plan_without_rules(name, self.mark));
+            let plan = (version, scheduler.plan_without_rules(name, mark));
             if edge.plan.as_ref() == Some(&plan) {
                 continue;
             }
@@ -386,7 +455,7 @@ impl Service {
                 edge.keeps_rules && edge.plan.as_ref().is_some_and(|it| it.0 == version);
             let sent = match has_rules {
                 true => plan.1.clone(),
-                false => scheduler.plan(name, self.mark),
+                false => scheduler.plan(name, mark),
             };
             let json = Command::Plan(sent).encode();
             edge.plan = edge
@@ -398,34 +467,20 @@ impl Service {
         has_changed
     }
 
-    /// Takes the reports of an edge until its link ends, or it has a newer one.
-    async fn read(
-        &self,
-        first: Report,
-        own: &mpsc::Sender<JobMessage>,
-        mut incoming: Streaming<JobMessage>,
-    ) {
-        let (name, mut next) = (first.edge.clone(), Some(first));
-        while let Some(report) =
-            next.filter(|it| it.edge == name && self.state().is_link(&name, own))
-        {
-            self.state().scheduler.handle_report(report, crate::now());
-            self.reported.notify_one();
-            next = incoming
-                .message()
-                .await
-                .ok()
-                .flatten()
-                .and_then(|it| Report::decode(&it.json));
+    /// Tells each edge which of its jobs have a successor, if that has changed.
+    fn send_successors(&mut self) {
+        let mut all = self.scheduler.successors();
+        for (name, edge) in &mut self.edges {
+            let successors = all.remove(name.as_str()).unwrap_or_default();
+            if let Some(told) = edge.successors.as_mut().filter(|it| **it != successors) {
+                let json = Command::Superseded(successors.clone()).encode();
+                if edge.commands.try_send(JobMessage { json }).is_ok() {
+                    *told = successors;
+                }
+            }
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl State {
     fn is_link(&self, name: &str, link: &mpsc::Sender<JobMessage>) -> bool {
         self.edges
             .get(name)
@@ -460,17 +515,21 @@ impl Jobs for Service {
             first.ok_or_else(|| Status::invalid_argument("the first message is no report"))?;
         let (commands, outgoing) = mpsc::channel(QUEUE);
         let (service, name, own) = (self.clone(), first.edge.clone(), commands.clone());
-        self.state().edges.insert(
-            name.clone(),
-            Edge {
-                commands,
-                keeps_rules: first.keeps_rules,
-                plan: None,
-            },
-        );
+        let edge = Edge {
+            commands,
+            keeps_rules: first.keeps_rules,
+            plan: None,
+            successors: first.holder.map(|_| Vec::new()),
+        };
+        {
+            // Under one lock: a plan for an edge without a report would end its jobs.
+            let mut state = self.state();
+            state.edges.insert(name.clone(), edge);
+            self.take_report(&mut state, first, &own);
+        }
         node::task::spawn(async move {
             tokio::select! {
-                () = service.read(first, &own, incoming) => {}
+                () = service.read(&name, &own, incoming) => {}
                 () = own.closed() => {}
                 () = service.stopped.draining() => {}
             }

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! A [`Rule`] and a stream make a job. The [`Scheduler`] of the leading origin offers each job to one worker. Its state is
-//! soft: a new leader adopts what the workers report. That no job runs twice does not depend on it, but on the job's lease,
-//! which the [`Runner`] obeys.
+//! soft: a new leader adopts what the workers report. That only one worker opens connections does not depend on it, but
+//! on the job's lease, which the [`Runner`] obeys. A running job needs neither: it stops when it learns of a successor.
 //!
 //! An exchange is offered to every edge that has it configured, each time with a [`Role`](wire::Role): one edge is its
 //! worker, and another one stands by.
@@ -51,7 +51,7 @@ pub mod via;
 pub mod wire;
 
 pub use catalog::Catalog;
-pub use retries::Retries;
+pub use retries::{BUSY, Retries, is_busy};
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
 pub use runner::{Runner, Standing, Step};
 pub use scheduler::{Listed, Reason, Scheduler, Shortfall};

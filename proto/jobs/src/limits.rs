@@ -53,9 +53,15 @@ pub const PULL_LINGER: Duration = Duration::from_secs(10);
 /// A push keeps its connection for this long after viewers were told that the stream has ended.
 pub const PUSH_LINGER: Duration = Duration::from_secs(10);
 
-/// How long a job whose lease is not confirmed keeps its connections without using them. That outlasts an election, and
-/// still frees the name at a destination in time for the next worker.
-pub const HOLD: Duration = Duration::from_secs(3);
+/// After the leader has answered a report, a worker does not renew its leases for this long. If the next answer is missing,
+/// two requests to the Raft log still fit in before [`SILENT_AFTER`].
+pub const REST_AFTER_ANSWER: Duration = Duration::from_millis(1_500);
+
+/// A job that needs a new connection reports the error `lease` if the Raft log has not confirmed its lease within this time.
+pub const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The pause of a push whose destination has another publisher, such as the dead connection of a lost worker.
+pub const BUSY_PAUSE: Duration = Duration::from_secs(2);
 
 /// A source, a destination or FFmpeg has failed if it makes no progress for this long.
 pub const STALL: Duration = Duration::from_secs(10);

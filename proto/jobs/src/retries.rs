@@ -22,6 +22,18 @@ const BREATH: Duration = Duration::from_millis(50);
 /// After an attempt of this length, earlier failures do not count.
 const STABLE: Duration = Duration::from_secs(60);
 
+/// The [`Failure::code`](crate::wire::Failure::code) of a push whose destination has another publisher under the name.
+pub const BUSY: &str = "busy";
+
+/// Whether a destination's refusal of a publish means [`BUSY`]. Servers send the same code for a wrong key, so the description
+/// decides; that of nginx-rtmp is "Already publishing".
+#[must_use]
+pub fn is_busy(code: &str, description: &str) -> bool {
+    let description = description.to_ascii_lowercase();
+    let says = |words: &&str| description.contains(words);
+    code == "NetStream.Publish.BadName" && ["already", "in use", "busy"].iter().any(says)
+}
+
 impl Retries {
     /// `longest` is the longest pause.
     #[must_use]

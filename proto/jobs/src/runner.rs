@@ -1,52 +1,58 @@
-//! When a worker works on a job: only under its lease, and after failures with back-off.
+//! When a worker works on a job. An attempt begins only under a confirmed lease, and after failures with back-off. It then
+//! goes on without the lease, until the worker learns of a successor.
 
 use std::time::{Duration, Instant};
 
-use crate::limits::{GRANTED_WITHIN, HOLD};
+use crate::limits::{BUSY_PAUSE, GRANTED_WITHIN};
 use crate::wire::Role;
 use crate::{Kind, Retries};
 
-/// Decides for one job at one worker. Call [`Self::poll`] whenever the lease or the role changes, an attempt ends, or
-/// the time of the last step has come.
+/// Decides for one job at one worker. Call [`Self::poll`] whenever the lease or the role changes, an attempt ends, a
+/// successor is reported, or the time of the last step has come.
 #[derive(Debug)]
 pub struct Runner {
     retries: Retries,
     role: Role,
-    /// Another edge stands by, so this one keeps neither its lease nor its connections while it cannot work.
+    /// Another edge stands by, so this one does not keep its lease during a back-off.
     has_standby: bool,
     /// When it was first polled.
     offered: Option<Instant>,
-    /// Until when the lease was last usable; `None` if this worker has not had it.
-    leased: Option<Instant>,
+    /// See [`Self::epoch`].
+    epoch: u64,
+    /// See [`Self::handle_successor`].
+    successor: u64,
     /// When the attempt began.
     attempt: Option<Instant>,
     /// When the next one may begin.
     due: Option<Instant>,
 }
 
-/// What is known of the lease.
+/// What the Raft log last said about the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It may be used until then.
-    Until(Instant),
-    /// It was not confirmed in time, but may still be.
-    Suspended,
-    /// It is not granted yet.
+    /// Nothing yet. The lease may have been granted before, and be requested again.
     Absent,
-    /// It was granted, and another worker may have had it since. That grant does not come back.
-    Lost,
+    /// This worker has it.
+    Held {
+        /// The epoch of the grant.
+        epoch: u64,
+        /// Until then the lease is confirmed: no other worker can have it.
+        until: Instant,
+    },
+    /// Another worker has it.
+    Taken,
 }
 
 /// What the worker does now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It works on the attempt until then, and begins one if there is none.
-    Work(Instant),
-    /// It keeps the connections of the attempt until then, and moves no media.
-    Hold(Instant),
-    /// It has no attempt, until then or until the lease changes.
-    Rest(Option<Instant>),
-    /// It ends the attempt, gives the lease back, and requests it again.
+    /// It works on the attempt, and begins one if there is none.
+    Work,
+    /// It has no attempt, and asks the Raft log to grant or confirm the lease.
+    Confirm,
+    /// It has no attempt until then.
+    Rest(Instant),
+    /// It has a successor. It ends the attempt, gives the lease back, and requests it again while the job is offered.
     Reacquire,
     /// It has no attempt, and neither holds nor requests the lease, until then or until its role changes.
     Yield(Option<Instant>),
@@ -61,10 +67,22 @@ impl Runner {
             role: Role::Worker,
             has_standby: matches!(kind, Kind::Exchange),
             offered: None,
-            leased: None,
+            epoch: 0,
+            successor: 0,
             attempt: None,
             due: None,
         }
+    }
+
+    /// The epoch of this worker's last grant; 0 if it has had none, has given it back, or knows of a successor.
+    #[must_use]
+    pub const fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// An origin says that another worker has the job in this epoch.
+    pub fn handle_successor(&mut self, epoch: u64) {
+        self.successor = self.successor.max(epoch);
     }
 
     /// Sets the role from the newest offer.
@@ -83,36 +101,29 @@ impl Runner {
     /// The next step.
     pub fn poll(&mut self, lease: Standing, now: Instant) -> Step {
         self.offered.get_or_insert(now);
-        let pause = self.due.filter(|due| self.has_standby && now < *due);
-        if self.role != Role::Worker || pause.is_some() {
-            (self.leased, self.attempt) = (None, None);
+        let successor = std::mem::take(&mut self.successor);
+        let pause = self.due.filter(|due| now < *due);
+        if self.role != Role::Worker || self.has_standby && pause.is_some() {
+            (self.epoch, self.attempt) = (0, None);
             return Step::Yield(pause);
         }
-        if self.has_standby && !matches!(lease, Standing::Until(until) if now < until) {
-            self.attempt = None;
+        if let Standing::Held { epoch, .. } = lease {
+            self.epoch = epoch;
         }
-        match (lease, self.leased) {
-            (Standing::Until(until), _) if now < until => {
-                self.leased = Some(until);
-                if self.due.is_some_and(|due| now < due) {
-                    return Step::Rest(self.due);
-                }
-                self.attempt.get_or_insert(now);
-                Step::Work(until)
+        if self.epoch > 0 && (lease == Standing::Taken || successor > self.epoch) {
+            (self.epoch, self.attempt) = (0, None);
+            return Step::Reacquire;
+        }
+        if self.attempt.is_some() {
+            return Step::Work;
+        }
+        match (pause, lease) {
+            (Some(due), _) => Step::Rest(due),
+            (None, Standing::Held { until, .. }) if now < until => {
+                self.attempt = Some(now);
+                Step::Work
             }
-            (Standing::Until(_) | Standing::Suspended, Some(until))
-                if self.attempt.is_some() && now < until + HOLD =>
-            {
-                Step::Hold(until + HOLD)
-            }
-            (Standing::Lost, _) => {
-                (self.leased, self.attempt) = (None, None);
-                Step::Reacquire
-            }
-            (Standing::Until(_) | Standing::Suspended | Standing::Absent, _) => {
-                self.attempt = None;
-                Step::Rest(None)
-            }
+            (None, Standing::Held { .. } | Standing::Absent | Standing::Taken) => Step::Confirm,
         }
     }
 
@@ -121,6 +132,11 @@ impl Runner {
         let began = self.attempt.take().unwrap_or(now);
         let lasted = now.saturating_duration_since(began);
         self.due = Some(now + self.retries.pause(has_failed, lasted));
+    }
+
+    /// The attempt has failed with [`BUSY`](crate::BUSY). The name may be free at any moment, so there is no back-off.
+    pub fn handle_busy(&mut self, now: Instant) {
+        (self.attempt, self.due) = (None, Some(now + BUSY_PAUSE));
     }
 
     /// The next attempt begins no earlier than `until`.

@@ -1,5 +1,6 @@
 //! Which jobs there are, and which worker each is offered to.
 
+mod continuity;
 mod exchanges;
 mod held;
 mod plans;
@@ -20,8 +21,8 @@ use crate::{About, Catalog, Kind, Rule};
 /// Every origin has one, and edges obey that of the leader.
 ///
 /// 1. Pass on the reports of the edges, and the rules from the API.
-/// 2. Call [`Self::schedule`] after that, and a few times a second while it [has rules](Self::has_rules).
-/// 3. Send each edge its [`Self::plan`] when that has changed.
+/// 2. Call [`Self::set_lead`] and [`Self::schedule`] after that, and a few times a second while it [has rules](Self::has_rules).
+/// 3. Before the next report, send each edge its [`Self::plan`] and its [`Self::successors`] if they have changed.
 #[derive(Debug, Default)]
 pub struct Scheduler {
     edges: BTreeMap<String, Edge>,
@@ -41,6 +42,10 @@ pub struct Scheduler {
     ending: BTreeSet<JobId>,
     /// Jobs whose rule has left with the last edge that had it: that edge, and when the scheduler noticed.
     orphans: BTreeMap<JobId, (String, Option<Instant>)>,
+    /// The edge of each stream's publisher.
+    publishers: BTreeMap<String, String>,
+    /// When this origin last said that it leads; `None` if it follows.
+    led: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -61,6 +66,8 @@ struct Job {
     changed: Option<Instant>,
     /// When the offer last moved to a worker because that worker reported the lease.
     followed: Option<Instant>,
+    /// Since when the job stays with a worker that does not answer. See [`Scheduler::stranded`].
+    stranded: Option<Instant>,
     /// When a pull on demand last had viewers.
     demanded: Instant,
     via: Via,
@@ -386,7 +393,12 @@ impl Scheduler {
         }
         let mut jobs = BTreeMap::new();
         let is_known = |id: &JobId| {
-            self.jobs.contains_key(id) || (reported.contains_key(id) && !self.ending.contains(id))
+            // The viewers of a pull that was ended may be back before its worker has learned of the end.
+            let is_adopted = |(_, status): &(&Edge, &Status)| {
+                !self.ending.contains(id)
+                    || status.state == State::Running && demand.contains_key(id.stream.as_str())
+            };
+            self.jobs.contains_key(id) || reported.get(id).is_some_and(is_adopted)
         };
         for about in &self.catalog.rules {
             if self.is_paused(&about.name) {
@@ -479,6 +491,7 @@ impl Scheduler {
                             worker: Err(String::new()),
                             standby: None,
                             changed: None,
+                            stranded: None,
                             followed: before.and_then(|it| it.followed),
                             demanded,
                             via,
@@ -531,6 +544,10 @@ impl Scheduler {
                 else {
                     continue;
                 };
+                if let Some((worker, since)) = self.stranded(id, about.kind, now) {
+                    (job.worker, job.stranded) = (Ok(worker.to_owned()), Some(since));
+                    continue;
+                }
                 let needs_ffmpeg = about.needs_ffmpeg
                     && self
                         .catalog

@@ -18,6 +18,8 @@ pub const KEEPS_RULES: &str = "selvage-keeps-rules";
 pub struct Report {
     /// Its name.
     pub edge: String,
+    /// The holder of its leases. An edge that names none, as those of 0.3.0 do, gets only plans and restarts.
+    pub holder: Option<u64>,
     /// Whether it takes jobs other than exchanges. An edge that drains does not.
     pub is_worker: bool,
     /// A draining edge takes no exchanges either.
@@ -161,6 +163,10 @@ pub enum Command {
     Plan(Plan),
     /// The jobs of the rule with this name begin a new attempt.
     Restart(String),
+    /// The leader has the edge's report, and offers its jobs to no other worker for now.
+    Heard,
+    /// Other workers have these jobs of the edge, each in this epoch. Any origin says so, also without a majority.
+    Superseded(Vec<(JobId, u64)>),
 }
 
 /// What the leader wants of an edge.
@@ -180,6 +186,8 @@ pub struct Plan {
     pub unserved: BTreeSet<String>,
     /// Streams whose pull fails, with the code of the error, to tell their viewers.
     pub failing: BTreeMap<String, String>,
+    /// The leader has no current report of the edge. The edge ignores `offers`, and keeps the jobs that it has.
+    pub keeps_jobs: bool,
     /// The jobs for this edge.
     pub offers: Vec<Offer>,
 }

@@ -11,6 +11,10 @@
 //!
 //! A lease expires only when another node wants one, so a cluster that was paused as a whole loses none.
 //!
+//! The holder of a job needs its lease only to open a connection, so it may [rest](Holder::rest_until) instead of renewing. An
+//! origin that is [in contact](Observer::handle_contact) with such a holder does not report it. Contacts only delay an expiry,
+//! and never make a lease usable.
+//!
 //! A process may be paused between checking its lease and acting. So its requests carry a [`Fence`], and the ledger refuses
 //! those of an earlier epoch.
 

@@ -77,6 +77,7 @@ codes! {
     NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
     VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",
     JobFailed "job_failed" Critical "Remove the cause; for a push or a pull, check the URL, the key and the other server. The job keeps trying.",
+    DestinationBusy "destination_busy" Critical "Drop the other publisher at the destination; it may be the connection of a lost worker. At nginx-rtmp, set drop_idle_publisher 10s. The push tries again every 2 s.",
     JobStalled "job_stalled" Critical "Check the other server and the network, or the load of the worker; or restart the job.",
     JobLagging "job_lagging" Warning "Lower the bit rate, or give the worker more bandwidth or cores.",
     OnFallback "on_fallback" Warning "Repair the first source. The pull returns to it by itself.",

@@ -47,6 +47,8 @@ pub struct Progress<'a> {
     pub error: &'a str,
     /// Whether the last failure was a timeout, so that the job had made no progress for a while before it.
     pub has_timed_out: bool,
+    /// Whether the last failure was that the destination of a push has another publisher under the name.
+    pub is_destination_busy: bool,
     /// Whether a pull uses another URL than its first.
     pub is_on_fallback: bool,
     /// Why a pull publishes its stream without the source's audio.
@@ -207,9 +209,11 @@ impl Watch {
         let is_down = !works && progress.activity != Activity::Running && lasted >= stall * 3 / 4;
         let repeats = failing.last - failing.first >= stall * 3 / 8;
         failing.is_confirmed |= is_down || repeats || flaps;
-        failing
-            .is_confirmed
-            .then_some((Code::JobFailed, progress.error, lasted))
+        let code = match progress.is_destination_busy {
+            true => Code::DestinationBusy,
+            false => Code::JobFailed,
+        };
+        (failing.is_confirmed).then_some((code, progress.error, lasted))
     }
 
     fn judge_flow(

@@ -2,16 +2,19 @@
 //!
 //! The lead moves at any time, and plans of the former leader may still arrive. Two of the workers have an exchange
 //! with a group, which some leaders do not schedule. Some runs are repeated with a flood of invented names for a pull on demand.
+//!
+//! Two rules hold at every tick: only the holder of a lease opens a connection, and a former holder that has learned of its
+//! successor has none. A job may run twice until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use jobs::limits::{REPORT_EVERY, TRIALS_PER_ADDRESS};
+use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER, TRIALS_PER_ADDRESS};
 use jobs::via::Via;
 use jobs::wire::{JobId, Plan, Report, Role, State, Status};
 use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
-use ledger::lease::{self, Holder, Observer};
+use ledger::lease::{self, Fence, Holder, Observer};
 use ledger::{Command, Effect};
 use model::{Epoch, StreamKey, VhostName};
 
@@ -54,7 +57,10 @@ struct Job {
     lease: String,
     is_requested: bool,
     role: Role,
-    epoch: Option<Epoch>,
+    /// The epoch under which its open connection was last confirmed.
+    connection: Option<Epoch>,
+    /// The newest epoch of another worker that an origin has reported since the job was last polled.
+    successor: Epoch,
     runner: Runner,
     step: Step,
 }
@@ -63,6 +69,8 @@ enum Message {
     Proposal(Command),
     Report(usize, Report),
     Plan(usize, Plan),
+    Heard(usize),
+    Superseded(usize, Vec<(JobId, u64)>),
 }
 
 struct World {
@@ -80,7 +88,7 @@ struct World {
     /// What is on its way, and when it arrives.
     messages: Vec<(Duration, Message)>,
     numbers: u64,
-    /// Who worked last under each lease.
+    /// Who last opened a connection under each lease.
     workers: BTreeMap<String, usize>,
     trace: bool,
 }
@@ -187,6 +195,9 @@ impl Node {
     }
 
     fn follow(&mut self, mut plan: Plan, seed: u64, now: Instant) {
+        if plan.keeps_jobs {
+            return;
+        }
         jobs::compat::offer_exchanges(&mut plan, &self.report());
         plan.offers.retain(|_| !self.is_draining);
         let is_over = |id: &JobId, _: &mut Job| plan.offers.iter().all(|it| it.id != *id);
@@ -200,32 +211,53 @@ impl Node {
                 lease: about.lease(&offer.id.stream),
                 is_requested: false,
                 role: offer.role,
-                epoch: None,
+                connection: None,
+                successor: Epoch(0),
                 runner: Runner::new(about.kind, PAUSE_MAX, seed),
-                step: Step::Rest(None),
+                step: Step::Confirm,
             });
             job.role = offer.role;
             job.runner.set_role(offer.role);
         }
     }
 
-    fn poll_jobs(&mut self, now: Instant) {
+    /// Returns the leases under which connections are opened.
+    fn poll_jobs(&mut self, now: Instant) -> Result<Vec<Fence>, String> {
+        let mut opened = Vec::new();
         for job in self.jobs.values_mut() {
             let standing = match self.holder.standing(&job.lease) {
-                lease::Standing::Held { epoch, .. } if *job.epoch.get_or_insert(epoch) != epoch => {
-                    Standing::Lost
+                lease::Standing::Undecided => Standing::Absent,
+                lease::Standing::Occupied | lease::Standing::Taken { .. } => Standing::Taken,
+                lease::Standing::Held { epoch, until } => {
+                    job.connection = job.connection.map(|_| epoch);
+                    let epoch = epoch.0;
+                    Standing::Held { epoch, until }
                 }
-                lease::Standing::Held { until, .. } if now < until => Standing::Until(until),
-                lease::Standing::Held { .. } => Standing::Suspended,
-                _ if job.epoch.is_some() => Standing::Lost,
-                _ => Standing::Absent,
             };
+            let successor = std::mem::take(&mut job.successor);
             job.step = job.runner.poll(standing, now);
+            match (job.step, job.connection) {
+                (Step::Work, None) => {
+                    let (name, epoch) = (job.lease.clone(), Epoch(job.runner.epoch()));
+                    job.connection = Some(epoch);
+                    opened.push(Fence { name, epoch });
+                }
+                (Step::Work, Some(epoch)) if standing == Standing::Taken || successor > epoch => {
+                    return Err(format!("{} goes on beside a known successor", job.lease));
+                }
+                (Step::Work, Some(_)) => {}
+                (Step::Confirm | Step::Rest(_), Some(_)) => {
+                    return Err(format!("{} has stopped without a successor", job.lease));
+                }
+                (Step::Confirm, None) => self.holder.confirm(),
+                (Step::Rest(_) | Step::Reacquire | Step::Yield(_), _) => job.connection = None,
+            }
             if job.step == Step::Reacquire {
                 job.request(false, &mut self.holder, now);
             }
             job.request(!matches!(job.step, Step::Yield(_)), &mut self.holder, now);
         }
+        Ok(opened)
     }
 }
 
@@ -237,10 +269,7 @@ impl Job {
             is_wanted,
         ) {
             (false, true) => holder.acquire(&self.lease, now),
-            (true, false) => {
-                holder.release(&self.lease, now);
-                self.epoch = None;
-            }
+            (true, false) => holder.release(&self.lease, now),
             (true, true) | (false, false) => {}
         }
     }
@@ -318,42 +347,53 @@ impl World {
                 Message::Proposal(command) => drop(self.log.commit(&command)),
                 Message::Report(to, report) if self.log.faults[to].hears() => {
                     let now = self.nodes[to].clock(now);
-                    self.nodes[to].scheduler.handle_report(report, now);
+                    let (node, from) = (&mut self.nodes[to], report.edge.parse().unwrap());
+                    let holder = report.holder.unwrap();
+                    (node.observer).handle_contact(format!("edge-{from}"), holder, now);
+                    node.scheduler.handle_report(report, now);
+                    if to == self.leader && !self.omits_exchanges && self.log.faults[to].is_heard()
+                    {
+                        self.messages.push((self.now, Message::Heard(from)));
+                    }
+                }
+                Message::Heard(to) if self.log.faults[to].hears() => {
+                    let until = self.nodes[to].clock(now) + REST_AFTER_ANSWER;
+                    self.nodes[to].holder.rest_until(until);
+                }
+                Message::Superseded(to, successors) if self.log.faults[to].hears() => {
+                    for (id, epoch) in successors {
+                        if let Some(job) = self.nodes[to].jobs.get_mut(&id) {
+                            job.successor = job.successor.max(Epoch(epoch));
+                            job.runner.handle_successor(epoch);
+                        }
+                    }
                 }
                 Message::Plan(to, plan) if self.log.faults[to].hears() => {
                     let now = self.nodes[to].clock(now);
                     self.nodes[to].follow(plan, self.dice.draw(), now);
                 }
-                Message::Report(..) | Message::Plan(..) => {}
+                Message::Report(..)
+                | Message::Plan(..)
+                | Message::Heard(_)
+                | Message::Superseded(..) => {}
             }
         }
         for node in 0..ORIGINS {
             if self.log.faults[node] != Fault::Paused {
-                self.step(node, is_troubled);
+                self.step(node, is_troubled, counts)?;
             }
         }
-        let mut working = BTreeMap::new();
-        for (number, node) in self.nodes.iter().enumerate() {
-            // A paused node counts, too: it would go on if it woke now.
-            for job in node
-                .jobs
-                .values()
-                .filter(|it| matches!(it.step, Step::Work(until) if node.clock(now) < until))
-            {
-                if let Some(other) = working.insert(&job.lease, number) {
-                    return Err(format!("nodes {other} and {number} both run {}", job.lease));
-                }
-                counts.moves += u64::from(
-                    self.workers
-                        .insert(job.lease.clone(), number)
-                        .is_some_and(|it| it != number),
-                );
-            }
-        }
-        Ok(working.keys().filter(|it| !it.contains(INVENTED)).count())
+        let jobs = self.nodes.iter().flat_map(|it| it.jobs.values());
+        let working = jobs.filter(|it| it.connection.is_some() && !it.lease.contains(INVENTED));
+        Ok(working.count())
     }
 
-    fn step(&mut self, number: usize, is_troubled: bool) {
+    fn step(
+        &mut self,
+        number: usize,
+        is_troubled: bool,
+        counts: &mut Durable,
+    ) -> Result<(), String> {
         let node = &mut self.nodes[number];
         let (now, mut sent) = (node.clock(self.now), Vec::new());
         while let Some(applied) = self.log.apply_next(number) {
@@ -365,16 +405,22 @@ impl World {
                 }
             }
         }
-        for job in node
-            .jobs
-            .values_mut()
-            .filter(|it| matches!(it.step, Step::Work(_)))
-        {
+        for job in node.jobs.values_mut().filter(|it| it.step == Step::Work) {
             if is_troubled && self.dice.in_thousand(20) {
                 job.runner.handle_end(true, now);
+                job.connection = None;
             }
         }
-        node.poll_jobs(now);
+        for fence in node.poll_jobs(now)? {
+            if !self.log.head.leases().admits(&fence) {
+                return Err(format!(
+                    "node {number} connects without the lease {}",
+                    fence.name
+                ));
+            }
+            let before = self.workers.insert(fence.name, number);
+            counts.moves += u64::from(before.is_some_and(|it| it != number));
+        }
         let leases = self.log.ledgers[number].leases();
         node.observer.handle_leases(leases, now);
         if let Some(keep) = node.holder.poll_request(now) {
@@ -391,10 +437,10 @@ impl World {
             node.reported = self.now;
             let jobs = node.jobs.iter().map(|(id, job)| Status {
                 id: id.clone(),
-                epoch: job.epoch.map_or(0, |it| it.0),
+                epoch: job.runner.epoch(),
                 role: job.role,
                 // The source refuses some invented names, and never answers for the others.
-                failures: (job.epoch.is_some()
+                failures: (job.runner.epoch() > 0
                     && id.stream.starts_with(INVENTED)
                     && id.stream.ends_with(['0', '1', '2', '3', '4']))
                 .into(),
@@ -417,13 +463,18 @@ impl World {
                     .collect(),
                 viewers,
                 edge: number.to_string(),
+                holder: Some(node.holder.id()),
                 is_worker: !node.is_draining,
                 rules: self.rules.clone(),
                 jobs: jobs.collect(),
                 ..node.report()
             };
             sent.extend((0..ORIGINS).map(|to| Message::Report(to, report.clone())));
+            node.scheduler.set_lead(number == self.leader, now);
             node.scheduler.schedule(&self.published, now);
+            for (to, successors) in node.scheduler.successors() {
+                sent.push(Message::Superseded(to.parse().unwrap(), successors));
+            }
             if number == self.leader {
                 for to in 0..ORIGINS {
                     let mut plan = node.scheduler.plan(&to.to_string(), 1);
@@ -435,6 +486,11 @@ impl World {
                 }
             }
         }
+        self.send(number, sent, is_troubled);
+        Ok(())
+    }
+
+    fn send(&mut self, number: usize, sent: Vec<Message>, is_troubled: bool) {
         for message in sent
             .into_iter()
             .filter(|_| self.log.faults[number].is_heard())

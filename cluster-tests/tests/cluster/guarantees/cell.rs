@@ -9,7 +9,8 @@ use selvage_cluster_tests::target::target_dir;
 
 use super::checks::{Evidence, GUARANTEES, Phase};
 use super::faults::{Cell, EDGES, LEADER};
-use super::workload::Workload;
+use super::pushes::Destination;
+use super::workload::{STREAMS, Workload};
 
 /// The checks of [`Phase::Fault`] begin this long before the planned end of the fault.
 const PROBING: Duration = Duration::from_secs(3);
@@ -56,10 +57,8 @@ pub(super) fn run(cell: &Cell, seed: u64) -> Vec<Outcome> {
     for origin in &mut field.origins {
         origin.set("apps.folder", apps.path().to_str().unwrap());
     }
-    let push = format!(
-        "[[push]]\nstreams = 'live/s1'\nurl = 'rtmp://{}/copy/s1'\n",
-        field.edges[1].addr
-    );
+    let destination = Destination::start(field);
+    let push = destination.rules(STREAMS.into_iter().map(|(name, _)| name));
     for edge in &mut field.edges {
         edge.configure(&format!("[[access.allow]]\nmay = ['delete']\n{push}"));
         // A fault lasts longer on a slow machine.
@@ -72,12 +71,14 @@ pub(super) fn run(cell: &Cell, seed: u64) -> Vec<Outcome> {
     field.launch();
     settle(field);
     let workload = Workload::start(field, &folders, seed);
+    let pushes = STREAMS.map(|(name, _)| destination.watch(field, name));
 
     fault.begin(field, disk.as_ref());
     let began = Instant::now();
     let mut evidence = Evidence {
         fault,
         workload,
+        pushes: pushes.into(),
         folders,
         metrics: field.edges.iter().map(|it| it.http).collect(),
         during: began..began,

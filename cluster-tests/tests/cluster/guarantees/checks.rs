@@ -19,6 +19,7 @@ use selvage_cluster_tests::lab::objects::is_made;
 
 use super::clients::Deletion;
 use super::faults::{EDGES, Fault};
+use super::pushes::Push;
 use super::workload::{Recording, Stream, Workload};
 
 /// After this time without a majority, an origin has lost its leases. Its own monotonic clock decides that, so a slow
@@ -57,6 +58,8 @@ pub(super) enum Phase {
 pub(super) struct Evidence {
     pub(super) fault: Fault,
     pub(super) workload: Workload,
+    /// One for each stream of the workload, in the same order.
+    pub(super) pushes: Vec<Push>,
     /// The disks of the origins.
     pub(super) folders: Vec<PathBuf>,
     /// Where the edges have their metrics.
@@ -109,6 +112,13 @@ pub(super) const GUARANTEES: &[Guarantee] = &[
         checks: &[
             check(Phase::Fault, a_link_is_cut, streams_flow),
             check(Phase::Fault, a_link_is_cut, calls_are_answered),
+        ],
+    },
+    Guarantee {
+        sentence: "A push delivers every frame that viewers get, as long as its worker and the publisher's edge live and reach an origin.",
+        checks: &[
+            check(Phase::Fault, always, pushes_miss_nothing),
+            check(Phase::Recovered, always, pushes_miss_nothing),
         ],
     },
     Guarantee {
@@ -355,6 +365,50 @@ fn only(session: &Encoder, frames: &[FrameId]) -> Vec<FrameId> {
     frames.filter(|it| it.session == session.session).collect()
 }
 
+// ----- pushes
+
+/// Checks that the destination has a frame of the current phase, and returns the newest one.
+fn newest_delivered(it: &Evidence, push: &Push, stream: &Stream) -> Result<FrameId, String> {
+    let frames = watched(&push.delivered);
+    let newest = frames.last().copied();
+    let newest = newest.filter(|frame| stream.newest().sent_after(*frame, it.since));
+    newest.ok_or_else(|| format!("the push of {} got {}", push.stream, describe(&frames)))
+}
+
+fn pushes_miss_nothing(it: &Evidence) -> Checked {
+    each(
+        it.pushes.iter().zip(&it.workload.streams),
+        |(push, stream)| {
+            let (worker, publisher) = (EDGES[push.worker], EDGES[1 - stream.viewer_edge]);
+            if !it.fault.share_an_origin(worker, publisher) {
+                return Ok(());
+            }
+            let newest = newest_delivered(it, push, stream)?;
+            let delivered = watched(&push.delivered);
+            let mut missing = watched(&push.viewer);
+            missing.retain(|frame| {
+                (delivered[0]..newest).contains(frame) && !delivered.contains(frame)
+            });
+            ensure(missing.is_empty(), || {
+                format!("the push of {} lacks {}", push.stream, describe(&missing))
+            })
+        },
+    )
+}
+
+fn one_push(it: &Evidence) -> Checked {
+    let running = |edge: &_| http::metric(*edge, r#"selvage_jobs{kind="push",state="running"}"#);
+    let running: Vec<_> = it.metrics.iter().map(running).collect();
+    ensure(
+        running.iter().flatten().sum::<u64>() == it.pushes.len() as u64,
+        || format!("the edges run {running:?} pushes"),
+    )?;
+    each(
+        it.pushes.iter().zip(&it.workload.streams),
+        |(push, stream)| newest_delivered(it, push, stream).map(drop),
+    )
+}
+
 // ----- HLS
 
 fn one_content_per_name(it: &Evidence) -> Checked {
@@ -565,18 +619,6 @@ enum Rule {
     AtMostOnce,
     Answered,
     RefusalIsFinal,
-}
-
-fn one_push(it: &Evidence) -> Checked {
-    let running = |edge: &_| http::metric(*edge, r#"selvage_jobs{kind="push",state="running"}"#);
-    let running: Vec<_> = it.metrics.iter().map(running).collect();
-    let copy = http::get(it.workload.edges[1], "/copy/s1/tracks.json");
-    match (running.iter().flatten().sum(), copy) {
-        (1_u64, Ok((200, _))) => Ok(()),
-        (_, copy) => Err(format!(
-            "the edges run {running:?} pushes, and the copy has {copy:?}"
-        )),
-    }
 }
 
 fn objects(it: &Evidence, rule: Rule) -> Checked {

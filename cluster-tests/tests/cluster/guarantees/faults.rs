@@ -165,6 +165,12 @@ impl Fault {
         one == other && !one.is_empty()
     }
 
+    /// Whether two edges, which may be the same, reach an origin in common.
+    pub(super) fn share_an_origin(self, one: &str, other: &str) -> bool {
+        let mut reached = self.reached_by(one);
+        reached.any(|origin| self.connects(other, origin))
+    }
+
     /// How many origins `edge-1` does not reach.
     pub(super) fn origins_lost(self) -> usize {
         ORIGINS.len() - self.reached_by(EDGES[1]).count()

@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use super::clients::{self, Deletion, Download, Write};
 
 /// The recorded streams, with their publishers' edges. Rendezvous hashing places one stream of each edge at each origin.
-const STREAMS: [(&str, usize); 6] = [
+pub(super) const STREAMS: [(&str, usize); 6] = [
     ("s2", 0),
     ("s0", 0),
     ("s1", 1),

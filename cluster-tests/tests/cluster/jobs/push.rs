@@ -192,7 +192,7 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
         ),
         (
             format!("push add live/a rtsp://{}/{PLANTED}", server.rtmp),
-            "rtmp:// or rtmps://",
+            "expected rtmp://, rtmps://",
         ),
         (
             "push remove fixed".to_owned(),

@@ -90,7 +90,7 @@ async fn an_update_that_begins_with_the_origins_loses_nothing() {
     roll(Order::OriginsFirst, 2, 2 * STREAMS).await;
 }
 
-/// A push keeps its connection only while its lease is renewed in time, which a busy machine does not promise.
+/// A push of release 0.3.0 keeps its connection only while its lease is renewed in time, which a busy machine does not promise.
 mod timed {
     use super::{Order, STREAMS, roll};
 

@@ -62,6 +62,7 @@ impl Scheduler {
             ),
             unserved: self.catalog.unserved.clone(),
             failing: self.catalog.failing.clone(),
+            keeps_jobs: !self.is_heard(edge),
             offers: offers.collect(),
         }
     }

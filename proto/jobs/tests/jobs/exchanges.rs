@@ -168,33 +168,34 @@ fn edges_that_all_act_as_workers_are_reduced_to_the_one_with_the_lease() {
 fn only_a_worker_outside_its_back_off_wants_the_lease() {
     let (mut runner, zero) = (Runner::new(Kind::Exchange, SECOND, 7), Instant::now());
     let at = |seconds| zero + seconds * SECOND;
-    let lease = Standing::Until(at(9));
+    let lease = Standing::Held {
+        epoch: 1,
+        until: at(9),
+    };
     runner.set_role(Standby);
     assert_eq!(runner.poll(Standing::Absent, at(0)), Step::Yield(None));
     runner.set_role(Worker);
-    assert_eq!(runner.poll(Standing::Absent, at(1)), Step::Rest(None));
-    assert_eq!(runner.poll(lease, at(1)), Step::Work(at(9)));
+    assert_eq!(runner.poll(Standing::Absent, at(1)), Step::Confirm);
+    assert_eq!(runner.poll(lease, at(1)), Step::Work);
     assert!(runner.resumes());
     runner.handle_end(true, at(2));
     assert!(matches!(runner.poll(lease, at(2)), Step::Yield(Some(_))));
-    assert_eq!(runner.poll(Standing::Absent, at(3)), Step::Rest(None));
-    assert_eq!(runner.poll(lease, at(3)), Step::Work(at(9)));
+    assert_eq!(runner.poll(Standing::Absent, at(3)), Step::Confirm);
+    assert_eq!(runner.poll(lease, at(3)), Step::Work);
     runner.set_role(Reserve);
     assert_eq!(runner.poll(lease, at(4)), Step::Yield(None));
 }
 
 #[test]
-fn an_exchange_with_a_free_lease_begins_live_and_is_not_held_without_it() {
+fn an_exchange_with_a_free_lease_begins_live_and_outlasts_its_confirmation() {
     let (mut runner, now) = (Runner::new(Kind::Exchange, SECOND, 7), Instant::now());
     let until = now + 2 * SECOND;
-    assert_eq!(runner.poll(Standing::Absent, now), Step::Rest(None));
+    let lease = Standing::Held { epoch: 1, until };
+    assert_eq!(runner.poll(Standing::Absent, now), Step::Confirm);
     let granted = now + SECOND / 100;
-    assert_eq!(
-        runner.poll(Standing::Until(until), granted),
-        Step::Work(until)
-    );
+    assert_eq!(runner.poll(lease, granted), Step::Work);
     assert!(!runner.resumes());
-    assert_eq!(runner.poll(Standing::Suspended, until), Step::Rest(None));
+    assert_eq!(runner.poll(lease, until), Step::Work);
 }
 
 #[test]

@@ -17,7 +17,8 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
     let (mut runner, mut now) = (Runner::new(Kind::Push, 30 * SECOND, 7), Instant::now());
-    let lease = Standing::Until(now + 3_600 * SECOND);
+    let until = now + 3_600 * SECOND;
+    let lease = Standing::Held { epoch: 1, until };
     for (worked, most) in [
         (0, 0.05),
         (0, 1.0),
@@ -29,10 +30,10 @@ fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
         (59, 30.0),
         (60, 0.05),
     ] {
-        assert!(matches!(runner.poll(lease, now), Step::Work(_)));
+        assert_eq!(runner.poll(lease, now), Step::Work);
         now += worked * SECOND;
         runner.handle_end(true, now);
-        let Step::Rest(Some(due)) = runner.poll(lease, now) else {
+        let Step::Rest(due) = runner.poll(lease, now) else {
             unreachable!()
         };
         assert!(
@@ -43,30 +44,7 @@ fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
     }
 }
 
-#[test]
-fn an_attempt_is_held_through_an_election_and_ends_with_its_lease() {
-    let (mut runner, zero) = (Runner::new(Kind::Push, SECOND, 7), Instant::now());
-    let at = |seconds| zero + seconds * SECOND;
-    for (lease, now, step) in [
-        (Standing::Absent, 0, Step::Rest(None)),
-        (Standing::Until(at(2)), 0, Step::Work(at(2))),
-        (Standing::Suspended, 3, Step::Hold(at(5))),
-        (Standing::Until(at(6)), 4, Step::Work(at(6))),
-        (Standing::Suspended, 9, Step::Rest(None)),
-        (Standing::Lost, 10, Step::Reacquire),
-    ] {
-        assert_eq!(runner.poll(lease, at(now)), step, "at {now}");
-    }
-}
-
-#[test]
-fn a_lease_that_is_lost_before_it_was_ever_usable_is_requested_again() {
-    let (mut runner, now) = (Runner::new(Kind::Push, SECOND, 7), Instant::now());
-    assert_eq!(runner.poll(Standing::Suspended, now), Step::Rest(None));
-    assert_eq!(runner.poll(Standing::Lost, now), Step::Reacquire);
-}
-
-fn worker(edge: &str, definition: Definition) -> Report {
+pub(crate) fn worker(edge: &str, definition: Definition) -> Report {
     let about = Rule::new(Definition {
         name: "r".to_owned(),
         ..definition
@@ -82,7 +60,7 @@ fn worker(edge: &str, definition: Definition) -> Report {
     }
 }
 
-fn offered(scheduler: &Scheduler, edge: &str) -> Vec<String> {
+pub(crate) fn offered(scheduler: &Scheduler, edge: &str) -> Vec<String> {
     scheduler
         .plan(edge, 1)
         .offers

@@ -6,6 +6,7 @@
 
 mod audio;
 mod bounds;
+mod continuity;
 mod exchanges;
 mod machines;
 mod pulls;

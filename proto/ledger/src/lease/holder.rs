@@ -41,6 +41,10 @@ pub struct Holder {
     /// When the last answered request was sent.
     confirmed: Option<Instant>,
     due: Option<Instant>,
+    /// The request that is due would only renew, and no user waits for that.
+    is_routine: bool,
+    /// See [`Self::rest_until`].
+    rest: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -64,8 +68,10 @@ enum State {
 /// What is known of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is not decided yet, or its holder may have failed.
+    /// It is not decided yet.
     Undecided,
+    /// Another holder has it, and may have failed.
+    Occupied,
     /// Another holder has it, and has renewed it since it was requested here.
     Taken {
         /// The name of its node.
@@ -94,6 +100,8 @@ impl Holder {
             sent: None,
             confirmed: None,
             due: None,
+            is_routine: false,
+            rest: None,
         }
     }
 
@@ -132,9 +140,8 @@ impl Holder {
             (Some(State::Taken { node, is_alive, .. }), _) if *is_alive => {
                 Standing::Taken { node: node.clone() }
             }
-            (Some(State::Asked | State::Taken { .. } | State::Held(_)) | None, _) => {
-                Standing::Undecided
-            }
+            (Some(State::Taken { .. }), _) => Standing::Occupied,
+            (Some(State::Asked | State::Held(_)) | None, _) => Standing::Undecided,
         }
     }
 
@@ -144,17 +151,35 @@ impl Holder {
         self.wanted.is_empty() && self.released.is_empty()
     }
 
+    /// Identifies this holder.
+    #[must_use]
+    pub const fn id(&self) -> HolderId {
+        self.id
+    }
+
+    /// Until then, leases are renewed only with a change or after [`Self::confirm`].
+    pub const fn rest_until(&mut self, until: Instant) {
+        self.rest = Some(until);
+    }
+
+    /// A user waits for a renewal. The request is repeated until it is answered.
+    pub const fn confirm(&mut self) {
+        self.is_routine = false;
+    }
+
     /// When the next request is due.
     #[must_use]
-    pub const fn deadline(&self) -> Option<Instant> {
-        self.due
+    pub fn deadline(&self) -> Option<Instant> {
+        let rest = self.rest.filter(|_| self.is_routine);
+        self.due.map(|due| rest.map_or(due, |rest| rest.max(due)))
     }
 
     /// The request that is due.
     pub fn poll_request(&mut self, now: Instant) -> Option<Keep> {
-        if self.due.is_none_or(|due| now < due) {
+        if self.deadline().is_none_or(|due| now < due) {
             return None;
         }
+        self.is_routine = false;
         self.seq += 1;
         let mut missing: Vec<&String> = self.missing().collect();
         // If there are too many, each request has others.
@@ -209,6 +234,7 @@ impl Holder {
         } else if self.missing().next().is_some() {
             Some(sent + ASK_EVERY)
         } else {
+            self.is_routine = true;
             Some(sent + RENEW_EVERY)
         };
     }
@@ -228,6 +254,7 @@ impl Holder {
 
     /// A change is sent at once, or with the request after the one that is under way.
     fn hurry(&mut self, now: Instant) {
+        self.is_routine = false;
         if self.sent.is_none() {
             self.due = Some(now);
         }

@@ -1,7 +1,7 @@
 //! Finds holders whose leases have expired.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use model::LogIndex;
 
@@ -13,6 +13,10 @@ use crate::limits::LEASE_NAMES_MAX;
 #[derive(Debug, Default)]
 pub struct Observer {
     seen: BTreeMap<HolderId, (LogIndex, Instant)>,
+    /// The holder of each node, and when this origin last heard from it without the log.
+    contacts: BTreeMap<String, (HolderId, Instant)>,
+    /// When this origin last heard from any node.
+    heard: Option<Instant>,
 }
 
 impl Observer {
@@ -27,16 +31,47 @@ impl Observer {
         }
     }
 
+    /// A node shows that it is alive, which it does once a second. Its holder does not expire here within a term.
+    pub fn handle_contact(&mut self, node: String, holder: HolderId, now: Instant) {
+        self.hear(now);
+        if self.contacts.insert(node, (holder, now)).is_none() {
+            let is_recent = |at: Instant| now.saturating_duration_since(at) < GONE_TERMS * TERM;
+            self.contacts.retain(|_, (_, at)| is_recent(*at));
+        }
+    }
+
+    /// An origin that has heard nobody was paused or cut off itself, so every node gets another term to return.
+    fn hear(&mut self, now: Instant) {
+        if self
+            .heard
+            .replace(now)
+            .is_some_and(|at| now > at + DEAF_AFTER)
+        {
+            self.contacts.values_mut().for_each(|(_, at)| *at = now);
+        }
+    }
+
     /// The entry for a request. It ends the leases of expired holders that are in its way, and of those that are long gone.
     #[must_use]
-    pub fn entry(&self, number: u64, keep: Keep, leases: &Leases, now: Instant) -> Entry {
+    pub fn entry(&mut self, number: u64, keep: Keep, leases: &Leases, now: Instant) -> Entry {
+        // The requests of origins say nothing about the network to the edges.
+        if self.contacts.contains_key(&keep.node) {
+            self.hear(now);
+        }
+        let is_in_contact = |id: HolderId| {
+            let node = leases.holders.get(&id).map(|it| &it.node);
+            let contact = node.and_then(|node| self.contacts.get(node));
+            contact.is_some_and(|(holder, at)| *holder == id && now < *at + TERM)
+        };
         let is_in_the_way = |id: HolderId| {
             let mut wanted = keep.acquire.iter();
             wanted.any(|name| leases.grants.get(name).is_some_and(|grant| grant.0 == id))
         };
         let expired = self.seen.iter().filter(|(id, (_, at))| {
             let silent = now.saturating_duration_since(*at);
-            silent >= TERM && (silent >= GONE_TERMS * TERM || is_in_the_way(**id))
+            silent >= TERM
+                && !is_in_contact(**id)
+                && (silent >= GONE_TERMS * TERM || is_in_the_way(**id))
         });
         let expired = expired.map(|(id, (renewed, _))| (*id, *renewed));
         let expired = expired.take(LEASE_NAMES_MAX).collect();
@@ -47,6 +82,9 @@ impl Observer {
         }
     }
 }
+
+/// Two contacts of every node are missing after this time.
+const DEAF_AFTER: Duration = Duration::from_millis(2_200);
 
 /// After this many terms a holder is removed although nobody wants its leases.
 const GONE_TERMS: u32 = 100;

@@ -32,7 +32,7 @@ impl Lab {
         holder
     }
 
-    fn entry(&self, holder: &mut Holder) -> Entry {
+    fn entry(&mut self, holder: &mut Holder) -> Entry {
         let keep = holder.poll_request(self.now).expect("a request is due");
         self.observer.entry(0, keep, &self.leases, self.now)
     }
@@ -70,7 +70,7 @@ fn a_silent_holder_stops_before_the_next_one_starts_and_is_fenced() {
         panic!("{held:?}");
     };
     assert!(lab.leases.admits(&fence(&held)));
-    while lab.exchange(&mut new) == Standing::Undecided {
+    while lab.exchange(&mut new) == Standing::Occupied {
         lab.now += Duration::from_millis(100);
     }
     assert!(until < lab.now);
@@ -126,4 +126,59 @@ fn more_leases_than_fit_into_a_request_are_all_granted_and_given_back() {
         lab.exchange(&mut holder);
     }
     assert!(lab.leases.is_empty() && holder.deadline().is_none());
+}
+
+#[test]
+fn a_resting_holder_sends_a_request_only_for_a_change_or_a_confirmation() {
+    let mut lab = Lab::new();
+    let mut holder = lab.holder(1);
+    let first = fence(&lab.exchange(&mut holder));
+    for _ in 0..1_000 {
+        holder.rest_until(lab.now + TERM);
+        lab.now += Duration::from_secs(1);
+        assert_eq!(holder.poll_request(lab.now), None);
+    }
+    holder.confirm();
+    lab.entry(&mut holder);
+    holder.handle_failed();
+    lab.now = holder.deadline().unwrap();
+    holder.rest_until(lab.now + TERM);
+    assert_eq!(fence(&lab.exchange(&mut holder)), first);
+    assert_eq!(holder.deadline(), Some(lab.now + TERM));
+    holder.release(NAME, lab.now);
+    lab.exchange(&mut holder);
+    assert!(holder.is_idle());
+}
+
+#[test]
+fn a_holder_in_contact_keeps_its_lease_and_gets_a_term_after_a_pause_of_the_origin() {
+    let mut lab = Lab::new();
+    let (mut old, mut new) = (lab.holder(1), lab.holder(2));
+    lab.exchange(&mut old);
+    let mut second = |lab: &mut Lab, heard: &[HolderId]| {
+        lab.now += Duration::from_secs(1);
+        for id in heard {
+            let node = format!("node-{id}");
+            lab.observer.handle_contact(node, *id, lab.now);
+        }
+        lab.exchange(&mut new) == Standing::Occupied
+    };
+    assert!((0..300).all(|_| second(&mut lab, &[1, 2])));
+    lab.now += Duration::from_secs(60);
+    let is_occupied = [(); 4].map(|()| second(&mut lab, &[2]));
+    assert_eq!(is_occupied, [true, true, true, false]);
+}
+
+#[test]
+fn the_contacts_of_a_restarted_node_do_not_count_for_its_former_holder() {
+    let mut lab = Lab::new();
+    let mut old = lab.holder(1);
+    lab.exchange(&mut old);
+    lab.observer.handle_contact("node-1".to_owned(), 1, lab.now);
+    lab.now += TERM;
+    let mut new = Holder::new(2, "node-1".to_owned());
+    new.acquire(NAME, lab.now);
+    lab.observer.handle_contact("node-1".to_owned(), 2, lab.now);
+    let granted = fence(&lab.exchange(&mut new));
+    assert!(lab.leases.admits(&granted));
 }

@@ -44,8 +44,15 @@ impl Job {
 
 #[test]
 fn each_failure_begins_one_problem_which_ends_after_the_repair() {
-    let failures: [(Step, _); 5] = [
+    let failures: [(Step, _); 6] = [
         (fails, "job_failed"),
+        (
+            |it| {
+                fails(it);
+                it.is_destination_busy = true;
+            },
+            "destination_busy",
+        ),
         (|it| it.activity = Activity::Connecting, "job_stalled"),
         (|it| it.activity = Activity::AwaitingLease, "job_stalled"),
         (|it| it.is_behind = true, "job_stalled"),
