@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use ledger::lease::{Fence, Holder, HolderId, Keep, Reply, Standing, TERM};
-use model::Epoch;
+use ledger::lease::{Fence, Holder, Keep, Reply, Standing, TERM};
+use model::{Epoch, LogIndex};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -99,10 +99,10 @@ impl Leases {
         }
     }
 
-    /// Identifies the holder of this process.
+    /// See [`Holder::since`].
     #[must_use]
-    pub fn holder(&self) -> HolderId {
-        self.0.holder().id()
+    pub fn since(&self) -> LogIndex {
+        self.0.holder().since()
     }
 
     /// See [`Holder::rest_until`].

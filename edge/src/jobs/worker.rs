@@ -199,7 +199,6 @@ impl Worker {
         let settings = &context.settings;
         let report = Report {
             edge,
-            holder: context.leases.as_ref().map(Leases::holder),
             has_same_rules: true,
             keeps_rules: true,
             is_worker: settings.worker,
@@ -446,6 +445,7 @@ impl Worker {
             .collect();
         let mut report = Report {
             jobs,
+            leases_since: self.context.leases.as_ref().map(|it| it.since().0),
             ..self.report.clone()
         };
         self.context.streams.jobs().report(&mut report);

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ledger::lease::{self, HolderId, Keep, Observer, Reply};
+use ledger::lease::{self, Keep, Observer, Reply};
 use ledger::tables::{self, Outcome, Path, Schema, Write};
 use ledger::{Command, Effect, Ledger};
 use member::Member;
+use model::LogIndex;
 use node::link::Mismatch;
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
@@ -34,8 +35,8 @@ pub(crate) enum Question {
     Barrier,
     Write(Option<Write>),
     Keep(Keep),
-    /// The node with this name and holder is alive. It has no answer.
-    Contact(String, HolderId),
+    /// See [`Observer::handle_contact`]. It has no answer.
+    Contact(String, LogIndex),
 }
 
 /// Its answer.
@@ -72,8 +73,8 @@ impl Questions {
         answer: Option<oneshot::Sender<Answer>>,
         now: Instant,
     ) {
-        if let Question::Contact(node, holder) = question {
-            return self.observer.handle_contact(node, holder, now);
+        if let Question::Contact(node, since) = question {
+            return self.observer.handle_contact(node, since, now);
         }
         if member.role().2.is_none() {
             return;
@@ -197,9 +198,9 @@ impl RaftHandle {
     }
 
     /// See [`Observer::handle_contact`]. A contact is dropped while the log is busy; the next one follows within a second.
-    pub(crate) fn note_contact(&self, node: String, holder: HolderId) {
+    pub(crate) fn note_contact(&self, node: String, since: LogIndex) {
         if let Ok((_, inputs)) = self.running() {
-            let (question, answer) = ((0, Question::Contact(node, holder)), None);
+            let (question, answer) = ((0, Question::Contact(node, since)), None);
             let _ = inputs.try_send(Input::Ask { question, answer });
         }
     }

@@ -15,7 +15,7 @@ use jobs::limits::{REPORT_EVERY, RULES_MAX};
 use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
 use jobs::{Definition, Kind, Reason, Rule, Scheduler};
 use ledger::tables::{Schema, Tables, Write};
-use model::VhostName;
+use model::{LogIndex, VhostName};
 use node::shutdown::Drain;
 use problems::{Code, HeldBack, Subject};
 use tokio::sync::{Notify, mpsc, watch};
@@ -418,10 +418,10 @@ impl Service {
     /// A report also stands in for the renewal of the edge's leases, as long as the leader answers it.
     fn take_report(&self, state: &mut State, report: Report, link: &mpsc::Sender<JobMessage>) {
         let now = crate::now();
-        let holder = report.holder.unwrap_or_default();
-        self.raft.note_contact(report.edge.clone(), holder);
+        let since = LogIndex(report.leases_since.unwrap_or_default());
+        self.raft.note_contact(report.edge.clone(), since);
         let leads = state.led.is_some_and(|at| now < at + 2 * REPORT_EVERY);
-        if leads && report.holder.is_some() && !report.jobs.is_empty() {
+        if leads && report.leases_since.is_some() && !report.jobs.is_empty() {
             let json = Command::Heard.encode();
             let _ = link.try_send(JobMessage { json });
         }
@@ -519,7 +519,7 @@ impl Jobs for Service {
             commands,
             keeps_rules: first.keeps_rules,
             plan: None,
-            successors: first.holder.map(|_| Vec::new()),
+            successors: first.leases_since.map(|_| Vec::new()),
         };
         {
             // Under one lock: a plan for an edge without a report would end its jobs.

@@ -18,8 +18,8 @@ pub const KEEPS_RULES: &str = "selvage-keeps-rules";
 pub struct Report {
     /// Its name.
     pub edge: String,
-    /// The holder of its leases. An edge that names none, as those of 0.3.0 do, gets only plans and restarts.
-    pub holder: Option<u64>,
+    /// The entry of the Raft log since which it has had leases, or 0. An edge that names none, as those of 0.3.0 do, gets only plans and restarts.
+    pub leases_since: Option<u64>,
     /// Whether it takes jobs other than exchanges. An edge that drains does not.
     pub is_worker: bool,
     /// A draining edge takes no exchanges either.

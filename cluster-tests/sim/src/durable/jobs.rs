@@ -16,7 +16,7 @@ use jobs::wire::{JobId, Plan, Report, Role, State, Status};
 use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 use ledger::lease::{self, Fence, Holder, Observer};
 use ledger::{Command, Effect};
-use model::{Epoch, StreamKey, VhostName};
+use model::{Epoch, LogIndex, StreamKey, VhostName};
 
 use super::Durable;
 use super::log::{Fault, Log, ORIGINS};
@@ -348,8 +348,8 @@ impl World {
                 Message::Report(to, report) if self.log.faults[to].hears() => {
                     let now = self.nodes[to].clock(now);
                     let (node, from) = (&mut self.nodes[to], report.edge.parse().unwrap());
-                    let holder = report.holder.unwrap();
-                    (node.observer).handle_contact(format!("edge-{from}"), holder, now);
+                    let since = LogIndex(report.leases_since.unwrap());
+                    (node.observer).handle_contact(format!("edge-{from}"), since, now);
                     node.scheduler.handle_report(report, now);
                     if to == self.leader && !self.omits_exchanges && self.log.faults[to].is_heard()
                     {
@@ -463,7 +463,7 @@ impl World {
                     .collect(),
                 viewers,
                 edge: number.to_string(),
-                holder: Some(node.holder.id()),
+                leases_since: Some(node.holder.since().0),
                 is_worker: !node.is_draining,
                 rules: self.rules.clone(),
                 jobs: jobs.collect(),

@@ -151,10 +151,10 @@ impl Holder {
         self.wanted.is_empty() && self.released.is_empty()
     }
 
-    /// Identifies this holder.
+    /// The last [`Reply::since`]. It identifies the leases that this holder knows it has.
     #[must_use]
-    pub const fn id(&self) -> HolderId {
-        self.id
+    pub const fn since(&self) -> LogIndex {
+        self.since
     }
 
     /// Until then, leases are renewed only with a change or after [`Self::confirm`].

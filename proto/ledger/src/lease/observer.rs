@@ -13,8 +13,8 @@ use crate::limits::LEASE_NAMES_MAX;
 #[derive(Debug, Default)]
 pub struct Observer {
     seen: BTreeMap<HolderId, (LogIndex, Instant)>,
-    /// The holder of each node, and when this origin last heard from it without the log.
-    contacts: BTreeMap<String, (HolderId, Instant)>,
+    /// The [`Holder::since`](super::Holder::since) of each node, and when this origin last heard from it without the log.
+    contacts: BTreeMap<String, (LogIndex, Instant)>,
     /// When this origin last heard from any node.
     heard: Option<Instant>,
 }
@@ -31,10 +31,11 @@ impl Observer {
         }
     }
 
-    /// A node shows that it is alive, which it does once a second. Its holder does not expire here within a term.
-    pub fn handle_contact(&mut self, node: String, holder: HolderId, now: Instant) {
+    /// A node shows that it is alive, which it does once a second. Its leases do not expire here within a term, if it has
+    /// had them `since` this entry. A late request may have acquired others, which the node would never give back.
+    pub fn handle_contact(&mut self, node: String, since: LogIndex, now: Instant) {
         self.hear(now);
-        if self.contacts.insert(node, (holder, now)).is_none() {
+        if self.contacts.insert(node, (since, now)).is_none() {
             let is_recent = |at: Instant| now.saturating_duration_since(at) < GONE_TERMS * TERM;
             self.contacts.retain(|_, (_, at)| is_recent(*at));
         }
@@ -59,9 +60,10 @@ impl Observer {
             self.hear(now);
         }
         let is_in_contact = |id: HolderId| {
-            let node = leases.holders.get(&id).map(|it| &it.node);
-            let contact = node.and_then(|node| self.contacts.get(node));
-            contact.is_some_and(|(holder, at)| *holder == id && now < *at + TERM)
+            leases.holders.get(&id).is_some_and(|record| {
+                let contact = self.contacts.get(&record.node);
+                contact.is_some_and(|(since, at)| *since == record.since && now < *at + TERM)
+            })
         };
         let is_in_the_way = |id: HolderId| {
             let mut wanted = keep.acquire.iter();

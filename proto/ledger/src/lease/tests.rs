@@ -159,7 +159,7 @@ fn a_holder_in_contact_keeps_its_lease_and_gets_a_term_after_a_pause_of_the_orig
         lab.now += Duration::from_secs(1);
         for id in heard {
             let node = format!("node-{id}");
-            lab.observer.handle_contact(node, *id, lab.now);
+            lab.observer.handle_contact(node, old.since(), lab.now);
         }
         lab.exchange(&mut new) == Standing::Occupied
     };
@@ -170,15 +170,18 @@ fn a_holder_in_contact_keeps_its_lease_and_gets_a_term_after_a_pause_of_the_orig
 }
 
 #[test]
-fn the_contacts_of_a_restarted_node_do_not_count_for_its_former_holder() {
+fn contacts_do_not_keep_a_lease_that_a_late_request_has_acquired() {
     let mut lab = Lab::new();
-    let mut old = lab.holder(1);
+    let (mut old, mut new) = (lab.holder(1), lab.holder(2));
+    let late = lab.entry(&mut old);
+    old.release(NAME, lab.now);
+    lab.now = old.deadline().unwrap();
     lab.exchange(&mut old);
-    lab.observer.handle_contact("node-1".to_owned(), 1, lab.now);
+    lab.commit(&late, &mut old);
+    assert!(old.is_idle() && !lab.leases.is_empty());
     lab.now += TERM;
-    let mut new = Holder::new(2, "node-1".to_owned());
-    new.acquire(NAME, lab.now);
-    lab.observer.handle_contact("node-1".to_owned(), 2, lab.now);
+    let node = "node-1".to_owned();
+    lab.observer.handle_contact(node, old.since(), lab.now);
     let granted = fence(&lab.exchange(&mut new));
     assert!(lab.leases.admits(&granted));
 }
