@@ -162,7 +162,12 @@ pub fn run(setup: &Setup, role: impl Future<Output = Result<(), Failure>>) -> Ex
     code
 }
 
-#[allow(clippy::print_stderr, reason = "telemetry may be what failed")]
+/// Writes past the log, because telemetry may be what failed. Standard error may be a file on a full disk.
 fn complain(what: &str, why: &dyn Display) {
-    eprintln!("{what}: {}", crate::arguments::redact(&why.to_string()));
+    let why = why.to_string();
+    let _ = writeln!(
+        std::io::stderr(),
+        "{what}: {}",
+        crate::arguments::redact(&why)
+    );
 }

@@ -181,6 +181,9 @@ fn on_signals_or(
 ) -> io::Result<JoinHandle<()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // With a handler, which stays installed, a write beyond `ulimit -f` fails instead of ending the process.
+    let too_large = rustix::process::Signal::XFSZ.as_raw();
+    drop(signal(SignalKind::from_raw(too_large))?);
     Ok(crate::task::spawn(async move {
         let mut next = async move || {
             tokio::select! {

@@ -11,7 +11,7 @@
 //!   streams are live.
 //! * [`frames`] makes the spans of single media frames from recorded times.
 //!
-//! Traffic never waits for logs or traces. An invalid variable is ignored with a warning, as the
+//! Traffic never waits for traces, and at most 100 ms for a log that has stopped taking lines. An invalid variable is ignored with a warning, as the
 //! OpenTelemetry specification requires.
 //!
 //! An exported span costs about two microseconds. Only requests and a few selected media frames
@@ -31,8 +31,10 @@
 mod context;
 mod export;
 pub mod frames;
+mod output;
 mod phase;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -177,6 +179,9 @@ pub enum Error {
         /// The error of the subscriber.
         source: tracing_subscriber::util::TryInitError,
     },
+    /// The thread that writes the log cannot be started.
+    #[error("cannot start the thread for the log")]
+    Thread(#[source] std::io::Error),
 }
 
 /// Exports the remaining traces at the end of the process.
@@ -185,6 +190,7 @@ pub enum Error {
 pub struct Guard {
     provider: Option<SdkTracerProvider>,
     exports: bool,
+    output: Arc<output::Output>,
 }
 
 /// Sets up logs and traces for the whole process. Must be called within the tokio runtime that
@@ -199,7 +205,9 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
     let mut ignored = Vec::new();
     let (provider, exports) = export::provider(trace, service, node, &variable, &mut ignored);
     let filter = log_filter(log, variable("RUST_LOG"), &mut ignored)?;
-    let human = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let report = |count: u64| tracing::warn!(count, "standard error has not taken some log lines");
+    let output = output::Output::start(std::io::stderr(), report).map_err(Error::Thread)?;
+    let human = tracing_subscriber::fmt::layer().with_writer(Arc::clone(&output));
     let limit = log.limit.then(LogLimit::start);
     let lines = match log.format {
         Format::Human => {
@@ -235,6 +243,7 @@ pub fn init(log: &Log, trace: &Trace, service: &str, node: &str) -> Result<Guard
     Ok(Guard {
         provider: Some(provider),
         exports,
+        output,
     })
 }
 
@@ -258,7 +267,7 @@ impl Guard {
         self.exports
     }
 
-    /// Exports the remaining spans off the runtime's threads, for at most three seconds.
+    /// Exports the remaining spans and writes the remaining log lines off the runtime's threads, for at most three seconds each.
     pub async fn shutdown(mut self) {
         if let Some(provider) = self.provider.take() {
             let ended = crate::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH));
@@ -266,6 +275,8 @@ impl Guard {
                 tracing::warn!(%error, "the last traces may be lost");
             }
         }
+        let output = Arc::clone(&self.output);
+        let _ = crate::task::spawn_blocking(move || output.drain(FLUSH)).await;
     }
 }
 
