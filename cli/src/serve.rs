@@ -153,6 +153,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     });
     let server = welcome::Server::of(&edge, &settings, origin.api());
     let (health, listeners) = (edge.health(), edge.listeners());
+    let read_only = origin.until_read_only();
     origin.announce();
 
     // The edge ends first, because its streams need the origin.
@@ -160,10 +161,20 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let mut origin = node::task::spawn(origin.run(drain_origin.clone()));
     let mut edge = node::task::spawn(edge.run(drain));
     let greet = async {
-        health.until_ready().await;
+        let is_ready = tokio::select! {
+            () = health.until_ready() => true,
+            () = read_only => false,
+        };
+        if !is_ready {
+            // The admin API names the problem until the disk works.
+            listeners.announce();
+            health.until_ready().await;
+        }
         let greeted = server.greet(flags.welcome_file.as_deref()).await;
-        // Printed addresses work at once.
-        listeners.announce();
+        if is_ready {
+            // Printed addresses work at once.
+            listeners.announce();
+        }
         greeted?;
         std::future::pending::<Result<(), Failure>>().await
     };

@@ -14,6 +14,7 @@ mod tokens;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +39,10 @@ use crate::cluster::apps::Apps;
 use crate::config::Access;
 use crate::observe::sessions::Sessions;
 
+/// What a client is told whose request needs the Raft log while that [cannot be written](Gate::set_read_only).
+pub(crate) const READ_ONLY: &str =
+    "The server cannot write to its disk, so it cannot start this stream. Try again later.";
+
 /// The gate of this edge. Clones are the same.
 #[derive(Clone, Debug)]
 pub(crate) struct Gate(Arc<Inner>);
@@ -52,6 +57,8 @@ struct Inner {
     changed: watch::Sender<()>,
     /// Whether an origin with a majority has reported the issued keys.
     has_keys: watch::Sender<bool>,
+    /// Whether the only origin cannot write the Raft log.
+    is_read_only: AtomicBool,
     /// Uptime 0.
     began: Instant,
     places: Places,
@@ -98,6 +105,7 @@ impl Gate {
             config,
             changed: watch::Sender::default(),
             has_keys: watch::Sender::default(),
+            is_read_only: AtomicBool::new(false),
             began: Instant::now(),
             places: Places::default(),
             apps,
@@ -251,6 +259,16 @@ impl Gate {
         if knowledge == Knowledge::Confirmed {
             self.0.has_keys.send_replace(true);
         }
+    }
+
+    /// Sets whether the only origin cannot write the Raft log. Requests that need an entry are refused at once meanwhile.
+    pub(crate) fn set_read_only(&self, is_read_only: bool) {
+        self.0.is_read_only.store(is_read_only, Ordering::Relaxed);
+    }
+
+    /// See [`Self::set_read_only`].
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.0.is_read_only.load(Ordering::Relaxed)
     }
 
     /// Origins have reported the applications with a script.

@@ -371,6 +371,17 @@ impl Origin {
         self.lead.clone()
     }
 
+    /// Resolves when this origin is the only voter and cannot write its Raft log.
+    pub fn until_read_only(&self) -> impl Future<Output = ()> + use<> {
+        let mut fault = self.raft.disk_fault();
+        async move {
+            let is_read_only = fault.wait_for(|it| it.as_ref().is_some_and(|it| it.is_read_only()));
+            if is_read_only.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     /// Its metrics.
     #[must_use]
     pub const fn metrics(&self) -> &Metrics {

@@ -104,7 +104,7 @@ pub struct Cluster {
     /// An edge that is silent for this long is lost.
     #[serde(with = "node::config::duration")]
     pub edge_lease: Duration,
-    /// An origin exits if a write to its disk hangs for this long, so that the other origins take
+    /// An origin exits if a write to its disk hangs for this long, and the other origins can take
     /// over.
     #[serde(with = "node::config::duration")]
     pub disk_patience: Duration,

@@ -14,8 +14,11 @@
 //!   which is cut. Any other difference from what was written is an error that names the file and
 //!   the position, and the origin does not start. The format of frames distinguishes the two cases
 //!   as far as possible (`frame.rs`).
-//! * A failed write or sync is final: the content of the disk is then unknown, and a repeated sync
-//!   may wrongly succeed. The process must end.
+//! * After a failed write or sync, the content of the disk is unknown, and a repeated sync may wrongly
+//!   succeed: Linux counts the pages as written. So the [`worker`] writes the same frame again at the same
+//!   position, and syncs it, until both succeed. Without a worker, a failure is final.
+//! * The last segment has a reserve: space that is allocated after its end. So other files cannot
+//!   take the space for the next entries (`space.rs`).
 //!
 //! Segments are deleted from the front once the older of the two snapshots includes them. So a
 //! damaged snapshot costs only time.
@@ -30,6 +33,7 @@ mod frame;
 mod ram;
 mod recover;
 mod snapshot;
+mod space;
 mod stamp;
 mod terms;
 pub mod worker;
@@ -71,6 +75,9 @@ pub(crate) const COPIED: &str = "copied";
 /// `selvage restore` keeps a file with this name in the folder until it has finished.
 pub(crate) const RESTORING: &str = "restoring";
 
+/// The name of a segment until it is complete. Releases up to 0.3.0 also remove such a file when they start.
+const NEXT_SEGMENT: &str = "tail.log-part";
+
 /// Whether a file with this name is part of a log, or marks one.
 pub(crate) fn is_own(name: &str) -> bool {
     [STAMP, RESTORE, COPIED, stamp::UNFINISHED, snapshot::ARRIVED].contains(&name)
@@ -105,6 +112,19 @@ pub struct Log {
     obsolete: Vec<String>,
     /// Measures syncs, if set.
     syncs: Option<Histogram>,
+    supervisor: Option<Box<dyn Supervisor>>,
+    /// The length of the last segment at which the next one is created.
+    rotate_at: u64,
+    /// The position in the last segment up to which the disk has allocated space.
+    reserved_to: u64,
+}
+
+/// Decides whether a log repeats a step that the disk has refused.
+trait Supervisor: Send {
+    /// Returns when the step should be repeated. An error ends the log.
+    fn failed(&mut self, error: Error) -> Result<(), Error>;
+    /// A step that had failed has succeeded.
+    fn resumed(&mut self);
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -177,9 +197,12 @@ impl Log {
             owner,
             instance,
             segment_bytes,
-            file,
+            mut file,
+            len,
             ..
         } = self;
+        // Frees the reserve. A failure only costs space.
+        let _ = file.truncate(len);
         drop(file);
         aside::set(disk.as_mut(), owner.node, instance)?;
         let owner = Owner { node, ..owner };
@@ -270,9 +293,10 @@ impl Log {
         }
         self.write(records)?;
         records.clear();
-        if self.len >= self.segment_bytes {
+        if self.len >= self.rotate_at {
             self.rotate()?;
         }
+        self.fill_reserve();
         Ok(())
     }
 
@@ -305,23 +329,19 @@ impl Log {
     /// Keeps a snapshot of this origin, and removes the files that it makes obsolete.
     ///
     /// # Errors
-    /// The disk fails. The log cannot be used any more.
+    /// The disk fails. The log stays usable.
     pub fn save(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
         let at = (snapshot.index, snapshot.term);
-        let saved = self.draft().write(snapshot, &|| false).and_then(|_| {
-            self.saved(at)?;
-            self.remove_obsolete()
-        });
-        self.failed |= saved.is_err();
-        saved
+        self.draft().write(snapshot, &|| false)?;
+        self.saved(at)?;
+        self.remove_obsolete()
     }
 
     /// Removes obsolete files.
     fn remove_obsolete(&mut self) -> Result<(), Error> {
-        let obsolete = std::mem::take(&mut self.obsolete);
-        let removed = remove(self.disk.as_mut(), &obsolete);
-        self.failed |= removed.is_err();
-        removed
+        remove(self.disk.as_mut(), &self.obsolete)?;
+        self.obsolete.clear();
+        Ok(())
     }
 
     /// The data that another thread needs to write a snapshot beside the log.
@@ -342,22 +362,21 @@ impl Log {
             self.obsolete.push(snapshot::OWN.into());
             return Ok(false);
         }
-        let published = snapshot::publish(self.disk.as_mut(), snapshot::OWN, at)
-            .and_then(|()| self.collect_obsolete(false));
-        self.failed |= published.is_err();
-        published.map(|()| true)
+        snapshot::publish(self.disk.as_mut(), snapshot::OWN, at)?;
+        self.collect_obsolete(false)?;
+        Ok(true)
     }
 
     /// Installs a snapshot of another origin, or the initial one of a new cluster.
     fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
         self.check()?;
-        let installed = self.try_install(snapshot);
-        self.failed |= installed.is_err();
-        installed
+        self.installed.store(snapshot.index, Ordering::Relaxed);
+        self.insist(|log| log.write_arrived(snapshot))?;
+        self.restart(snapshot.index, snapshot.term)?;
+        self.insist(|log| log.collect_obsolete(true))
     }
 
-    fn try_install(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
-        self.installed.store(snapshot.index, Ordering::Relaxed);
+    fn write_arrived(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
         let failed = |source| Error::io("write the snapshot", snapshot::ARRIVED, source);
         let mut file = self.disk.create(snapshot::ARRIVED).map_err(failed)?;
         let progress = &self.progress;
@@ -368,9 +387,7 @@ impl Log {
         snapshot::write(file.as_mut(), self.instance, snapshot, &mut step).map_err(failed)?;
         drop(file);
         let at = (snapshot.index, snapshot.term);
-        snapshot::publish(self.disk.as_mut(), snapshot::ARRIVED, at)?;
-        self.restart(snapshot.index, snapshot.term)?;
-        self.collect_obsolete(true)
+        snapshot::publish(self.disk.as_mut(), snapshot::ARRIVED, at)
     }
 
     /// Adds the snapshots and segments that are not needed any more to the obsolete files.
@@ -412,6 +429,29 @@ impl Log {
         }
     }
 
+    /// Repeats a step until it succeeds or the supervisor gives up. The step must redo all its changes, because a sync
+    /// after a failed one does not cover them.
+    fn insist(
+        &mut self,
+        mut step: impl FnMut(&mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut has_failed = false;
+        while let Err(error) = step(self) {
+            has_failed = true;
+            let goes_on = match &mut self.supervisor {
+                Some(supervisor) => supervisor.failed(error),
+                None => Err(error),
+            };
+            self.failed |= goes_on.is_err();
+            goes_on?;
+        }
+        if has_failed && let Some(supervisor) = &mut self.supervisor {
+            self.progress.fetch_add(2, Ordering::Relaxed);
+            supervisor.resumed();
+        }
+        Ok(())
+    }
+
     fn write(&mut self, records: &[Record]) -> Result<(), Error> {
         self.check()?;
         self.buffer.clear();
@@ -422,47 +462,26 @@ impl Log {
             self.len,
             &mut self.buffer,
         );
-        let name = self.name();
-        let written = write_all(self.file.as_mut(), &self.buffer)
-            .map_err(|source| Error::io("write", &name, source))
-            .and_then(|()| {
-                let began = Instant::now();
-                let synced = self.file.sync();
-                if let Some(seconds) = &self.syncs {
-                    seconds.observe(began.elapsed().as_secs_f64());
-                }
-                synced.map_err(|source| Error::io("sync", &name, source))
-            });
-        self.failed = written.is_err();
+        self.insist(Self::write_buffer)?;
         self.len += self.buffer.len() as u64;
         self.sequence += 1;
         // One large write must not enlarge the buffer permanently.
         self.buffer.shrink_to(1 << 20);
-        written
+        Ok(())
     }
 
-    fn rotate(&mut self) -> Result<(), Error> {
-        let number = self.segment_id().number + 1;
-        let begin = self.terms.last_entry();
-        let made = create_segment(
-            self.disk.as_mut(),
-            SegmentId {
-                number,
-                instance: self.instance,
-            },
-            begin,
-            self.hard_state.clone(),
-        );
-        self.failed |= made.is_err();
-        let (file, len) = made?;
-        self.file = file;
-        self.len = len;
-        self.sequence = 1;
-        self.segments.push(Segment {
-            number,
-            begin: begin.0,
-        });
-        Ok(())
+    /// Writes the frame in the buffer after the last durable one, and syncs it.
+    fn write_buffer(&mut self) -> Result<(), Error> {
+        self.file
+            .seek(self.len)
+            .and_then(|()| write_all(self.file.as_mut(), &self.buffer))
+            .map_err(|source| Error::io("write", self.name(), source))?;
+        let began = Instant::now();
+        let synced = self.file.sync();
+        if let Some(seconds) = &self.syncs {
+            seconds.observe(began.elapsed().as_secs_f64());
+        }
+        synced.map_err(|source| Error::io("sync", self.name(), source))
     }
 
     fn segment_id(&self) -> SegmentId {
@@ -478,21 +497,22 @@ impl Log {
 }
 
 /// Removes files one by one, so that a crash leaves no gap between segments. A missing file was
-/// listed twice: files count as obsolete until they are removed.
+/// listed twice, or the sync after its removal has failed.
 fn remove(disk: &mut dyn Disk, names: &[String]) -> Result<(), Error> {
     for name in names {
         let removed = match disk.remove(name) {
-            Err(source) if source.kind() == io::ErrorKind::NotFound => continue,
-            removed => removed.and_then(|()| disk.sync_dir()),
+            Err(source) if source.kind() != io::ErrorKind::NotFound => Err(source),
+            Ok(()) | Err(_) => disk.sync_dir(),
         };
         removed.map_err(|source| Error::io("remove", name, source))?;
     }
     Ok(())
 }
 
-/// Creates a segment with its first frame, durably.
+/// Creates a segment with its first frame. Its content is durable, its name is not yet.
 fn create_segment(
     disk: &mut dyn Disk,
+    name: &str,
     segment: SegmentId,
     (index, term): (u64, u64),
     hard_state: Option<Bytes>,
@@ -502,12 +522,10 @@ fn create_segment(
     records.extend(hard_state.map(Record::HardState));
     let at = bytes.len() as u64;
     frame::write(segment, 0, &records, at, &mut bytes);
-    let name = segment_name(segment.number);
-    let failed = |source| Error::io("create", &name, source);
-    let mut file = disk.create(&name).map_err(failed)?;
+    let failed = |source| Error::io("create", name, source);
+    let mut file = disk.create(name).map_err(failed)?;
     write_all(file.as_mut(), &bytes).map_err(failed)?;
     file.sync().map_err(failed)?;
-    disk.sync_dir().map_err(failed)?;
     Ok((file, bytes.len() as u64))
 }
 

@@ -20,7 +20,6 @@ mod expulsion;
 mod founding;
 mod handle;
 mod leadership;
-mod patience;
 mod peers;
 mod queue;
 mod record;
@@ -28,6 +27,7 @@ mod removal;
 mod report;
 pub(crate) mod restore;
 mod rivals;
+mod storage;
 mod tables;
 mod traces;
 
@@ -51,6 +51,7 @@ pub(crate) use founding::{Discovery, ask};
 pub(crate) use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
 pub(crate) use peers::{AddressBook, Connector};
 pub(crate) use queue::{Queue, QueueEnd};
+pub(crate) use storage::DiskFault;
 pub(crate) use tables::{Update, enable, not_enabled};
 
 /// Inputs queued for the driver. Each is a batch, and senders wait for room.
@@ -87,7 +88,7 @@ pub(crate) struct Times {
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) edge_lease: Duration,
-    /// How long one write to the log may take.
+    /// How long a write to the log may hang before the origin leaves its cluster.
     pub(crate) disk: Duration,
     pub(crate) snapshot_entries: u64,
     /// How long a removed origin waits before it rejoins.
@@ -145,7 +146,7 @@ impl RaftTask {
                 was_up_to_date,
             } = left.await?;
             let (is_outdated, why) = match ended {
-                driver::Ended::Stopped => return Ok(()),
+                driver::Ended::Stopped | driver::Ended::Replaceable => return Ok(()),
                 driver::Ended::Outvoted => {
                     let Some(old) = old else {
                         return Ok(());
@@ -244,6 +245,7 @@ impl RaftTask {
                     self.lead.subscribe(),
                 ) => driver::Ended::Removed,
                 () = rivals::until_outvoted(&self.raft) => driver::Ended::Outvoted,
+                () = storage::until_replaceable(&self.raft) => driver::Ended::Replaceable,
             }
         };
         let mut was_up_to_date = was_blank;
@@ -349,7 +351,8 @@ impl RaftTask {
             outdated_leader: None,
             traces: traces::Traces::new(node, last),
             commits: self.commits.of(LogIndex(last)),
-            disk: patience::Patience::new(self.times.disk, tokio::time::Instant::now()),
+            fault: None,
+            storage: storage::Storage::new(self.times.disk),
         })
     }
 }

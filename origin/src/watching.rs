@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fabric::v1::ProblemMessage;
 use fabric::v1::operate_client::OperateClient;
+use member::disk::Writes;
 use model::VhostName;
 use node::health::Health;
 use node::problems::{Link, Links, Problems};
@@ -18,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::config::Config;
 use crate::hub::Hub;
-use crate::raft::{Leadership, MemberState, RaftHandle};
+use crate::raft::{DiskFault, Leadership, MemberState, RaftHandle};
 use crate::recorder::Recorder;
 use crate::service;
 
@@ -60,7 +61,11 @@ impl Watched {
             certificate,
             ..
         } = self;
+        let (folder, disk_fault) = (config.folder().display().to_string(), raft.disk_fault());
         problems.watch(move |inspection| {
+            if let Some(fault) = &*disk_fault.borrow() {
+                inspect_log(fault, &folder, inspection);
+            }
             let leadership = *lead.borrow();
             inspect_membership(leadership, &raft, inspection);
             raft.rivals().inspect(inspection);
@@ -71,6 +76,21 @@ impl Watched {
         });
         tasks.spawn(boxed(problems.clone().run()));
     }
+}
+
+fn inspect_log(fault: &DiskFault, folder: &str, inspection: &mut Inspection) {
+    let effect = match (fault.writes, fault.is_alone) {
+        (Writes::All | Writes::Essential, _) => {
+            "Broadcasts can still begin, but shared objects and applications cannot be changed"
+        }
+        (Writes::None, true) => "Running streams go on, but no broadcast can begin",
+        (Writes::None, false) => "This origin ends if the others have a majority without it",
+    };
+    let cause = format!(
+        "The Raft log in {folder} does not take new entries: {}. {effect}.",
+        fault.why
+    );
+    inspection.find_here(Code::LogUnwritable, folder, &cause);
 }
 
 fn inspect_membership(lead: Leadership, raft: &RaftHandle, inspection: &mut Inspection) {

@@ -35,7 +35,16 @@ pub(super) fn check(data: &Path, origin: &Path, has_bucket: bool) -> io::Result<
             origin::backup::mark_as_copy(origin)?;
         }
     }
-    let mut file = node::private::create(&path)?;
+    // A full disk must not keep the server from starting. The next start tries again.
+    if let Err(error) = note_identity(&path) {
+        warn!(%error, "cannot write {IDENTITY}: a copy of the data folder is not recognized");
+        let _ = fs::remove_file(&path);
+    }
+    Ok(())
+}
+
+fn note_identity(path: &Path) -> io::Result<()> {
+    let mut file = node::private::create(path)?;
     file.write_all(identity(&file.metadata()?).as_bytes())?;
     file.sync_all()
 }

@@ -1,6 +1,7 @@
 //! What a start prints for people. The first one also issues a key.
 
 use std::fs::File;
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use node::admin::{Api, ApiCall};
 use node::certificate::write_private;
 use node::process::Failure;
 use serde_json::json;
+use tracing::warn;
 
 use super::settings::Settings;
 
@@ -21,8 +23,7 @@ const STREAM: &str = "live/main";
 /// A file in the data folder that says that the first key was shown.
 pub(crate) const SHOWN: &str = "first-key-shown";
 
-/// A new log needs a moment to elect its only member.
-const ATTEMPTS: usize = 100;
+/// A new log needs a moment to elect its only member, and its disk may be full.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// How a running server is reached.
@@ -82,35 +83,45 @@ impl Server {
 
     /// Prints how to use the server. Secrets go to `file` if there is one.
     pub(super) async fn greet(&self, file: Option<&Path>) -> Result<(), Failure> {
-        let shown = self.data.join(SHOWN);
-        if shown.exists() {
-            return say(&self.text(None)?);
+        if self.data.join(SHOWN).exists() {
+            // Standard error may be a file on a full disk.
+            let _ = say(&self.text(None)?);
+            return Ok(());
         }
         let text = self.text(Some(&self.first_key().await?))?;
+        match self.show_key(&text, file) {
+            Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
+                warn!(%error, "the disk is full, so the next start issues and shows the first key again");
+                Ok(())
+            }
+            shown => Ok(shown?),
+        }
+    }
+
+    fn show_key(&self, text: &str, file: Option<&Path>) -> io::Result<()> {
         match file {
             Some(path) => {
-                write_private(path, &text)?;
-                say(&format!(
+                write_private(path, text)?;
+                let _ = say(&format!(
                     "The stream key and the console's token are in {}.\n",
                     path.display()
-                ))?;
+                ));
             }
-            None => say(&text)?,
+            None => say(text)?,
         }
         // A start that ends before this has made a key that nobody may have seen. The next one replaces it.
-        node::private::create(&shown)?;
-        Ok(File::open(&self.data)?.sync_all()?)
+        node::private::create(&self.data.join(SHOWN))?;
+        File::open(&self.data)?.sync_all()
     }
 
     async fn first_key(&self) -> Result<String, Failure> {
         let post = |target: &str, body: String| (self.api)(ApiCall::new("POST", target, body));
-        let mut attempts = 1..=ATTEMPTS;
         loop {
             let mut reply = post("/keys", json!({"name": KEY, "as": STREAM}).to_string()).await;
             if reply.status == 409 {
                 reply = post(&format!("/keys/{KEY}/rotate"), String::new()).await;
             }
-            if reply.status != 503 || attempts.next().is_none() {
+            if reply.status != 503 {
                 let key = reply
                     .value()
                     .map_err(|why| format!("cannot issue the first key: {why}"))?;
@@ -167,6 +178,6 @@ fn reachable(listener: SocketAddr) -> SocketAddr {
     (ip, listener.port()).into()
 }
 
-fn say(text: &str) -> Result<(), Failure> {
-    Ok(io::stderr().write_all(format!("{text}\n").as_bytes())?)
+fn say(text: &str) -> io::Result<()> {
+    io::stderr().write_all(format!("{text}\n").as_bytes())
 }

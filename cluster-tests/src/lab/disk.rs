@@ -1,4 +1,4 @@
-//! Disks that a test can fill up or slow down.
+//! Disks that a test can fill up, slow down or freeze.
 //!
 //! * In memory: a small file system (`tmpfs`). A ballast file fills it, and the kernel reports
 //!   "no space left" for it, as for any disk.
@@ -17,7 +17,7 @@ use rustix::process::{Pid, test_kill_process};
 use tempfile::TempDir;
 
 use super::peer::program;
-use super::process::Process;
+use super::process::{Finished, Process};
 use super::until::{SOON, until};
 
 /// The size of a disk in memory: the log of a minute of heavy writing, and two snapshots.
@@ -193,6 +193,27 @@ impl Disk {
         let _removed = fs::remove_file(self.ballast());
     }
 
+    /// Makes every write to an [image](Self::image) hang, until the result is dropped. A process that waits for the disk
+    /// cannot be killed, so drop the result first.
+    ///
+    /// # Panics
+    /// The kernel refuses.
+    #[track_caller]
+    pub fn freeze(&self) -> Frozen<'_> {
+        assert!(
+            matches!(self.kind, Kind::Image(_)),
+            "the test does not own this file system"
+        );
+        self.fsfreeze("--freeze").well("fsfreeze");
+        Frozen(self)
+    }
+
+    #[track_caller]
+    fn fsfreeze(&self, flag: &str) -> Finished {
+        let mut command = program("fsfreeze", "util-linux");
+        Process::spawn("fsfreeze", command.arg(flag).arg(self.path())).wait(SOON)
+    }
+
     /// Applies the disk's limit to a process.
     ///
     /// # Panics
@@ -233,6 +254,17 @@ impl Disk {
 
     fn ballast(&self) -> PathBuf {
         self.folder.path().join("ballast")
+    }
+}
+
+/// See [`Disk::freeze`].
+#[derive(Debug)]
+#[must_use = "the disk works again when this is dropped"]
+pub struct Frozen<'a>(&'a Disk);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        let _thawed = self.0.fsfreeze("--unfreeze");
     }
 }
 

@@ -167,6 +167,19 @@ impl Process {
         self.child.id()
     }
 
+    /// Makes every write of the process to a file fail, or lets them succeed again. It needs no root.
+    ///
+    /// # Panics
+    /// The process has ended.
+    #[track_caller]
+    pub fn fail_writes(&self, fail: bool) {
+        use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+        let maximum = getrlimit(Resource::Fsize).maximum;
+        let current = if fail { Some(0) } else { maximum };
+        let pid = Some(Pid::from_child(&self.child));
+        prlimit(pid, Resource::Fsize, Rlimit { current, maximum }).expect("the process runs");
+    }
+
     /// Once the process is known to have ended, this includes what was still in its pipes.
     fn output(&self) -> &Output {
         // The reading threads end with the output.

@@ -4,5 +4,6 @@ mod api;
 mod churn;
 mod commands;
 mod console;
+mod disks;
 pub(crate) mod serve;
 pub(crate) mod site;

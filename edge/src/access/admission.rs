@@ -205,6 +205,11 @@ impl Gate {
     fn progress<A>(&self, step: Step<A>, held: &mut Held, trace: &RequestTrace) -> Progress<A> {
         let waits = match step {
             Step::Granted(grant) => {
+                if let Some((access::Verb::Publish, _)) = grant.media()
+                    && let Err(refusal) = self.check_log()
+                {
+                    return self.progress(Step::Refused(refusal), held, trace);
+                }
                 if let Some((access::Verb::Play, _)) = grant.media() {
                     let caller = grant.caller();
                     let account = self.budget().account(Payer::viewer(caller.peer().ip()));
@@ -305,10 +310,23 @@ impl Gate {
         }
     }
 
+    /// Refuses a request that needs an entry in the Raft log, while none can be written.
+    fn check_log(&self) -> Result<(), Refusal> {
+        if !self.is_read_only() {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            Cause::Unavailable,
+            "log_unwritable",
+            super::READ_ONLY,
+        ))
+    }
+
     async fn take_slot(&self, wanted: &AtOnce, details: &Details) -> Result<Slot, Refusal> {
         if let Some(slot) = details.slot.as_ref().filter(|slot| slot.is_of(wanted)) {
             return Ok(slot.clone());
         }
+        self.check_log()?;
         let place = self.0.places.take_in_time(wanted).await;
         let place = place.map_err(|why| Refusal::new(Cause::Quota, "quota", why))?;
         Ok(Slot::new(wanted.clone(), place))

@@ -103,10 +103,12 @@ impl Decisions {
                         Ok((self.connect(address).await?, foreign))
                     },
                     |((client, states), foreign)| async {
-                        tokio::select! {
+                        let ended = tokio::select! {
                             ended = self.follow(client, states) => ended,
                             why = foreign => Err(why),
-                        }
+                        };
+                        self.gate.set_read_only(false);
+                        ended
                     },
                 )
                 .await;
@@ -145,6 +147,7 @@ impl Decisions {
             tokio::select! {
                 state = states.message() => match state? {
                     Some(state) => {
+                        self.gate.set_read_only(state.read_only);
                         leave_at = state.behind.then(|| Instant::now() + BEHIND_PATIENCE);
                         let mut known = self.known.lock().await;
                         let is_older = known.changed.is_some_and(|known| state.changed < known);

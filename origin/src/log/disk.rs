@@ -4,12 +4,14 @@
 //! is synced. Anything else may be lost or torn, which `Ram` does on purpose.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use node::private;
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::io::Errno;
 
 use super::Error;
 
@@ -37,11 +39,11 @@ pub trait Disk: Send {
     /// # Errors
     /// The system refuses.
     fn create(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// A file that exists, to be written at its end.
+    /// Opens an existing file for writing.
     ///
     /// # Errors
     /// The system refuses.
-    fn append(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>>;
+    fn edit(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>>;
     /// Renames a file, replacing one with the new name.
     ///
     /// # Errors
@@ -59,7 +61,7 @@ pub trait Disk: Send {
     fn sync_dir(&mut self) -> io::Result<()>;
 }
 
-/// A file that is written at its end.
+/// A file that is open for writing. The first write is at position 0.
 pub trait DiskFile: Send {
     /// Writes some of `bytes` and returns how many.
     ///
@@ -72,6 +74,19 @@ pub trait DiskFile: Send {
     /// The system refuses. Writes since the last success may or may not be durable, and a repeated
     /// sync proves nothing: the system may have dropped them.
     fn sync(&mut self) -> io::Result<()>;
+    /// Sets the position of the next write.
+    ///
+    /// # Errors
+    /// The system refuses.
+    fn seek(&mut self, at: u64) -> io::Result<()>;
+    /// Cuts the file to `len` bytes, and frees its reserve.
+    ///
+    /// # Errors
+    /// The system refuses.
+    fn truncate(&mut self, len: u64) -> io::Result<()>;
+    /// Allocates up to `bytes` after the end of the file, which is at `len`, without changing its length. Returns how many
+    /// bytes are reserved now.
+    fn reserve(&mut self, len: u64, bytes: u64) -> u64;
 }
 
 /// Writes all of `bytes`.
@@ -226,9 +241,9 @@ impl Disk for Folder {
         Ok(Box::new(private::create(&self.0.path.join(name))?))
     }
 
-    fn append(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+    fn edit(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = OpenOptions::new()
-            .append(true)
+            .write(true)
             .open(self.0.path.join(name))?;
         Ok(Box::new(file))
     }
@@ -246,6 +261,9 @@ impl Disk for Folder {
     }
 }
 
+/// A reserve leaves this much of a disk free: a first start also writes a stamp, a snapshot and a token.
+const LEFT_FREE: u64 = 1 << 20;
+
 impl DiskFile for File {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Write::write(self, bytes)
@@ -253,6 +271,33 @@ impl DiskFile for File {
 
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    fn seek(&mut self, at: u64) -> io::Result<()> {
+        Seek::seek(self, SeekFrom::Start(at)).map(drop)
+    }
+
+    fn truncate(&mut self, len: u64) -> io::Result<()> {
+        self.set_len(len)
+    }
+
+    fn reserve(&mut self, len: u64, bytes: u64) -> u64 {
+        let allocated = self.metadata().map_or(0, |it| it.blocks() * 512);
+        let reserved = allocated.saturating_sub(len).min(bytes);
+        let free = match fstatvfs(&*self) {
+            Ok(disk) if disk.f_blocks > 0 => disk.f_bavail.saturating_mul(disk.f_frsize),
+            // The file system states no size.
+            Ok(_) | Err(_) => u64::MAX,
+        };
+        let wanted = bytes.min(reserved.saturating_add(free.saturating_sub(LEFT_FREE)));
+        if wanted == reserved {
+            return reserved;
+        }
+        match fallocate(&*self, FallocateFlags::KEEP_SIZE, len, wanted) {
+            // On a file system that cannot allocate in advance, the free space is the only reserve.
+            Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => wanted,
+            Err(_) => reserved,
+        }
     }
 }
 

@@ -47,7 +47,11 @@ impl Draft {
         match snapshot::write(file.as_mut(), self.instance, snapshot, &mut step) {
             Ok(()) => Ok(true),
             Err(_) if stopped() => Ok(false),
-            Err(source) => Err(failed(source)),
+            Err(source) => {
+                // The part takes space that may be missing. Otherwise the next start removes it.
+                let _ = self.disk.remove(snapshot::OWN);
+                Err(failed(source))
+            }
         }
     }
 }

@@ -19,10 +19,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The disk is full.
-    #[error(
-        "the disk is full: cannot {what} {file}; make room and restart the origin; no data is \
-         lost"
-    )]
+    #[error("the disk is full: cannot {what} {file}; make room, no data is lost")]
     Full {
         /// The operation.
         what: &'static str,

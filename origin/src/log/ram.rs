@@ -32,12 +32,26 @@ struct Contents {
     dropped: usize,
     /// The bytes that a crash reveals as missing.
     holes: Vec<Range<usize>>,
+    /// The bytes that were written since the last attempt to sync.
+    dirty: Option<Range<usize>>,
+    /// Writes up to this position need no free space.
+    allocated: usize,
 }
 
 impl Contents {
     fn sync(&mut self) {
         if self.dropped > self.synced {
             self.holes.push(self.synced..self.dropped);
+        }
+        if let Some(dirty) = self.dirty.take() {
+            let rest = |hole: &Range<usize>| {
+                [
+                    hole.start..hole.end.min(dirty.start),
+                    hole.start.max(dirty.end)..hole.end,
+                ]
+            };
+            let holes = self.holes.iter().flat_map(rest);
+            self.holes = holes.filter(|hole| !hole.is_empty()).collect();
         }
         self.synced = self.bytes.len();
     }
@@ -52,7 +66,7 @@ pub struct Faults {
     pub room: Option<usize>,
     /// A sync succeeds without making anything durable.
     pub lost_syncs: bool,
-    /// Every sync fails, and none that follows makes up for it.
+    /// Every sync fails. A later one makes only those bytes durable that were written again.
     pub failing_syncs: bool,
     /// Syncs hang.
     pub hanging_syncs: bool,
@@ -122,7 +136,7 @@ impl Ram {
                     }
                 }
             }
-            (file.synced, file.dropped) = (file.bytes.len(), 0);
+            (file.synced, file.dropped, file.dirty) = (file.bytes.len(), 0, None);
         }
         Self(Arc::new(Mutex::new(Inner {
             names: inner.durable_names.clone(),
@@ -194,14 +208,16 @@ impl Disk for Ram {
         Ok(Box::new(RamFile {
             disk: self.clone(),
             at,
+            position: 0,
         }))
     }
 
-    fn append(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+    fn edit(&mut self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let at = *self.lock().names.get(name).ok_or_else(missing)?;
         Ok(Box::new(RamFile {
             disk: self.clone(),
             at,
+            position: 0,
         }))
     }
 
@@ -230,6 +246,28 @@ impl Disk for Ram {
 struct RamFile {
     disk: Ram,
     at: usize,
+    position: usize,
+}
+
+impl Inner {
+    /// Allocates a file up to `end`, as far as there is room. Returns up to where it is allocated.
+    fn allocate(&mut self, file: usize, end: usize) -> usize {
+        let Some(file) = self.files.get_mut(file) else {
+            return 0;
+        };
+        file.allocated = file.allocated.max(file.bytes.len());
+        let mut more = end.saturating_sub(file.allocated);
+        if let Some(room) = &mut self.faults.room {
+            more = more.min(*room);
+            *room -= more;
+        }
+        file.allocated += more;
+        file.allocated
+    }
+}
+
+fn size(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 impl DiskFile for RamFile {
@@ -239,16 +277,18 @@ impl DiskFile for RamFile {
         if let Some(most) = inner.faults.short_writes {
             len = len.min(most);
         }
-        if let Some(room) = &mut inner.faults.room {
-            if *room == 0 {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-            len = len.min(*room);
-            *room -= len;
+        let start = self.position;
+        let end = inner.allocate(self.at, start + len).min(start + len);
+        if end <= start {
+            return Err(io::ErrorKind::StorageFull.into());
         }
         let file = inner.files.get_mut(self.at).ok_or_else(missing)?;
-        file.bytes.extend(bytes.iter().take(len));
-        Ok(len)
+        file.bytes.resize(end.max(file.bytes.len()), 0);
+        file.bytes[start..end].copy_from_slice(&bytes[..end - start]);
+        let dirty = file.dirty.take().unwrap_or(start..end);
+        file.dirty = Some(dirty.start.min(start)..dirty.end.max(end));
+        self.position = end;
+        Ok(end - start)
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -264,12 +304,36 @@ impl DiskFile for RamFile {
         } = inner.faults;
         let file = inner.files.get_mut(self.at).ok_or_else(missing)?;
         if failing_syncs {
-            file.dropped = file.bytes.len();
+            (file.dropped, file.dirty) = (file.bytes.len(), None);
             return Err(io::Error::other("the disk does not answer"));
         }
         if !lost_syncs {
             file.sync();
         }
         Ok(())
+    }
+
+    fn seek(&mut self, at: u64) -> io::Result<()> {
+        self.position = size(at);
+        Ok(())
+    }
+
+    fn truncate(&mut self, len: u64) -> io::Result<()> {
+        let (mut inner, len) = (self.disk.lock(), size(len));
+        let file = inner.files.get_mut(self.at).ok_or_else(missing)?;
+        let freed = file.allocated.saturating_sub(len);
+        file.bytes.truncate(len);
+        for end in [&mut file.synced, &mut file.dropped, &mut file.allocated] {
+            *end = len.min(*end);
+        }
+        if let Some(room) = &mut inner.faults.room {
+            *room += freed;
+        }
+        Ok(())
+    }
+
+    fn reserve(&mut self, len: u64, bytes: u64) -> u64 {
+        let allocated = self.disk.lock().allocate(self.at, size(len + bytes));
+        (allocated as u64).saturating_sub(len).min(bytes)
     }
 }

@@ -3,8 +3,8 @@
 //! Data that is read may be in the page cache and not on disk: the previous process was killed
 //! between a write and its sync, or the sync failed. Linux counts pages as written after a failed
 //! sync, so another sync proves nothing; they must be written again. An opened log must be durable
-//! as a whole, so the last segment is rewritten and synced first. All other files were synced
-//! before the next one was created.
+//! as a whole, so its last frame is written again and synced first. Every other frame was synced
+//! before the next one was written. The frame is written in place, which needs no free space.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use bytes::Bytes;
 use member::limits::TAIL_BYTES;
 
 use super::aside;
-use super::disk::{Disk, write_all};
+use super::disk::{Disk, DiskFile, write_all};
 use super::frame::{self, BadHead, HEAD_BYTES, Read, Record, SegmentId};
 use super::snapshot;
 use super::stamp::{self, Stamp};
 use super::terms::Terms;
 use super::{
-    Entry, Error, Found, Log, Owner, RESTORE, RESTORING, Recovered, Segment, create_segment,
-    segment_name,
+    Entry, Error, Found, Log, NEXT_SEGMENT, Owner, RESTORE, RESTORING, Recovered, Segment,
+    create_segment, segment_name,
 };
 
 pub(super) fn open(
@@ -44,7 +44,8 @@ pub(super) fn open(
     replay.state = states.whole.map_or(0, |(index, _)| index);
     replay.segments(&names)?;
     let Replay {
-        tail,
+        last_frame,
+        is_torn,
         segments,
         len,
         sequence,
@@ -61,11 +62,13 @@ pub(super) fn open(
         });
     };
     let name = segment_name(last_segment.number);
-    rewrite(disk.as_mut(), &name, &tail)?;
-    drop(tail);
-    let file = disk
-        .append(&name)
+    let mut file = disk
+        .edit(&name)
         .map_err(|source| Error::io("open", &name, source))?;
+    rewrite(file.as_mut(), &last_frame, len, is_torn)
+        .and_then(|()| disk.sync_dir())
+        .map_err(|source| Error::io("rewrite", &name, source))?;
+    drop(last_frame);
     let mut log = Log {
         disk,
         owner,
@@ -84,7 +87,11 @@ pub(super) fn open(
         installed: Arc::default(),
         obsolete: Vec::new(),
         syncs: None,
+        supervisor: None,
+        rotate_at: segment_bytes,
+        reserved_to: 0,
     };
+    log.fill_reserve();
     for entry in &entries {
         log.terms.push(entry.index, entry.term);
     }
@@ -106,19 +113,14 @@ pub(super) fn open(
     Ok((log, recovered))
 }
 
-/// Temporary name of a file of [`rewrite`].
-const UNFINISHED: &str = "tail.log-part";
-
-/// Replaces a file with these bytes, durably. The old file exists until then.
-fn rewrite(disk: &mut dyn Disk, name: &str, bytes: &[u8]) -> Result<(), Error> {
-    let failed = |source| Error::io("rewrite", name, source);
-    let mut file = disk.create(UNFINISHED).map_err(failed)?;
-    write_all(file.as_mut(), bytes).map_err(failed)?;
-    file.sync().map_err(failed)?;
-    drop(file);
-    disk.rename(UNFINISHED, name)
-        .and_then(|()| disk.sync_dir())
-        .map_err(failed)
+/// Makes a segment end durably at `len`, with this frame. A crash meanwhile does no harm, because the bytes stay the same.
+fn rewrite(file: &mut dyn DiskFile, frame: &[u8], len: u64, is_torn: bool) -> std::io::Result<()> {
+    if is_torn {
+        file.truncate(len)?;
+    }
+    file.seek(len - frame.len() as u64)?;
+    write_all(file, frame)?;
+    file.sync()
 }
 
 fn names(disk: &dyn Disk) -> Result<Vec<String>, Error> {
@@ -130,7 +132,7 @@ fn names(disk: &dyn Disk) -> Result<Vec<String>, Error> {
 fn sweep(disk: &mut dyn Disk) -> Result<Vec<String>, Error> {
     let mut names = names(disk)?;
     for part in names.extract_if(.., |name| {
-        [snapshot::OWN, snapshot::ARRIVED, UNFINISHED].contains(&name.as_str())
+        [snapshot::OWN, snapshot::ARRIVED, NEXT_SEGMENT].contains(&name.as_str())
     }) {
         disk.remove(&part)
             .map_err(|source| Error::io("remove", &part, source))?;
@@ -168,7 +170,9 @@ fn begin(disk: &mut dyn Disk, names: &[String], owner: Owner, fresh: u64) -> Res
             });
         }
     }
-    create_segment(disk, segment_id, (0, 0), None)?;
+    create_segment(disk, &first, segment_id, (0, 0), None)?;
+    disk.sync_dir()
+        .map_err(|source| Error::io("create", &first, source))?;
     stamp::write(disk, &owner, fresh)?;
     Ok(Stamp {
         owner,
@@ -193,8 +197,10 @@ fn incomplete_bytes() -> usize {
 struct Replay<'a> {
     disk: &'a mut dyn Disk,
     instance: u64,
-    /// The valid part of the last segment.
-    tail: Bytes,
+    /// The last valid frame. The first one of a segment includes the segment's head.
+    last_frame: Bytes,
+    /// Whether an incomplete frame follows it.
+    is_torn: bool,
     segments: Vec<Segment>,
     /// Length of the last segment.
     len: u64,
@@ -216,7 +222,8 @@ impl<'a> Replay<'a> {
         Self {
             disk,
             instance,
-            tail: Bytes::new(),
+            last_frame: Bytes::new(),
+            is_torn: false,
             segments: Vec::new(),
             len: 0,
             sequence: 0,
@@ -281,7 +288,7 @@ impl<'a> Replay<'a> {
                 });
             }
         }
-        let mut at = HEAD_BYTES;
+        let (mut at, mut last_frame) = (HEAD_BYTES, 0);
         let mut sequence = 0;
         loop {
             match frame::read(&bytes, at, segment_id, sequence) {
@@ -290,6 +297,7 @@ impl<'a> Replay<'a> {
                         let first = sequence == 0 && nth == 0;
                         self.record(record, first, number, &name)?;
                     }
+                    last_frame = if sequence == 0 { 0 } else { at };
                     at = next;
                     sequence += 1;
                 }
@@ -311,7 +319,8 @@ impl<'a> Replay<'a> {
                 Read::Broken(what) => return Err(broken(at, what)),
             }
         }
-        self.tail = bytes.slice(..at);
+        self.last_frame = bytes.slice(last_frame..at);
+        self.is_torn = at < bytes.len();
         self.len = at as u64;
         self.sequence = sequence;
         Ok(())

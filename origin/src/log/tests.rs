@@ -4,6 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod full;
+
 fn owner() -> Owner {
     Owner {
         name: "origin-1".into(),

@@ -8,18 +8,21 @@
 //! does both, the [file thread](FileThread). The log's own thread gives a complete snapshot its
 //! final name, and only then passes on the next one. Files are removed in the order in which they
 //! became obsolete.
+//!
+//! A write that the disk refuses is repeated until it succeeds, and later writes wait. A snapshot that
+//! fails is given up, and a removal that fails is repeated with the next one: the log needs neither.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use node::metrics::Histogram;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Draft, Error, Log, Snapshot, Write, remove};
+use super::{Draft, Error, Log, Snapshot, Supervisor, Write, remove};
 
 /// A job. `T` are tickets, which only grow.
 #[derive(Debug)]
@@ -50,7 +53,23 @@ pub enum Done<T> {
         /// The last entry it includes.
         index: u64,
     },
-    /// The disk failed, and no further job is done. Unreported writes may or may not be durable.
+    /// A snapshot of this origin could not be saved.
+    Unsaved {
+        /// The last entry it includes.
+        index: u64,
+        /// The reason.
+        error: Error,
+    },
+    /// The disk has refused a write, which is repeated.
+    Failing(Error),
+    /// The disk has taken the write that it had refused.
+    Resumed,
+    /// The reserve of the log has become low, or is sufficient again.
+    Reserve {
+        /// Less than half of it is left, and the disk has no room to fill it.
+        is_low: bool,
+    },
+    /// The log has ended, and no further job is done. Unreported writes may or may not be durable.
     Failed(Error),
 }
 
@@ -60,6 +79,9 @@ const WRITES_MAX: usize = 1024;
 
 /// Bytes of such writes, about.
 const BYTES_MAX: usize = 8 << 20;
+
+/// The pause before a failed write is repeated, or an incomplete reserve is filled.
+const AGAIN: Duration = Duration::from_millis(250);
 
 /// The log's thread. It ends when this value is dropped and all jobs are done.
 #[derive(Debug)]
@@ -76,9 +98,30 @@ pub struct Worker<T> {
 enum Task<T> {
     Job(Job<T>),
     /// The file thread has written a snapshot, has abandoned an outdated one, or has failed.
-    Written(Result<(u64, u64), Error>),
+    Written((u64, u64), Result<(), Error>),
     /// There will be no more jobs.
     End,
+}
+
+/// Reports failed writes, and has them repeated until the worker ends.
+struct Repeating<T> {
+    done: UnboundedSender<Done<T>>,
+    stopping: Arc<AtomicBool>,
+}
+
+impl<T: Send> Supervisor for Repeating<T> {
+    fn failed(&mut self, error: Error) -> Result<(), Error> {
+        if self.stopping.load(Ordering::Relaxed) {
+            return Err(error);
+        }
+        let _ = self.done.send(Done::Failing(error));
+        std::thread::sleep(AGAIN);
+        Ok(())
+    }
+
+    fn resumed(&mut self) {
+        let _ = self.done.send(Done::Resumed);
+    }
 }
 
 /// How long the disk takes, in seconds.
@@ -103,16 +146,22 @@ impl<T: Send + 'static> Worker<T> {
         let stopping = Arc::new(AtomicBool::new(false));
         let failed = |source| Error::io("start", "the thread of the log", source);
         let files = FileThread::start(&log, tasks.clone(), &stopping, &timing).map_err(failed)?;
+        let supervisor = Box::new(Repeating {
+            done: done.clone(),
+            stopping: Arc::clone(&stopping),
+        });
         let thread = std::thread::Builder::new()
             .name("log".into())
             .spawn(move || {
                 let (mut log, mut files) = (log, files);
                 log.time_syncs(timing.sync.clone());
+                log.supervisor = Some(supervisor);
                 if let Err(error) = run(&mut log, &waiting, &done, &mut files, &timing) {
                     // The receiver is gone if the origin has ended.
                     let _ = done.send(Done::Failed(error));
                 }
                 files.finish();
+                log.supervisor = None;
                 log
             })
             .map_err(failed)?;
@@ -125,7 +174,7 @@ impl<T: Send + 'static> Worker<T> {
         })
     }
 
-    /// Queues a job. After a failure, which was reported, jobs are dropped.
+    /// Queues a job. After [`Done::Failed`], jobs are dropped.
     pub fn submit(&mut self, job: Job<T>) {
         let job = match job {
             Job::Write { ticket, mut write } if write.snapshot.is_none() => {
@@ -216,19 +265,30 @@ impl FileThread {
         let thread = std::thread::Builder::new()
             .name("log-states".into())
             .spawn(move || {
+                let mut obsolete = Vec::new();
                 while let Ok(task) = waiting.recv() {
-                    let done = match task {
+                    match task {
                         FileTask::Write(snapshot) => {
-                            write(&mut draft, snapshot, &stopping, &seconds)
+                            let at = (snapshot.index, snapshot.term);
+                            let written = write(&mut draft, snapshot, &stopping, &seconds);
+                            if !matches!(written, Ok(false)) {
+                                let _ = tasks.send(Task::Written(at, written.map(drop)));
+                            }
                         }
-                        FileTask::Remove(names) => remove(disk.as_mut(), &names).map(|()| None),
-                    };
-                    let failed = done.is_err();
-                    if let Some(written) = done.transpose() {
-                        let _ = tasks.send(Task::Written(written));
-                    }
-                    if failed {
-                        return;
+                        FileTask::Remove(names) => {
+                            for name in names {
+                                if !obsolete.contains(&name) {
+                                    obsolete.push(name);
+                                }
+                            }
+                            match remove(disk.as_mut(), &obsolete) {
+                                Ok(()) => obsolete.clear(),
+                                Err(error) => {
+                                    let error = node::process::chain(&error);
+                                    tracing::warn!(error, "old files of the Raft log stay for now");
+                                }
+                            }
+                        }
                     }
                 }
             })?;
@@ -241,7 +301,7 @@ impl FileThread {
     }
 
     fn submit(&self, task: FileTask) {
-        // A failure was reported.
+        // A panic was reported by the hook.
         let _ = self.tasks.send(task);
     }
 
@@ -262,14 +322,13 @@ impl FileThread {
     }
 }
 
-/// Writes a snapshot, and returns its position for the log, or `None` if the origin ends before it
-/// is complete.
+/// Writes a snapshot. Returns false if the origin ends before it is complete.
 fn write(
     draft: &mut Draft,
     snapshot: Snapshot,
     stopping: &AtomicBool,
     seconds: &Histogram,
-) -> Result<Option<(u64, u64)>, Error> {
+) -> Result<bool, Error> {
     let timer = seconds.start_timer();
     let whole = draft.write(&snapshot, &|| stopping.load(Ordering::Relaxed))?;
     if whole {
@@ -277,10 +336,10 @@ fn write(
     } else {
         timer.stop_and_discard();
     }
-    let at = (snapshot.index, snapshot.term);
+    let index = snapshot.index;
     // Drops here what the snapshot no longer shares with the ledger.
     drop(snapshot);
-    Ok((whole || draft.is_outdated(at.0)).then_some(at))
+    Ok(whole || draft.is_outdated(index))
 }
 
 fn run<T>(
@@ -291,9 +350,20 @@ fn run<T>(
     timing: &Timing,
 ) -> Result<(), Error> {
     let mut writes = Vec::new();
-    let mut ended = false;
-    while !ended && let Ok(first) = waiting.recv() {
-        let mut next = Some(first);
+    let (mut ended, mut was_low) = (false, false);
+    while !ended {
+        let is_low = log.is_reserve_low();
+        if std::mem::replace(&mut was_low, is_low) != is_low {
+            let _ = done.send(Done::Reserve { is_low });
+        }
+        let first = match log.lacks_reserve() {
+            true => waiting.recv_timeout(AGAIN),
+            false => waiting.recv().map_err(RecvTimeoutError::from),
+        };
+        let mut next = match first {
+            Err(RecvTimeoutError::Disconnected) => break,
+            first => first.ok(),
+        };
         let (mut newest, mut bytes) = (None, 0);
         let mut states = Vec::new();
         while let Some(task) = next.take() {
@@ -305,9 +375,9 @@ fn run<T>(
                     writes.push(write);
                 }
                 Task::Job(Job::Save(snapshot)) => files.next = Some(snapshot),
-                Task::Written(at) => {
+                Task::Written(at, written) => {
                     files.is_writing = false;
-                    states.push(at?);
+                    states.push((at, written));
                 }
                 Task::End => {
                     ended = true;
@@ -328,12 +398,16 @@ fn run<T>(
             if durable {
                 let _ = done.send(Done::Written { ticket, began });
             }
+        } else {
+            log.fill_reserve();
         }
         // After the entries that they include are durable.
-        for at in states {
-            if log.saved(at)? {
-                let _ = done.send(Done::Saved { index: at.0 });
-            }
+        for (at @ (index, _), written) in states {
+            let _ = match written.and_then(|()| log.saved(at)) {
+                Ok(true) => done.send(Done::Saved { index }),
+                Ok(false) => Ok(()),
+                Err(error) => done.send(Done::Unsaved { index, error }),
+            };
         }
         log.progress.fetch_add(1, Ordering::Relaxed);
         if !log.obsolete.is_empty() {
@@ -347,166 +421,4 @@ fn run<T>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io;
-    use std::sync::Mutex;
-
-    use crate::log::{Contents, Disk, Entry, Faults, Found, Owner, Ram};
-    use tokio::sync::mpsc::unbounded_channel;
-
-    fn write(index: u64) -> Write {
-        Write {
-            entries: vec![Entry {
-                index,
-                term: 1,
-                payload: Bytes::from_static(b"payload"),
-            }],
-            ..Write::default()
-        }
-    }
-
-    fn timing() -> Timing {
-        crate::metrics::timing(&node::metrics::Metrics::new("origin", "origin-0"))
-    }
-
-    fn open(disk: &Ram) -> Log {
-        let owner = Owner {
-            name: "origin-0".into(),
-            node: 1,
-            cluster: 1,
-        };
-        Log::open(Box::new(disk.clone()), owner, 7).unwrap().0
-    }
-
-    #[test]
-    fn queued_writes_share_one_sync() {
-        let disk = Ram::new();
-        let mut log = open(&disk);
-        log.append(&[write(1)]).unwrap();
-        let (tasks, waiting) = channel();
-        for index in 2..=100 {
-            let ticket = index;
-            let write = write(index);
-            let job = Job::Write { ticket, write };
-            tasks.send(Task::Job(job)).unwrap();
-        }
-        tasks.send(Task::End).unwrap();
-        let before = disk.syncs();
-        let (done, mut told) = unbounded_channel();
-        let mut files = FileThread::start(&log, tasks, &Arc::default(), &timing()).unwrap();
-        run(&mut log, &waiting, &done, &mut files, &timing()).unwrap();
-        assert_eq!(disk.syncs() - before, 1);
-        assert!(matches!(
-            told.try_recv(),
-            Ok(Done::Written { ticket: 100, .. })
-        ));
-        assert!(told.try_recv().is_err());
-    }
-
-    #[test]
-    fn a_lazy_hard_state_is_written_with_the_next_entry_or_at_the_end() {
-        let disk = Ram::new();
-        let (done, mut told) = unbounded_channel();
-        let lazy = |ticket, text: &'static str| Job::Write {
-            ticket,
-            write: Write {
-                hard_state: Some(text.into()),
-                lazy: true,
-                ..Write::default()
-            },
-        };
-        let mut worker = Worker::start(open(&disk), done, timing()).unwrap();
-        worker.submit(lazy(1, "first"));
-        worker.submit(lazy(2, "second"));
-        let (ticket, write) = (3, write(1));
-        worker.submit(Job::Write { ticket, write });
-        let written = told.blocking_recv();
-        assert!(matches!(written, Some(Done::Written { ticket: 3, .. })));
-        let is_written = |text: &str| {
-            let segment = disk.read(&crate::log::segment_name(1)).unwrap();
-            segment.windows(text.len()).any(|it| it == text.as_bytes())
-        };
-        assert!(is_written("second") && !is_written("first"));
-        worker.submit(lazy(4, "last"));
-        assert!(!is_written("last"));
-        drop(worker.finish());
-        assert!(is_written("last"));
-    }
-
-    /// A snapshot whose content is complete when the other end of the channel is dropped.
-    #[derive(Debug)]
-    struct Held(Mutex<Receiver<()>>);
-
-    impl Contents for Held {
-        fn write(&self, sink: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-            let _ = self.0.lock().unwrap().recv();
-            sink(b"held")
-        }
-    }
-
-    #[test]
-    fn a_snapshot_from_another_origin_replaces_one_that_is_being_written() {
-        let disk = Ram::new();
-        let mut log = open(&disk);
-        log.append(&[write(1)]).unwrap();
-        let (done, mut told) = unbounded_channel();
-        let mut worker = Worker::start(log, done, timing()).unwrap();
-        let state = |index, data: Arc<dyn Contents>| Snapshot {
-            index,
-            term: 1,
-            data,
-        };
-        let usual = || Arc::new(Bytes::from_static(b"state"));
-        let (go_on, held) = channel();
-        worker.submit(Job::Save(state(1, Arc::new(Held(Mutex::new(held))))));
-        let arrived = Write {
-            snapshot: Some(state(10, usual())),
-            ..write(11)
-        };
-        worker.submit(Job::Write {
-            ticket: 1,
-            write: arrived,
-        });
-        worker.submit(Job::Save(state(11, usual())));
-        let written = told.blocking_recv();
-        assert!(matches!(written, Some(Done::Written { ticket: 1, .. })));
-        drop(go_on);
-        let saved = told.blocking_recv();
-        assert!(
-            matches!(saved, Some(Done::Saved { index: 11 })),
-            "{saved:?}"
-        );
-        drop(worker.finish());
-        assert!(told.try_recv().is_err());
-        let owner = open(&disk).owner.clone();
-        let (_, recovered) = Log::open(Box::new(disk.clone()), owner, 7).unwrap();
-        assert_eq!(recovered.snapshot, Some(Found { index: 11, term: 1 }));
-        let names = disk.names().unwrap();
-        let states = names.iter().filter(|name| name.contains("snapshot"));
-        assert_eq!(states.count(), 2, "{names:?}");
-    }
-
-    #[test]
-    fn a_failed_sync_is_reported_and_later_jobs_are_dropped() {
-        let disk = Ram::new();
-        let log = open(&disk);
-        disk.set_faults(Faults {
-            failing_syncs: true,
-            ..Faults::default()
-        });
-        let (done, mut told) = unbounded_channel();
-        let mut worker = Worker::start(log, done, timing()).unwrap();
-        for index in 1..=2 {
-            let ticket = index;
-            let write = write(index);
-            worker.submit(Job::Write { ticket, write });
-        }
-        drop(worker.finish());
-        assert!(matches!(
-            told.try_recv(),
-            Ok(Done::Failed(Error::Io { .. }))
-        ));
-        assert!(told.try_recv().is_err());
-    }
-}
+mod tests;

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 
 use crate::fms::Witnesses;
 use crate::hub::Hub;
-use crate::raft::RaftHandle;
+use crate::raft::{DiskFault, RaftHandle};
 use crate::service;
 
 /// How long another origin may take to report. One that is frozen delays an answer by this much.
@@ -102,10 +102,11 @@ pub(super) async fn decided<T>(
     let late = |_| Error::Unavailable("the cluster does not decide in time".to_owned());
     let done = tokio::time::timeout(timeout, change).await;
     done.map_err(late)?.map_err(|status| match status.into() {
-        Error::Unavailable(why) => {
+        Error::Unavailable(why) if !DiskFault::is_cause_of(&why) => {
             Error::Unavailable(format!("{why}; a change needs a majority of the origins"))
         }
-        error @ (Error::Invalid(_)
+        error @ (Error::Unavailable(_)
+        | Error::Invalid(_)
         | Error::Forbidden(_)
         | Error::NotFound(_)
         | Error::Method(_)

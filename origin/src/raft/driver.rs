@@ -13,6 +13,7 @@ use consensus::{Role, Ticket};
 use ledger::Effect;
 use ledger::claim;
 use ledger::watchers::{AttachId, Refusal};
+use member::disk::Writes;
 use member::{Member, Output, about};
 use model::{LogIndex, NodeId};
 use tokio::sync::{mpsc, watch};
@@ -21,11 +22,11 @@ use tonic::Status;
 
 use super::changes::Changes;
 use super::commits::Commits;
-use super::handle::{Input, RaftHandle};
+use super::handle::{Change, Input, RaftHandle, Refused};
 use super::leadership::{Leadership, MemberState};
-use super::patience::Patience;
 use super::peers::{Peers, SnapshotSent};
 use super::queue::{Queue, QueueEnd};
+use super::storage::{DiskFault, Storage};
 use super::tables::{Answer, Questions};
 use super::traces::Traces;
 use super::{Error, record, report};
@@ -49,6 +50,8 @@ pub(super) enum Ended {
     /// Its folder was restored to an earlier state, so entries that it had acknowledged are
     /// missing.
     Outdated(LostEntries),
+    /// It cannot write its log, and the others can go on without it. The driver returns the error of the disk instead.
+    Replaceable,
 }
 
 /// The entries that a member has lost.
@@ -91,7 +94,9 @@ pub(super) struct Driver {
     pub(super) lost: Option<LostEntries>,
     /// Set if a leader lacks committed entries: the message for operators.
     pub(super) outdated_leader: Option<String>,
-    pub(super) disk: Patience,
+    pub(super) storage: Storage,
+    /// The result of the last check of the disk.
+    pub(super) fault: Option<DiskFault>,
     pub(super) traces: Traces,
     pub(super) commits: Commits,
 }
@@ -142,12 +147,7 @@ impl Driver {
                     self.hub.expire(now());
                 }
             }
-            if self
-                .disk
-                .is_hanging(self.worker.appending(), Instant::now())
-            {
-                break Err(Error::Hung(self.disk.limit()));
-            }
+            self.check_disk();
             self.handle_outputs();
             if self.membership.removed.contains(&self.node) && !self.membership.has(self.node) {
                 break Ok(Ended::Removed);
@@ -160,14 +160,41 @@ impl Driver {
         for queue in self.edges.values() {
             queue.end(QueueEnd::Broken(super::handle::shutting_down()));
         }
-        let worker = self.worker;
-        if let Err(Error::Hung(_)) = ended {
+        self.raft.set_disk_fault(None);
+        let (worker, storage) = (self.worker, self.storage);
+        let is_hanging = storage.failure.is_none() && self.fault.is_some_and(|it| it.is_outage());
+        let mut log = None;
+        if is_hanging {
             worker.abandon();
-            return Err(ended.err().unwrap_or(Error::Unknown));
+        } else {
+            // The thread may be in a sync, which cannot be interrupted.
+            let finished = node::task::spawn_blocking(move || worker.finish());
+            if let Ok(Ok(finished)) = tokio::time::timeout(storage.patience, finished).await {
+                log = finished;
+            }
         }
-        // The thread may be in a sync, which cannot be interrupted.
-        let log = node::task::spawn_blocking(move || worker.finish()).await;
-        ended.map(|ended| (ended, log.ok().flatten()))
+        match ended? {
+            Ended::Replaceable => Err(storage.into_error()),
+            ended @ (Ended::Stopped | Ended::Removed | Ended::Outvoted | Ended::Outdated(_)) => {
+                Ok((ended, log))
+            }
+        }
+    }
+
+    /// Tells the member and the services when the disk stops taking entries, and when it takes them again.
+    fn check_disk(&mut self) {
+        let is_alone = self.membership.voters.len() == 1 && self.membership.is_voter(self.node);
+        let fault = self.storage.check(self.worker.appending(), is_alone);
+        if fault == self.fault {
+            return;
+        }
+        let writes = fault.as_ref().map_or(Writes::All, |it| it.writes);
+        self.member.set_writes(writes);
+        if let Some(fault) = fault.as_ref().filter(|it| it.is_outage()) {
+            self.changes.fail(fault.undecided().message());
+        }
+        self.raft.set_disk_fault(fault.clone());
+        self.fault = fault;
     }
 
     fn publish_state(&mut self) {
@@ -236,6 +263,14 @@ impl Driver {
                 tracing::info!(index, "snapshot saved");
                 self.member.handle_snapshot_saved(model::LogIndex(index));
             }
+            Done::Unsaved { index, error } => {
+                let error = node::process::chain(&error);
+                tracing::warn!(error, "a snapshot of the Raft log is postponed");
+                self.member.handle_snapshot_failed(LogIndex(index));
+            }
+            Done::Failing(error) => self.storage.failure = Some(error),
+            Done::Resumed => self.storage.failure = None,
+            Done::Reserve { is_low } => self.storage.is_reserve_low = is_low,
             Done::Failed(error) => return Err(Error::Log(error)),
         }
         Ok(())
@@ -290,6 +325,16 @@ impl Driver {
                 let _ = answer.send(named.take(max).collect());
             }
             Input::Change { change, answer } => {
+                // A follower passes the change on to the leader, and a transfer of the lead writes nothing.
+                let is_written = self.lead.borrow().here && !matches!(change, Change::Transfer(_));
+                if let Some(fault) = self
+                    .fault
+                    .as_ref()
+                    .filter(|it| is_written && it.is_outage())
+                {
+                    let _ = answer.send(Err(Refused::Status(fault.refusal())));
+                    return;
+                }
                 self.changes.request(&mut self.member, change, answer);
                 // It may be complete already.
                 self.changes.complete(&self.membership);

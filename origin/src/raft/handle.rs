@@ -21,6 +21,7 @@ use super::expulsion::REMOVED;
 use super::peers::{AddressBook, Connector};
 use super::queue::Queue;
 use super::rivals::Rivals;
+use super::storage::DiskFault;
 use super::tables::{Answer, Question, Update};
 
 /// Updates that a slow follower of the tables may miss before it must look at everything.
@@ -169,6 +170,7 @@ struct Inner {
     cluster: u64,
     stage: watch::Sender<Stage>,
     problem: watch::Sender<String>,
+    disk_fault: watch::Sender<Option<DiskFault>>,
     access: watch::Sender<Access>,
     tables: watch::Sender<Arc<Tables>>,
     updates: broadcast::Sender<Update>,
@@ -194,6 +196,7 @@ impl RaftHandle {
             cluster,
             stage: watch::Sender::new(Stage::Starting),
             problem: watch::Sender::new(String::new()),
+            disk_fault: watch::Sender::default(),
             access: watch::Sender::default(),
             tables: watch::Sender::default(),
             updates: broadcast::Sender::new(UPDATES_KEPT),
@@ -294,6 +297,21 @@ impl RaftHandle {
         }
     }
 
+    /// Why the Raft log of this origin does not take every entry.
+    pub(crate) fn disk_fault(&self) -> watch::Receiver<Option<DiskFault>> {
+        self.0.disk_fault.subscribe()
+    }
+
+    pub(super) fn set_disk_fault(&self, fault: Option<DiskFault>) {
+        self.0.disk_fault.send_replace(fault);
+    }
+
+    /// The fault, if this origin writes nothing.
+    pub(super) fn outage(&self) -> Option<DiskFault> {
+        let fault = self.0.disk_fault.borrow().clone();
+        fault.filter(DiskFault::is_outage)
+    }
+
     /// The keys and bans of operators, as this origin has them.
     pub(crate) fn access(&self) -> watch::Receiver<Access> {
         self.0.access.subscribe()
@@ -375,6 +393,7 @@ impl RaftHandle {
                     name: status.name,
                     cluster: status.cluster,
                     stamp,
+                    unwritable: self.outage().is_some(),
                     ..running
                 };
                 for member in status.members.iter_mut().filter(|it| it.address.is_empty()) {

@@ -14,8 +14,8 @@ use tokio::sync::{oneshot, watch};
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::Leadership;
 use super::handle::{Input, RaftHandle, shutting_down};
+use super::{DiskFault, Leadership};
 
 /// How long the log may take for a read barrier or a write: longer than an election.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -220,6 +220,11 @@ impl RaftHandle {
 
     /// Every question may be repeated: the first answer counts, and a second entry changes nothing.
     async fn ask_log(&self, question: Question) -> Result<Answer, Status> {
+        let check_disk = |answer: fn(&DiskFault) -> Status| match (&question, self.outage()) {
+            (Question::Barrier, _) | (_, None) => Ok(()),
+            (_, Some(fault)) => Err(answer(&fault)),
+        };
+        check_disk(DiskFault::refusal)?;
         let asked = async {
             loop {
                 let number = crate::chance() >> 2;
@@ -233,13 +238,19 @@ impl RaftHandle {
                     match tokio::time::timeout(REPEAT_AFTER, &mut reply).await {
                         Ok(Ok(answer)) => return Ok(answer),
                         Ok(Err(_)) => break tokio::time::sleep(LEADER_PAUSE).await,
-                        Err(_) => self.send(input(None)).await?,
+                        Err(_) => {
+                            check_disk(DiskFault::undecided)?;
+                            self.send(input(None)).await?;
+                        }
                     }
                 }
             }
         };
         let answer = tokio::time::timeout(LOG_TIMEOUT, asked).await;
-        answer.unwrap_or_else(|_| Err(Status::unavailable("no majority of the origins answers")))
+        answer.unwrap_or_else(|_| {
+            check_disk(DiskFault::undecided)?;
+            Err(Status::unavailable("no majority of the origins answers"))
+        })
     }
 
     /// The name of another member that answers with an incompatible release, and the reason.

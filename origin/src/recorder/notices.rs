@@ -119,6 +119,12 @@ async fn run(server: Arc<Server>, mut queue: mpsc::Receiver<(StreamKey, Epoch, E
     let _ = places.acquire_many(all).await;
 }
 
+/// The length of a file, or 0. Its disk may hang, so the runtime does not ask it.
+async fn length(path: Arc<Path>) -> u64 {
+    let length = move || std::fs::metadata(path).map_or(0, |file| file.len());
+    node::task::spawn_blocking(length).await.unwrap_or(0)
+}
+
 impl Server {
     async fn tell(&self, key: &StreamKey, epoch: Epoch, event: &Event) {
         let pieces = match event {
@@ -132,13 +138,16 @@ impl Server {
             // Another origin has begun it.
             Event::Begin if !recorded.entries().is_empty() => return,
             Event::Begin => json!({ "event": "begin", "stream": stream, "publish": epoch.0 }),
-            Event::File(path) => json!({
-                "event": "file",
-                "stream": stream,
-                "publish": epoch.0,
-                "file": path.display().to_string(),
-                "bytes": std::fs::metadata(path).map_or(0, |file| file.len()),
-            }),
+            Event::File(path) => {
+                let bytes = length(Arc::clone(path)).await;
+                json!({
+                    "event": "file",
+                    "stream": stream,
+                    "publish": epoch.0,
+                    "file": path.display().to_string(),
+                    "bytes": bytes,
+                })
+            }
             Event::Done => json!({
                 "event": "done",
                 "stream": stream,

@@ -110,7 +110,8 @@ impl Orders {
         self.merge(&filed).await?;
         lock(&self.filed).clear();
         // Merging it again after the next start would change nothing.
-        let _ = fs::remove_file(&self.path);
+        let path = self.path.clone();
+        let _ = node::task::spawn_blocking(move || fs::remove_file(path)).await;
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ use super::forward::{forwarded, is_forwarded, leader};
 use super::slots::Slots;
 use crate::fms::Witnesses;
 use crate::limits::Limits;
-use crate::raft::{self, Changed, Leadership, RaftHandle, unix_seconds};
+use crate::raft::{self, Changed, DiskFault, Leadership, RaftHandle, unix_seconds};
 
 /// The access service.
 #[derive(Clone)]
@@ -195,16 +195,19 @@ impl access_server::Access for Service {
         self.raft.running()?;
         let slot = self.watches.take()?;
         let (mut access, mut lead) = (self.raft.access(), self.lead.clone());
+        let mut disk_fault = self.raft.disk_fault();
         let have = request.get_ref().have;
         let (sender, messages) = mpsc::channel(AHEAD);
         node::task::spawn(async move {
-            let mut told: Option<(Access, bool)> = None;
+            let mut told: Option<(Access, bool, bool)> = None;
             loop {
                 let behind = lead.borrow_and_update().may_be_behind();
                 let now = access.borrow_and_update().clone();
-                let is_new = !told.as_ref().is_some_and(|it| *it == (now.clone(), behind));
+                let fault = disk_fault.borrow_and_update().clone();
+                let read_only = fault.is_some_and(|it| it.is_read_only());
+                let is_new = told != Some((now.clone(), behind, read_only));
                 let before = match &told {
-                    Some((before, _)) => Some(before),
+                    Some((before, ..)) => Some(before),
                     // The edge knows this state.
                     None if have != 0 && have == now.changed().0 => Some(&now),
                     None => None,
@@ -215,15 +218,20 @@ impl access_server::Access for Service {
                     Vec::new()
                 };
                 for message in messages {
-                    let message = AccessState { behind, ..message };
+                    let message = AccessState {
+                        behind,
+                        read_only,
+                        ..message
+                    };
                     if sender.send(Ok(message)).await.is_err() {
                         return;
                     }
                 }
-                told = Some((now, behind));
+                told = Some((now, behind, read_only));
                 tokio::select! {
                     changed = access.changed() => if changed.is_err() { return },
                     changed = lead.changed() => if changed.is_err() { return },
+                    changed = disk_fault.changed() => if changed.is_err() { return },
                     () = sender.closed() => return,
                 }
             }
@@ -247,6 +255,7 @@ impl access_server::Access for Service {
             }
             let is_late = is_forwarded(&came) || started.elapsed() >= LEADER_PATIENCE;
             match done {
+                Err(status) if DiskFault::is_cause_of(status.message()) => return Err(status),
                 // There is no leader yet, or it has just changed. The same change twice does no harm.
                 Err(status) if status.code() == Code::Unavailable && !is_late => {
                     tokio::time::sleep(LEADER_PAUSE).await;

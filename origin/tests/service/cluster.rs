@@ -8,6 +8,7 @@ use crate::fake_cluster::{Attached, Cluster, node_id, stream};
 use fabric::v1::AccessWatch;
 use fabric::v1::access_client::AccessClient;
 use ledger::{Answer, Request, claim, edge};
+use member::disk::FAILING_FOR;
 use model::Epoch;
 use selvage_origin::Config;
 use selvage_origin::log::{Crash, Faults, Ram};
@@ -254,6 +255,44 @@ async fn a_disk_that_fails_ends_the_origin_and_not_the_cluster() {
     cluster.disks[leader] = cluster.disks[leader].crash(Crash::Keeps(0));
     cluster.restart(leader).await;
     cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn origins_that_nobody_can_replace_outlast_their_failing_disks() {
+    for (origins, failing) in [(1, 1), (2, 1), (3, 3)] {
+        let mut cluster = Cluster::start(origins).await;
+        let mut edge = Attached::new(&cluster, cluster.leader().await, "edge-0").await;
+        edge.ask(1, Request::Edge(edge::Request::Register)).await;
+        cluster.agree().await;
+        let set_failing = |failing_syncs| {
+            for disk in &cluster.disks[..failing] {
+                disk.set_faults(Faults {
+                    failing_syncs,
+                    ..Faults::default()
+                });
+            }
+        };
+        set_failing(true);
+        let asked = tokio::time::timeout(3 * FAILING_FOR, edge.ask(2, claim("a", 1)));
+        assert!(asked.await.is_err(), "no majority has the entry");
+        for origin in 0..failing {
+            assert!(cluster.plain_status(origin).await.unwritable);
+        }
+        set_failing(false);
+        let answer = edge.ask(2, claim("a", 1)).await;
+        assert!(matches!(
+            answer,
+            Answer::Claim(claim::Answer::Granted { .. })
+        ));
+
+        drop(edge);
+        (0..origins).for_each(|origin| cluster.kill(origin));
+        for origin in 0..origins {
+            cluster.restart(origin).await;
+        }
+        let mut edge = Attached::new(&cluster, 0, "edge-0").await;
+        assert_eq!(edge.ask(2, claim("a", 1)).await, answer);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

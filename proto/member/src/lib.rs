@@ -15,7 +15,8 @@
 //! faster: pending commands are proposed together when the other outputs have been taken.
 //! [`handle_timeout`](Member::handle_timeout) is due at the [`deadline`](Member::deadline).
 //!
-//! * [`Output::Persist`] is written in order; a failure ends the process.
+//! * [`Output::Persist`] is written in order. While the disk fails or hangs, the shell says so with
+//!   [`set_writes`](Member::set_writes); see [`disk`].
 //! * [`Output::SnapshotToPeer`] is always answered with
 //!   [`handle_snapshot_sent`](Member::handle_snapshot_sent): until then the peer is sent nothing
 //!   else. If that takes too long, the state is given up and sent again.
@@ -46,6 +47,7 @@
 //! any more.
 
 pub mod about;
+pub mod disk;
 pub mod limits;
 pub mod rivals;
 

@@ -38,3 +38,6 @@ pub const STATE_PATIENCE: Duration = Duration::from_secs(10);
 /// The lowest rate at which a state arrives, in bytes per second. A slower connection cannot carry
 /// the log either.
 pub const STATE_BYTES_PER_SECOND: u64 = 1 << 20;
+
+/// The pause after a state could not be saved. Each attempt may take all free space of the disk for a moment.
+pub const SAVE_AGAIN: Duration = Duration::from_secs(30);

@@ -15,8 +15,10 @@ use ledger::{Command, Expiry, Ledger};
 use model::{LogIndex, NodeId, OriginId};
 
 use crate::about;
+use crate::disk::Writes;
 use crate::error::{Error, RestoreError};
 use crate::freshness::Freshness;
+use crate::limits::SAVE_AGAIN;
 use crate::output::{Output, Restored, Setup, Status};
 use crate::peer::{self, Kind, Stamps};
 use crate::state::State;
@@ -45,6 +47,9 @@ pub struct Member {
     /// Entries and bytes that were applied since the state was saved.
     since_saved: (u64, u64),
     saving: Option<LogIndex>,
+    /// No state is saved before this time.
+    save_after: Instant,
+    writes: Writes,
     /// Members that are being sent a state, and when it is given up.
     sending: BTreeMap<NodeId, Instant>,
     leads: bool,
@@ -93,6 +98,8 @@ impl Member {
             incoming: None,
             since_saved: saving::head_start(&setup),
             saving: None,
+            save_after: now,
+            writes: Writes::All,
             sending: BTreeMap::new(),
             leads: false,
             next_contacts: now + setup.contacts_every,
@@ -220,6 +227,30 @@ impl Member {
             self.saving = None;
             self.compact(index);
         }
+    }
+
+    /// A state from [`Output::SaveSnapshot`] could not be written. A newer one follows after a pause.
+    pub fn handle_snapshot_failed(&mut self, index: LogIndex) {
+        if self.saving == Some(index) {
+            self.saving = None;
+            self.since_saved.0 = self.setup.snapshot_entries;
+            self.save_after = self.now + SAVE_AGAIN;
+        }
+    }
+
+    /// Sets which commands the disk takes. Others are lost, as commands may be.
+    pub fn set_writes(&mut self, writes: Writes) {
+        if std::mem::replace(&mut self.writes, writes) != writes {
+            self.announce_leader(self.node.role().2);
+            self.drain();
+        }
+    }
+
+    /// Edges of a member that cannot write are told that there is no leader. They then hold their requests back, so these
+    /// are certainly not applied, and they attach to another origin if there is one.
+    fn announce_leader(&mut self, leader: Option<NodeId>) {
+        let leader = leader.filter(|_| self.writes != Writes::None);
+        self.watchers.handle_leader(leader);
     }
 
     /// A message to that member was lost.

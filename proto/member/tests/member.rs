@@ -17,7 +17,8 @@ use model::{
     AppInstance, AppName, Epoch, InstanceName, ObjectKey, ObjectKind, ObjectName, OriginId, Policy,
     SlotName, SlotOp, SlotValue, StreamKey, StreamName, Version, VhostName,
 };
-use selvage_member::limits::TAIL_BYTES;
+use selvage_member::disk::Writes;
+use selvage_member::limits::{SAVE_AGAIN, TAIL_BYTES};
 use selvage_member::{Error, Member, Restored, State};
 
 fn key() -> ObjectKey {
@@ -630,4 +631,45 @@ fn malformed_bytes_end_no_member() {
         assert!(handled.0.is_err() && handled.1.is_err());
     }
     assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_member_proposes_only_what_its_disk_takes_and_loses_no_edge_meanwhile() {
+    let (mut cluster, _) = Cluster::elected(1);
+    cluster.edge(1, "edge-0", 1);
+    cluster.change(1, |member| member.set_writes(Writes::None));
+    assert_eq!(cluster.told[&1].last(), Some(&ToEdge::Leader(None)));
+    let last = cluster.member(1).status().log.last;
+    cluster.ask(1, 1, "edge-0", 1, 2, open());
+    cluster.run(20_000);
+    assert_eq!(cluster.member(1).status().log.last, last);
+    assert!(cluster.change(1, Member::is_up_to_date));
+
+    cluster.change(1, |member| member.set_writes(Writes::Essential));
+    assert_eq!(cluster.told[&1].last(), Some(&ToEdge::Leader(Some(id(1)))));
+    cluster.ask(1, 1, "edge-0", 1, 2, open());
+    assert!(cluster.answer(1, 1, 2).is_some());
+    let write = set(&cluster, 1, "a", 1);
+    cluster.ask(1, 1, "edge-0", 7, 1, write.clone());
+    cluster.run(100);
+    assert_eq!(cluster.answer(1, 7, 1), None);
+
+    cluster.change(1, |member| member.set_writes(Writes::All));
+    cluster.ask(1, 1, "edge-0", 7, 1, write);
+    assert!(cluster.answer(1, 7, 1).is_some());
+}
+
+#[test]
+fn a_state_that_was_not_saved_is_tried_again_after_a_pause() {
+    let mut cluster = Cluster::of(1);
+    (cluster.snapshot_entries, cluster.unsaved) = (4, Some(0));
+    cluster.start(1);
+    cluster.until("a leader", |cluster| cluster.leader().is_some());
+    cluster.edge(1, "edge-0", 1);
+    (2..20).for_each(|seq| cluster.ask(1, 1, "edge-0", 1, seq, open()));
+    assert_eq!(cluster.unsaved.take(), Some(1));
+    cluster.run(SAVE_AGAIN.as_secs() * 1_000);
+    cluster.ask(1, 1, "edge-0", 1, 20, open());
+    let saved = cluster.disk(1).saved.unwrap();
+    assert_eq!(saved.index(), cluster.member(1).ledger().applied());
 }

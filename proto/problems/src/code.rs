@@ -103,6 +103,7 @@ codes! {
     DiskUnwritable "disk_unwritable" Critical "Mount the disk for writing, and give the server's user write permission.",
     FolderLost "folder_lost" Critical "Mount the disk again, or restore the folder from a backup and restart the node.",
     DiskStalled "disk_stalled" Critical "Check the disk or the network file system.",
+    LogUnwritable "log_unwritable" Critical "Free space on the disk of the data folder, or repair the disk. The server continues by itself; a restart would end the running streams.",
     NodeSilent "node_silent" Critical "Start the node, or check its network. If it is an origin that is lost for good, run selvage cluster remove.",
     NoMajority "no_majority" Critical "Start the missing origins, or check the network between the origins.",
     SecondCluster "second_cluster" Critical "Start the missing origins. Give an origin with a wrong Raft log an empty folder, and start it with --join.",

@@ -48,6 +48,7 @@ rows! {
     a_recorder_is_turned_off_or_cannot_write: storage::recorder,
     the_repair_finds_no_origin_that_takes_copies: storage::repair,
     the_data_folder_vanishes: storage::data,
+    the_only_origin_cannot_write_its_log: storage::log,
     the_only_worker_with_a_rule_shuts_down: jobs::workers,
     an_origin_ends_or_stalls_and_the_majority_is_lost: nodes::origins,
     an_edge_ends_stalls_or_has_a_wrong_clock: nodes::edges,

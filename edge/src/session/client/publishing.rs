@@ -264,8 +264,10 @@ impl State {
 fn refusal(denial: Denial) -> Refusal {
     match denial {
         Denial::InUse => Refusal::BadName,
-        Denial::Full | Denial::Unable | Denial::Undecided(_) => Refusal::Failed {
-            description: denial.to_string(),
-        },
+        Denial::Full | Denial::Unable | Denial::ReadOnly | Denial::Undecided(_) => {
+            Refusal::Failed {
+                description: denial.to_string(),
+            }
+        }
     }
 }

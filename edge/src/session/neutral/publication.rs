@@ -49,6 +49,8 @@ pub(crate) enum Denial {
     Full,
     #[error("The server cannot take the stream.")]
     Unable,
+    #[error("{}", crate::access::READ_ONLY)]
+    ReadOnly,
     #[error("The publish was not decided in time: {}.", ingest::why_refused(*.0))]
     Undecided(Cause),
 }
@@ -142,6 +144,11 @@ impl<A: Adapter> Client<A> {
                         info!(client, stream = %key, "standing by for another publisher");
                     }
                     Outcome::Accepted
+                }
+                Event::Refused(Cause::NoOrigin) if self.context.settings.gate.is_read_only() => {
+                    let why = "the Raft log cannot be written";
+                    info!(client, peer = %self.peer, stream = %key, why, "publish refused");
+                    Outcome::Refused(Denial::ReadOnly)
                 }
                 Event::Refused(cause) => {
                     let why = ingest::why_refused(cause);

@@ -126,6 +126,6 @@ pub(super) const fn reason_of(denial: Denial) -> Reason {
     match denial {
         Denial::InUse => Reason::CONFLICT,
         Denial::Full => Reason::OVERLOAD,
-        Denial::Unable | Denial::Undecided(_) => Reason::UNAVAILABLE,
+        Denial::Unable | Denial::ReadOnly | Denial::Undecided(_) => Reason::UNAVAILABLE,
     }
 }

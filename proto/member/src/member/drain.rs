@@ -18,7 +18,8 @@ use crate::state::State;
 impl Member {
     /// Queues a command. If there is no room it is lost, as commands may be.
     pub(super) fn queue(&mut self, command: Bytes) {
-        if self.waiting.len() < WAITING_MAX
+        if self.writes.admits(&command)
+            && self.waiting.len() < WAITING_MAX
             && self.waiting_bytes + command.len() <= WAITING_BYTES_MAX
         {
             self.waiting_bytes += command.len();
@@ -122,7 +123,7 @@ impl Member {
                     let now = self.lease_time();
                     self.leases.handle_role(leads, &self.ledger, now);
                 }
-                self.watchers.handle_leader(leader);
+                self.announce_leader(leader);
                 self.request_freshness();
                 self.outputs.push_back(Output::Role { role, term, leader });
             }

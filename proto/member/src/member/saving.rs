@@ -30,7 +30,7 @@ impl Member {
         let part = (self.ledger.counts().object_bytes / SAVED_PART) as u64;
         let enough =
             entries >= self.setup.snapshot_entries || bytes >= self.setup.snapshot_bytes.max(part);
-        if enough && self.saving.is_none() {
+        if enough && self.saving.is_none() && self.now >= self.save_after {
             self.save();
         }
     }

@@ -44,6 +44,8 @@ pub struct Cluster {
     pub snapshots: u64,
     /// States to this member do not arrive.
     pub stuck: Option<u64>,
+    /// States cannot be saved. Counts the attempts.
+    pub unsaved: Option<u64>,
     pub snapshot_entries: u64,
     pub snapshot_bytes: u64,
     pub batches: Vec<usize>,
@@ -70,6 +72,7 @@ impl Cluster {
             errors: Vec::new(),
             snapshots: 0,
             stuck: None,
+            unsaved: None,
             snapshot_entries: 1_000_000,
             snapshot_bytes: 64 << 20,
             batches: Vec::new(),
@@ -259,6 +262,11 @@ impl Cluster {
                     member.handle_persisted(ticket, self.now);
                 }
                 Output::SaveSnapshot { state } => {
+                    if let Some(attempts) = &mut self.unsaved {
+                        *attempts += 1;
+                        member.handle_snapshot_failed(state.index());
+                        continue;
+                    }
                     seat.disk.saved = State::decode(&state.encode());
                     member.handle_snapshot_saved(state.index());
                 }

@@ -145,6 +145,19 @@ pub(super) fn repair(timeouts: Timeouts) {
     scene.all_end();
 }
 
+pub(super) fn log(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    scene.fail();
+    let origin = &scene.site.cluster.origins[0];
+    origin.process.fail_writes(true);
+    let (status, refusal) = scene.api.ask(r#"POST /keys {"name":"late"}"#);
+    assert_eq!(status, 503, "{refusal}");
+    scene.begins("log_unwritable node origin-0", "File too large");
+    assert!(origin.readiness().is_ok());
+    origin.process.fail_writes(false);
+    scene.all_end();
+}
+
 mod needs_system {
     use rustix::mount::{MountFlags, mount_remount};
     use selvage_cluster_tests::lab::disk::Disk;
