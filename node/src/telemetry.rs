@@ -11,7 +11,7 @@
 //!   streams are live.
 //! * [`frames`] makes the spans of single media frames from recorded times.
 //!
-//! Traffic never waits for traces, and at most 100 ms for a log that has stopped taking lines. An invalid variable is ignored with a warning, as the
+//! Traffic never waits for traces, and at most 20 ms for a log that has stopped taking lines. An invalid variable is ignored with a warning, as the
 //! OpenTelemetry specification requires.
 //!
 //! An exported span costs about two microseconds. Only requests and a few selected media frames
