@@ -78,6 +78,12 @@ pub(crate) struct Push {
     /// Send this rendition, such as 720p, instead of the source.
     #[arg(long, value_name = "NAME")]
     rendition: Option<String>,
+    /// Do not replace missing audio with silence.
+    #[arg(long)]
+    no_silence: bool,
+    /// File with the authorities for rtmps, in PEM. The rule keeps its content.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -96,6 +102,12 @@ pub(crate) struct Pull {
     /// Take this variant of an HLS source, such as 720p, instead of the best one.
     #[arg(long, value_name = "NAME")]
     variant: Option<String>,
+    /// A source that is tried if those before it fail; - reads the next line of standard input. May be repeated.
+    #[arg(long, value_name = "URL")]
+    fallback: Vec<String>,
+    /// File with the authorities for rtmps and https, in PEM. The rule keeps its content.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -103,6 +115,12 @@ pub(crate) struct Transcode {
     /// Only convert audio that HLS cannot carry.
     #[arg(long)]
     audio_only: bool,
+    /// Renditions instead of the default ones, such as 720:3M,low=360:800k.
+    #[arg(long, value_name = "[NAME=]HEIGHT:BITRATE", value_delimiter = ',', value_parser = rung, conflicts_with = "audio_only")]
+    ladder: Vec<Value>,
+    /// The languages of the audio tracks, such as en,pt-BR.
+    #[arg(long, value_name = "TAG", value_delimiter = ',')]
+    languages: Vec<String>,
 }
 
 /// The arguments of one kind of rule.
@@ -125,7 +143,13 @@ impl Arguments for Push {
             .as_deref()
             .map(|file| read("--key-file", file))
             .transpose()?;
-        Ok(json!({"url": url_of(&self.url)?, "key": key, "rendition": self.rendition}))
+        Ok(json!({
+            "url": url_of(&self.url)?,
+            "key": key,
+            "rendition": self.rendition,
+            "silence": self.no_silence.then_some(false),
+            "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
+        }))
     }
 }
 
@@ -133,13 +157,17 @@ impl Arguments for Pull {
     const KIND: &'static str = "pull";
 
     fn fields(&self) -> Result<Value, Failure> {
+        let url = url_of(&self.url)?;
+        let fallback: Result<Vec<_>, _> = self.fallback.iter().map(|it| url_of(it)).collect();
         Ok(json!({
-            "url": url_of(&self.url)?,
+            "url": url,
             "on_demand": self.on_demand,
             "copy_audio": self.copy_audio,
             // A server of 0.3.0 refuses fields that it does not know.
             "drop_audio": self.drop_audio.then_some(true),
             "variant": self.variant,
+            "fallback": given(&fallback?),
+            "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
         }))
     }
 }
@@ -148,8 +176,27 @@ impl Arguments for Transcode {
     const KIND: &'static str = "renditions";
 
     fn fields(&self) -> Result<Value, Failure> {
-        Ok(json!({"transcode": !self.audio_only, "convert_audio": true}))
+        let transcode = given(&self.ladder).map_or(json!(!self.audio_only), |it| json!(it));
+        let languages = given(&self.languages);
+        Ok(json!({"transcode": transcode, "convert_audio": true, "languages": languages}))
     }
+}
+
+fn given<T>(list: &[T]) -> Option<&[T]> {
+    Some(list).filter(|it| !it.is_empty())
+}
+
+/// An entry of `--ladder`, as the API takes it.
+fn rung(text: &str) -> Result<Value, &'static str> {
+    let (name, rest) = text.split_once('=').unwrap_or(("", text));
+    let parts = rest.split_once(':');
+    let parts = parts.and_then(|(height, bits)| Some((height.parse::<u16>().ok()?, bits)));
+    let (height, bitrate) = parts.ok_or("expected a rendition such as 720:3M or low=360:800k")?;
+    let mut rung = json!({"height": height, "bitrate": bitrate});
+    if !name.is_empty() {
+        rung["name"] = name.into();
+    }
+    Ok(rung)
 }
 
 /// Runs `selvage push`, `pull` or `transcode`.

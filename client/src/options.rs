@@ -68,6 +68,8 @@ pub enum Trust {
     WellKnown,
     /// Certificates signed by an authority in this PEM file.
     File(PathBuf),
+    /// Certificates signed by an authority in this PEM text.
+    Pem(String),
     /// All certificates, also self-signed ones. Protects against eavesdropping, not against
     /// impostors.
     Anything,

@@ -26,6 +26,8 @@ pub struct Publisher {
     standby: Option<Box<Standby>>,
     /// Why the old connection ended before the switch.
     lost: Option<Error>,
+    /// See [`Self::take_reconnect_request`].
+    request: Option<String>,
 }
 
 impl Connection {
@@ -49,6 +51,7 @@ impl Publisher {
             points: SwitchPoints::default(),
             standby: None,
             lost: None,
+            request: None,
         }
     }
 
@@ -243,6 +246,16 @@ impl Publisher {
         }
     }
 
+    /// For a publisher that does not [follow](crate::Options::following) by itself: the `tcUrl` in the server's newest
+    /// reconnect request, which is empty if the request names none.
+    pub fn take_reconnect_request(&mut self) -> Option<String> {
+        // The request may have arrived together with the end of the connection.
+        if self.connection.ending().is_some() {
+            let _ = self.handle_events();
+        }
+        self.request.take()
+    }
+
     /// The message stream.
     #[must_use]
     pub const fn stream(&self) -> StreamId {
@@ -280,6 +293,11 @@ impl Publisher {
             && let Some(tc_url) = handover::request(event)
         {
             self.standby = Some(Box::new(Standby::begin(reconnect, tc_url)));
+        }
+        if self.reconnect.is_none()
+            && let Some(tc_url) = handover::request(event)
+        {
+            self.request = Some(tc_url.unwrap_or_default());
         }
         if let Event::Closed { reason } = event {
             return Err(Error::Closed(reason.clone()));

@@ -31,6 +31,9 @@ pub(crate) fn connector(trust: &Trust) -> Result<TlsConnector, Error> {
         Trust::File(path) => builder
             .with_root_certificates(roots(path)?)
             .with_no_client_auth(),
+        Trust::Pem(text) => builder
+            .with_root_certificates(parse(text.clone().into(), &|| "ca".to_owned())?)
+            .with_no_client_auth(),
         Trust::Anything => builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
@@ -46,6 +49,11 @@ fn roots(path: &Path) -> Result<RootCertStore, Error> {
         text => text,
     };
     let file = std::fs::read(path).map_err(|source| setup(&at(), source))?;
+    parse(file, &at)
+}
+
+/// `at` names the file in errors.
+fn parse(file: Vec<u8>, at: &dyn Fn() -> String) -> Result<RootCertStore, Error> {
     let mut store = RootCertStore::empty();
     if file.first() == Some(&SEQUENCE) {
         // One DER certificate, as Windows exports it.

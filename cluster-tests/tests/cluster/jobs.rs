@@ -2,9 +2,12 @@
 
 mod bounds;
 mod continuity;
+mod destinations;
 mod digest;
 mod hls;
 mod ladders;
+mod looks;
+mod platform;
 mod pull;
 mod push;
 mod rtsp;

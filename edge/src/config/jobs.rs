@@ -53,6 +53,8 @@ pub struct Push {
     pub ca: Option<PathBuf>,
     /// A rendition that is sent instead of the source.
     pub rendition: Option<String>,
+    /// Whether silence replaces missing audio; true if absent.
+    pub silence: Option<bool>,
 }
 
 /// Streams that come from another server, a camera or an SRT encoder.
@@ -313,6 +315,7 @@ impl Push {
             key,
             ca: self.ca.clone(),
             rendition: self.rendition.clone().unwrap_or_default(),
+            omits_silence: self.silence == Some(false),
             ..Definition::default()
         }))
     }
@@ -343,11 +346,9 @@ impl Renditions {
             Transcode::Default(is_on) => (*is_on, &[][..]),
             Transcode::Rungs(rungs) => (false, &rungs[..]),
         };
-        let rungs = rungs.iter().map(|it| jobs::ladder::Rung {
-            name: it.name.clone().unwrap_or_else(|| format!("{}p", it.height)),
-            height: it.height,
-            bitrate: it.bitrate.0,
-        });
+        let rungs = rungs
+            .iter()
+            .map(|it| jobs::ladder::Rung::new(it.name.clone(), it.height, it.bitrate.0));
         Definition {
             name: self.name.clone().unwrap_or_default(),
             kind: Kind::Renditions,

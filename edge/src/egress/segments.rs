@@ -14,6 +14,7 @@ use node::telemetry::SpanPlace;
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::aligner::Selection;
+use segment::multivariant::PartId;
 use segment::{Packager, Popular};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -53,6 +54,8 @@ pub(crate) struct Live {
 /// Written by the stream, read by requests.
 struct Packed {
     packager: Mutex<Packager>,
+    /// [`Packager::last_part`], for the playlists of other variants, which are made while their own packagers are locked.
+    last_part: Mutex<Option<PartId>>,
     /// By [`Queue`].
     queues: [Waiting; 2],
     /// Whether the stream has a publisher, or had one.
@@ -261,6 +264,11 @@ impl Live {
         (*lock(&self.popular).get(name)?).clone()
     }
 
+    /// The newest part in its playlist. It does not lock the packager.
+    pub(crate) fn last_part(&self) -> Option<PartId> {
+        *lock(&self.packed.last_part)
+    }
+
     /// Looks at the segments.
     pub(crate) fn look<R>(&self, look: impl Fn(&Packager) -> R) -> R {
         look(&lock(&self.packed.packager))
@@ -282,6 +290,7 @@ impl Packed {
         let playlists = Waiting::default();
         Self {
             packager: Mutex::new(Packager::of(selection)),
+            last_part: Mutex::default(),
             queues: [Waiting::new(Turn::before(&playlists, 0)), playlists],
             is_known: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
@@ -374,6 +383,9 @@ impl Output<Spans> for Packed {
             Event::Published | Event::Traced { .. } => {}
         }
         let parts = packager.parts();
+        if parts != before {
+            *lock(&self.last_part) = packager.last_part();
+        }
         if parts != before
             && let Err(short) = self.charge.keep(packager.bytes())
         {

@@ -272,12 +272,15 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<Found, Refu
         Request::Multivariant | Request::LowLatency(_) => {}
     }
     let respond = |packager: &Packager| {
-        let others = |source: &Packager| ladder::others(lives, grant, source, folder);
-        // A variant is locked before its source, and never the other way round.
-        packager.respond(request, &|| match &source {
-            Some(source) if !std::ptr::eq(&**source, live) => source.look(others),
-            None if !is_source => Vec::new(),
-            Some(_) | None => others(packager),
+        let of = |source: &Packager| ladder::of(lives, grant, source);
+        packager.respond(request, &|| {
+            // A variant is locked before its source, and never the other way round.
+            let ladder = match &source {
+                Some(source) if !std::ptr::eq(&**source, live) => source.look(of),
+                None if !is_source => None,
+                Some(_) | None => of(packager),
+            };
+            ladder::others(lives, grant, ladder.as_ref(), folder)
         })
     };
     let found = live.wait(Queue::Playlists, timeout, respond).await;

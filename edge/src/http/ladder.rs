@@ -8,7 +8,7 @@ use jobs::ladder::{Folder, Ladder};
 use model::Kind;
 use segment::Packager;
 use segment::aligner::Take;
-use segment::multivariant::{self, Description, Language};
+use segment::multivariant::{self, Description, Language, Other};
 
 use crate::access::{Grant, Play};
 use crate::egress::Full;
@@ -62,16 +62,22 @@ pub(super) fn of(lives: &Lives, grant: &Grant<Play>, source: &Packager) -> Optio
     )
 }
 
-/// The folders of the variants beside `own`, as seen from it.
+/// The variants beside `own` that have a playlist. A rendition may lag or stall, so the edge receives it to know how far it is.
 pub(super) fn others(
     lives: &Lives,
     grant: &Grant<Play>,
-    source: &Packager,
+    ladder: Option<&Ladder>,
     own: &Folder,
-) -> Vec<String> {
-    of(lives, grant, source)
-        .map(|it| it.others(own))
-        .unwrap_or_default()
+) -> Vec<Other> {
+    let others = ladder.into_iter().flat_map(|it| it.others(own));
+    let other = |(variant, folder): (&Folder, String)| {
+        let last = match variant.rendition {
+            Some(_) => Some(open(lives, grant, variant).ok()?.last_part()?),
+            None => None,
+        };
+        Some(Other { folder, last })
+    };
+    others.filter_map(other).collect()
 }
 
 /// The multivariant playlist, with the variants that have segments or are certain to come. `None` if there is none.

@@ -85,6 +85,8 @@ struct Progress {
     via: Via,
     /// The worker's `jobs.hosts`; `None` for a rule of the configuration, to which they do not apply.
     hosts: Option<Arc<[String]>>,
+    /// The same for any rule.
+    listed: Arc<[String]>,
     /// From the beginning of a connection to its first media.
     span: Option<Phase>,
     /// The last failure is in the log, and no media has flowed since.
@@ -143,6 +145,7 @@ impl Job {
         hosts: &Arc<[String]>,
         context: Arc<Context>,
     ) -> Option<Self> {
+        let listed = hosts.clone();
         let hosts = offer.stored.is_some().then(|| hosts.clone());
         let Offer { id, role, via, .. } = offer;
         let stream = StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?;
@@ -166,6 +169,7 @@ impl Job {
                 },
                 via,
                 hosts,
+                listed,
                 span: None,
                 is_logged: false,
                 publish: None,
@@ -298,6 +302,11 @@ impl Job {
         hosts.as_ref().is_none_or(|hosts| host.is_in(hosts))
     }
 
+    /// Whether a host is in `jobs.hosts`.
+    pub(super) fn is_listed(&self, host: &Host) -> bool {
+        host.is_in(&self.progress().listed)
+    }
+
     /// Whether `jobs.hosts` applies to the job.
     pub(super) fn has_host_list(&self) -> bool {
         self.progress().hosts.is_some()
@@ -349,6 +358,7 @@ impl Job {
     pub(super) fn update(&self, offer: Offer, hosts: &Arc<[String]>) {
         let mut progress = self.progress();
         progress.hosts = offer.stored.is_some().then(|| hosts.clone());
+        progress.listed = hosts.clone();
         progress.via = offer.via;
         self.is_for_viewers
             .store(offer.is_for_viewers, Ordering::Relaxed);

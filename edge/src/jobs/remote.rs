@@ -1,7 +1,7 @@
 //! The RTMP connections of pushes and pulls, and the messages for their failures.
 
 use client::{Connection, Error, Options, Target, Trust};
-use jobs::endpoint::{Endpoint, Scheme};
+use jobs::endpoint::{Approach, Endpoint, Host, Scheme, Server};
 use jobs::limits::STALL;
 use jobs::wire::Failure;
 use tokio::net::TcpStream;
@@ -12,33 +12,60 @@ use crate::ingest::Over;
 /// Bytes that wait in the kernel for a slow destination. Beyond them, its lag stays in the push's cursor.
 const UNSENT_MAX: u32 = 128 * 1024;
 
-/// Connects. Returns the name of the stream there, too. The host is resolved each time.
+/// A connection that a server has accepted.
+pub(super) struct Accepted {
+    pub(super) connection: Connection,
+    /// The server, after its redirects.
+    pub(super) server: Server,
+}
+
+/// Connects, logs in if the server asks for that, and follows its redirects. The host is resolved each time.
 pub(super) async fn connect(
     job: &Job,
     endpoint: &Endpoint,
+    server: Server,
     mut options: Options,
-) -> Result<(Connection, String), Error> {
-    let (app, name) = endpoint.rtmp(&job.stream);
+) -> Result<Accepted, Failure> {
+    let definition = &job.rule.definition;
+    options.setup.flash_ver = job.flash_ver(&options.setup.flash_ver);
+    options.trust = match (&definition.ca, definition.ca_pem.as_str()) {
+        (Some(file), _) => Trust::File(file.clone()),
+        (None, "") => Trust::WellKnown,
+        (None, pem) => Trust::Pem(pem.to_owned()),
+    };
+    let mut approach = Approach::new(endpoint, server);
+    loop {
+        let server = approach.server().clone();
+        let error = match open(&server, approach.app(), &options).await {
+            Ok(connection) => return Ok(Accepted { connection, server }),
+            Err(error) => error,
+        };
+        let Error::Rejected(rejection) = &error else {
+            return Err(failure(&error, endpoint, true));
+        };
+        let random = u32::from_be_bytes(client::random_bytes());
+        if let Some(to) = &rejection.redirect {
+            approach.handle_redirect(to, &|host: &Host| job.is_listed(host))?;
+        } else if !approach.handle_rejection(&rejection.status.description, random)? {
+            return Err(failure(&error, endpoint, true));
+        }
+    }
+}
+
+async fn open(server: &Server, app: String, options: &Options) -> Result<Connection, Error> {
     let target = Target {
-        scheme: if endpoint.scheme == Scheme::Rtmps {
+        scheme: if server.scheme == Scheme::Rtmps {
             client::Scheme::Rtmps
         } else {
             client::Scheme::Rtmp
         },
-        host: endpoint.host.name.clone(),
-        port: endpoint.host.port,
+        host: server.host.name.clone(),
+        port: server.host.port,
         app,
         stream: String::new(),
     };
-    options.setup.flash_ver = job.flash_ver(&options.setup.flash_ver);
-    options.trust = job
-        .rule
-        .definition
-        .ca
-        .clone()
-        .map_or(Trust::WellKnown, Trust::File);
-    let io = client::dial_with(&target, &options, limit_unsent).await?;
-    Ok((Connection::over(io, &target, &options).await?, name))
+    let io = client::dial_with(&target, options, limit_unsent).await?;
+    Connection::over(io, &target, options).await
 }
 
 fn limit_unsent(socket: &TcpStream) {

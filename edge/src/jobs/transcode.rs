@@ -74,8 +74,8 @@ enum End {
 enum Exit {
     /// The publisher has left, and FFmpeg has written all frames.
     Concluded,
-    /// The frames have grown beyond its bounds. The next FFmpeg needs a larger permit.
-    Enlarged,
+    /// The frames have another size or look, so the next FFmpeg needs other filters or a larger permit.
+    Outdated,
     /// The session ends, too.
     Ended(End),
 }
@@ -183,7 +183,7 @@ impl Session<'_> {
             self.working_since = None;
             match self.run_ffmpeg().await {
                 Ok(Exit::Ended(end)) => return Ok(end),
-                Ok(Exit::Enlarged) => continue,
+                Ok(Exit::Outdated) => continue,
                 Ok(Exit::Concluded) => {}
                 Err(failure) => {
                     let has_worked = self.working_since.is_some_and(|it| it.elapsed() >= WORKED);
@@ -229,10 +229,20 @@ impl Session<'_> {
             pipes.into_iter().enumerate().collect::<Vec<_>>(),
         );
         let (mut unwritten, mut is_concluded) = (Bytes::new(), false);
+        // The input has ended before the stream, because the video has changed.
+        let mut is_reshaped = false;
         let (mut checks, mut progress) = (interval(STALL / 10), Instant::now());
         while !pipes.is_empty() {
             while !is_concluded && self.transcoder.wants_frames() {
+                let at = self.next;
                 match self.tap.read(&mut self.next) {
+                    Tapped::Frame(frame) if frame.is_boundary() && self.transcoder.reshape() => {
+                        self.next = at;
+                        if !self.transcoder.has_frame() {
+                            return Ok(Exit::Outdated);
+                        }
+                        (is_concluded, is_reshaped) = (true, true);
+                    }
                     Tapped::Frame(frame) if frame.is_boundary() && self.has_changed() => {
                         return Ok(Exit::Ended(End::Changed));
                     }
@@ -246,8 +256,9 @@ impl Session<'_> {
                         }
                         self.source.note(&frame);
                         self.transcoder.push(&frame);
-                        if self.enlarge(declared_size(&self.source)) {
-                            return Ok(Exit::Enlarged);
+                        let is_picture = matches!(frame.class, Class::Key | Class::Delta);
+                        if is_picture && self.enlarge(declared_size(&self.source)) {
+                            return Ok(Exit::Outdated);
                         }
                     }
                     Tapped::Pending => break,
@@ -266,7 +277,7 @@ impl Session<'_> {
                 self.publish().await?;
             }
             if self.meets_larger_frames(&ffmpeg)? {
-                return Ok(Exit::Enlarged);
+                return Ok(Exit::Outdated);
             }
             if unwritten.is_empty() {
                 unwritten = self.transcoder.take_input();
@@ -312,14 +323,19 @@ impl Session<'_> {
         }
         let ended = ffmpeg.ended(str::to_owned).await;
         if self.meets_larger_frames(&ffmpeg)? {
-            return Ok(Exit::Enlarged);
+            return Ok(Exit::Outdated);
         }
         ended?;
         if !is_concluded {
             return Err(Failure::new("ffmpeg", "FFmpeg has ended before the stream"));
         }
         self.transcoder.flush();
-        self.publish().await.map(|()| Exit::Concluded)
+        self.publish().await?;
+        if !is_reshaped {
+            return Ok(Exit::Concluded);
+        }
+        self.enlarge(declared_size(&self.source));
+        Ok(Exit::Outdated)
     }
 
     /// Notes that the source has frames of this size. Returns whether the present FFmpeg may not decode them.

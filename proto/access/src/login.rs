@@ -102,7 +102,9 @@ fn adobe(user: &str, password: &str, (opaque, challenge): (&str, &str)) -> Strin
     adobe_salted((user, &salt(user), password), (opaque, challenge))
 }
 
-fn adobe_salted(
+/// The response to a challenge of `authmod=adobe`. `challenge` is the client's own.
+#[must_use]
+pub fn adobe_salted(
     (user, salt, password): (&str, &str, &str),
     (opaque, challenge): (&str, &str),
 ) -> String {
@@ -111,9 +113,21 @@ fn adobe_salted(
 }
 
 /// What an encoder answers to `authmod=llnw`.
-fn llnw(user: &str, password: &str, nonce: &str, (nc, cnonce): (&str, &str)) -> String {
+fn llnw(user: &str, password: &str, nonce: &str, counted: (&str, &str)) -> String {
+    llnw_at("live", (user, password), nonce, counted)
+}
+
+/// The response to a challenge of `authmod=llnw` at an application, which is given without its query.
+#[must_use]
+pub fn llnw_at(
+    app: &str,
+    (user, password): (&str, &str),
+    nonce: &str,
+    (nc, cnonce): (&str, &str),
+) -> String {
+    let instance = if app.contains('/') { "" } else { "/_definst_" };
     let secret = hex(&[user, ":live:", password]);
-    let method = hex(&["publish:/live/_definst_"]);
+    let method = hex(&["publish:/", app, instance]);
     hex(&[&secret, ":", nonce, ":", nc, ":", cnonce, ":auth:", &method])
 }
 

@@ -8,7 +8,7 @@ mod tests;
 
 use std::fmt;
 
-use jobs::ladder::Renditions;
+use jobs::ladder::{Renditions, Rung};
 use jobs::{Definition, Kind};
 use model::{StreamKey, VhostName, url};
 use recording::Piece;
@@ -423,14 +423,25 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
             "streams: expected a stream such as live/a, not a URL",
         ));
     }
+    let mut urls = Vec::from_iter(body.secret("url")?);
+    let fallback = body.list("fallback")?;
+    if !fallback.is_empty() && (urls.is_empty() || kind != Some(Kind::Pull)) {
+        return Err(invalid(
+            "fallback: expected it only beside the url of a pull",
+        ));
+    }
+    urls.extend(fallback.into_iter().map(model::Secret::new));
+    let rungs = body.objects("transcode", rung)?;
     Ok(Request::AddRule(Box::new(Definition {
         kind: kind.ok_or_else(|| invalid("kind: expected push, pull or renditions"))?,
         name: body.text("name")?.unwrap_or_default(),
         streams,
-        urls: body.secret("url")?.into_iter().collect(),
+        urls,
         key: body.secret("key")?.unwrap_or_default(),
         // It would name a file of the workers.
         ca: None,
+        ca_pem: body.text("ca")?.unwrap_or_default(),
+        omits_silence: body.given_flag("silence")? == Some(false),
         on_demand: body.option("on_demand")?,
         copy_audio: body.option("copy_audio")?,
         drop_audio: body.option("drop_audio")?,
@@ -439,9 +450,19 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
         renditions: Renditions {
             default_ladder: body.option("transcode")?,
             convert_audio: body.option("convert_audio")?,
-            ..Renditions::default()
+            rungs,
+            suffixes: body.list("suffixes")?,
+            languages: body.list("languages")?,
         },
     })))
+}
+
+fn rung(body: &mut Body) -> Result<Rung, Error> {
+    let height = body.number("height", 16..=4_320)?;
+    let height = height.and_then(|it| u16::try_from(it).ok());
+    let (height, bitrate) = (height.zip(body.bitrate("bitrate")?))
+        .ok_or_else(|| invalid("transcode: expected a height and a bitrate in each entry"))?;
+    Ok(Rung::new(body.text("name")?, height, bitrate))
 }
 
 fn required_stream(query: &mut Query<'_>) -> Result<StreamKey, Error> {

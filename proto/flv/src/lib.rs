@@ -23,6 +23,7 @@
 //! |---|---|
 //! | codec sequence header, MPEG-2 TS sequence start, `colorInfo`, channel map | `Config` |
 //! | key frame, generated key frame | `Key` |
+//! | H.264 or HEVC that is marked as a key frame, but [depends on earlier frames](nal) | `Delta` |
 //! | any other picture, end of sequence, command frame, truncated video | `Delta` |
 //! | audio, silence (an empty message), end of sequence, truncated audio | `Audio` |
 //! | `@setDataFrame` (which is removed), `onMetaData` without it | `Config` |
@@ -34,8 +35,10 @@
 //!
 //! [`file`](mod@file) reads and writes FLV files.
 
+pub mod bits;
 pub mod file;
 pub mod limits;
+pub mod nal;
 
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]

@@ -2,6 +2,7 @@
 
 use model::{Class, FourCc, Slot};
 
+use crate::nal;
 use crate::verdict::{Head, Verdict, slot};
 
 /// Classifies a video message. Truncated and unknown ones are `Delta`: they are relayed, but
@@ -30,7 +31,7 @@ fn legacy(frame_type: u8, codec_id: u8, head: &mut Head<'_>) -> Verdict {
         _ if frame_type == COMMAND => Class::Delta,
         AVC | HEVC | AV1 => match head.byte() {
             Some(AVC_SEQUENCE_HEADER) => Class::Config,
-            Some(AVC_NALU) => picture(frame_type),
+            Some(AVC_NALU) => checked(picture(frame_type), codec, head, COMPOSITION_LEN),
             // The end of the sequence, or a truncated message.
             Some(_) | None => Class::Delta,
         },
@@ -55,9 +56,12 @@ fn enhanced(frame_type: u8, packet_type: u8, head: &mut Head<'_>) -> Option<Verd
     } else {
         (packet_type, head.fourcc()?, None)
     };
+    let is_single = tracks.as_ref().is_none_or(|tracks| tracks.is_single());
     let class = match packet_type {
         // A stream has only one of the two starts, so they share a slot.
         SEQUENCE_START | MPEG2_TS_SEQUENCE_START | METADATA => Class::Config,
+        CODED_FRAMES if is_single => checked(picture(frame_type), codec, head, COMPOSITION_LEN),
+        CODED_FRAMES_X if is_single => checked(picture(frame_type), codec, head, 0),
         CODED_FRAMES | CODED_FRAMES_X => picture(frame_type),
         // The end of the sequence, or an unknown type.
         _ => Class::Delta,
@@ -79,6 +83,15 @@ const fn picture(frame_type: u8) -> Class {
     match frame_type {
         KEY_FRAME | GENERATED_KEY_FRAME => Class::Key,
         _ => Class::Delta,
+    }
+}
+
+/// The class of a frame that its header marks as `marked`. The codec's data begins `skipped` bytes after `head`.
+fn checked(marked: Class, codec: FourCc, head: &mut Head<'_>, skipped: usize) -> Class {
+    let data = head.skip(skipped).and_then(|()| head.take(head.left()));
+    match marked == Class::Key && data.is_some_and(|data| nal::is_dependent(codec, data)) {
+        true => Class::Delta,
+        false => marked,
     }
 }
 
@@ -110,6 +123,7 @@ const AV1: u8 = 13;
 
 const AVC_SEQUENCE_HEADER: u8 = 0;
 const AVC_NALU: u8 = 1;
+const COMPOSITION_LEN: usize = 3;
 
 const SEQUENCE_START: u8 = 0;
 const CODED_FRAMES: u8 = 1;

@@ -4,12 +4,16 @@
 //! `{stream}` (`live/a`) and `{name}` (`a`) in the path, the query and the key. The URL is split before that, so a name
 //! cannot change the host.
 
+mod rtmp;
+
 use std::fmt;
 
 use model::secret::Redactor;
 use model::{Secret, StreamKey, url};
 use serde::{Deserialize, Serialize};
 
+pub use self::rtmp::{Approach, Server};
+use self::rtmp::{split, split_in_query, split_path, with_usual_app};
 use crate::limits::URL_MAX;
 
 /// The protocol of a URL.
@@ -116,14 +120,18 @@ impl Endpoint {
                     }
                     false => "a host and a port such as example.com:1935, without placeholders",
                 })?;
-        if scheme.is_rtmp() && !login.is_empty() {
-            return Err(
-                "no user and password, which RTMP jobs cannot log in with: use a key or a query",
-            );
+        let is_whole = |(user, password): (&str, &str)| !user.is_empty() && !password.is_empty();
+        if scheme.is_rtmp() && !login.is_empty() && !login.split_once(':').is_some_and(is_whole) {
+            return Err("both a user and a password, as in rtmp://USER:PASSWORD@example.com/live");
         }
-        if scheme.is_rtmp() && url::without_query(rest).trim_matches('/').is_empty() {
-            return Err("an application after the host, such as rtmp://example.com/live");
+        let lacks_app = url::without_query(rest).trim_matches('/').is_empty();
+        if scheme.is_rtmp() && lacks_app && key.is_empty() {
+            return Err("an application after the host, such as rtmp://example.com/live, or a key");
         }
+        let rest = match scheme.is_rtmp() {
+            true => with_usual_app(&host, rest),
+            false => rest.to_owned(),
+        };
         if !scheme.is_rtmp() && scheme != Scheme::Srt && !key.is_empty() {
             return Err("no key beside a URL that is neither RTMP nor SRT");
         }
@@ -158,8 +166,8 @@ impl Endpoint {
         self.scheme == Scheme::Srt && modes.any(|mode| mode == "listener")
     }
 
-    /// The application and the stream name of RTMP. Without a key, the name is what follows `#`, or else the last slash
-    /// before the query. A URL with only an application gets `{name}`.
+    /// The application and the stream name of RTMP. Without a key, the name is what follows `#`, or else the URL is split as
+    /// FFmpeg splits it. A URL with only an application gets `{name}`.
     #[must_use]
     pub fn rtmp(&self, stream: &StreamKey) -> (String, String) {
         let fill = |template: &str| fill(template, stream, as_rtmp_name);
@@ -171,8 +179,11 @@ impl Endpoint {
         if let Some((path, name)) = rest.split_once('#') {
             return (app(&fill(path)), fill(name));
         }
+        if let Some((path, name)) = split_in_query(rest) {
+            return (app(&fill(path)), fill(name.unwrap_or("{name}")));
+        }
         let filled = fill(rest);
-        match split(&filled) {
+        match split_path(&filled) {
             (path, Some(name)) => (app(path), name.to_owned()),
             (path, None) => (app(path), fill("{name}")),
         }
@@ -227,6 +238,11 @@ impl Endpoint {
         let (rest, mut redactor) = (unfilled(&self.rest), Redactor::default());
         for user_or_password in self.login.expose().splitn(2, ':') {
             redactor.add_credential(user_or_password);
+        }
+        // An RTMP server may repeat the application with its query, from which a password can be guessed.
+        for (at, _) in text.match_indices("response=").take(4) {
+            let response = text[at..].split(['=', '&', ' ']).nth(1);
+            redactor.add_credential(response.unwrap_or_default());
         }
         redactor.add_credential(&unfilled(&self.key));
         if self.scheme.is_rtmp() && self.key.expose().is_empty() {
@@ -311,18 +327,6 @@ impl Host {
             true => format!("[{}]", self.name),
             false => self.name.clone(),
         }
-    }
-}
-
-/// A path with its query, as application and stream name.
-fn split(rest: &str) -> (&str, Option<&str>) {
-    let rest = rest.trim_start_matches('/');
-    match url::without_query(rest)
-        .rfind('/')
-        .map(|at| rest.split_at(at))
-    {
-        Some((app, name)) if name.len() > 1 => (app, Some(&name[1..])),
-        Some(_) | None => (rest, None),
     }
 }
 

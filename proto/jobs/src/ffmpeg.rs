@@ -2,6 +2,7 @@
 //! of a machine can read arguments.
 
 use model::StreamKey;
+use segment::{Colours, Look};
 
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
@@ -19,6 +20,19 @@ pub struct Video {
     pub bitrate: u64,
     /// Frames that are shown before this many milliseconds are only decoded.
     pub from_ms: u64,
+    /// The video that it is made of.
+    pub source: Source,
+}
+
+/// What decides the filters between the source's video and a rendition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Source {
+    /// Its [shape](segment::inventory::Inventory::shape), if that is known.
+    pub size: Option<(u16, u16)>,
+    /// How it is shown.
+    pub look: Look,
+    /// Its metadata stretches every variant, so renditions must not be stretched as well.
+    pub has_aspect: bool,
 }
 
 /// What a transcoder may use. Its [price](crate::memory::Price::of_transcoder) depends on both.
@@ -43,9 +57,6 @@ const QUIET: &str = "-hide_banner -nostdin -nostats -loglevel error";
 
 /// Browsers play these layouts. The encoder gives most others the channel configuration 0, and the decoder of Speex names none.
 const LAYOUTS: &str = "aformat=channel_layouts=mono|stereo";
-
-/// Pixels that are square but for rounding become square. Others keep their shape, as in the source.
-const PIXEL_SHAPE: &str = "setsar='if(lt(abs(sar-1),0.02),1,sar)'";
 
 const AS_FLV: &str = "-flush_packets 1 -flvflags no_duration_filesize -f flv";
 
@@ -116,19 +127,12 @@ pub fn transcode(
     // With threads for whole frames, the decoder would keep a slide until the next one comes.
     let mut all = words(&format!(
         "{QUIET} -filter_threads 2 -protocol_whitelist pipe -copyts -threads 2 -thread_type slice -max_pixels {pixels} \
-         -probesize 32 -analyzeduration 1 -fpsprobesize 0 -f flv -i pipe:0"
+         -probesize 32 -analyzeduration 1 -fpsprobesize 0 -noautorotate -f flv -i pipe:0"
     ));
     for (video, pipe) in videos.iter().zip(pipes) {
-        let scale = match video.size {
-            // The size stays if the source changes its own.
-            Some((width, height)) => format!(
-                "scale={width}:{height}:force_original_aspect_ratio=decrease:force_divisible_by=2,pad={width}:{height}:-1:-1,{PIXEL_SHAPE}"
-            ),
-            None => format!("scale=-2:'2*trunc(min({},ih)/2)'", video.height),
-        };
-        let (bits, from) = (video.bitrate, video.from_ms);
+        let (bits, filters) = (video.bitrate, video.filters());
         all.extend(words(&format!(
-            "-map 0:v:0 -vf trim=start={from}ms,{scale} -pix_fmt yuv420p -b:v {bits} -maxrate {bits} -bufsize {bits} \
+            "-map 0:v:0 -vf {filters} -pix_fmt yuv420p -b:v {bits} -maxrate {bits} -bufsize {bits} \
              -force_key_frames source -fps_mode passthrough -enc_time_base:v 1:1000"
         )));
         // Without B-frames and lookahead, a rendition is a few frames behind its source.
@@ -149,6 +153,50 @@ pub fn transcode(
         )));
     }
     all
+}
+
+impl Video {
+    /// Makes progressive frames with square pixels. FFmpeg passes colour descriptions and closed captions on by itself.
+    fn filters(&self) -> String {
+        let Source {
+            size,
+            look,
+            has_aspect,
+        } = self.source;
+        let mut all = Vec::new();
+        // It keeps each frame until the next one comes, so progressive video does not pass it.
+        if look.is_interlaced {
+            all.push("yadif=deint=interlaced".to_owned());
+        }
+        all.push(format!("trim=start={}ms", self.from_ms));
+        // Players take video without a description for BT.709 if it is HD, and otherwise for BT.601.
+        if size.is_some_and(|(width, height)| width.min(height) >= 720) {
+            let fields = [
+                ("color_primaries", look.colours.primaries),
+                ("color_trc", look.colours.transfer),
+                ("colorspace", look.colours.matrix),
+            ];
+            if fields.iter().all(|(_, it)| *it == Colours::UNSPECIFIED) {
+                let fields = fields.map(|(name, _)| format!("{name}=bt709"));
+                all.push(format!("setparams={}", fields.join(":")));
+            }
+        }
+        let Some((width, height)) = self.size else {
+            all.push(format!("scale=-2:'2*trunc(min({},ih)/2)'", self.height));
+            return all.join(",");
+        };
+        // Frames get bars if their shape changes without a new sequence header, but not for the rounding of the size.
+        let ratio = if has_aspect { "a" } else { "dar" };
+        let side = |full: u16, fitted: String| {
+            format!("'if(gt({fitted},0.97*{full}-2),{full},max(2,2*trunc({fitted}/2)))'")
+        };
+        let wide = side(width, format!("{height}*{ratio}"));
+        let high = side(height, format!("{width}/{ratio}"));
+        all.push(format!("scale={wide}:{high}"));
+        all.extend((!has_aspect).then(|| "setsar=1".to_owned()));
+        all.push(format!("pad={width}:{height}:-1:-1"));
+        all.join(",")
+    }
 }
 
 /// Checks what `ffmpeg -encoders` has printed, on both of its outputs.

@@ -2,13 +2,13 @@
 
 use model::{StreamKey, VhostName};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Approach, Endpoint};
 use crate::ladder::Folder;
 use crate::via::Via;
 use crate::wire::{Command, Report};
 use crate::{Definition, Rule, ffmpeg};
 
-/// The input is JSON, or three lines: a URL, a key, and the name of a stream.
+/// The input is JSON, or three lines: a URL, a key, and the name of a stream, which also serves as a redirect.
 ///
 /// # Panics
 /// A name has changed the host, or has added a line to FFmpeg's input.
@@ -27,6 +27,10 @@ pub fn rule(input: &[u8]) {
         return;
     };
     let _ = (endpoint.rtmp(&stream), endpoint.redact(name));
+    let mut approach = Approach::new(&endpoint, endpoint.server(&stream).0);
+    let _ = approach.handle_rejection(name, 0);
+    let _ = approach.handle_redirect(name, &|_| false);
+    assert_eq!(approach.server().host, endpoint.host);
     let _ = (endpoint.check_options(), model::url::public(url));
     if let Ok(filled) = Endpoint::parse(&endpoint.url(&stream), "") {
         assert_eq!(filled.host, endpoint.host);

@@ -111,7 +111,7 @@ impl Renditions {
         };
         let mut rungs = self.all_rungs();
         rungs.sort_by_key(|it| std::cmp::Reverse((it.height, it.bitrate)));
-        match video.size.map(|(width, height)| width.min(height)) {
+        match source.shape(video).map(|(width, height)| width.min(height)) {
             Some(side) => {
                 rungs.retain(|it| it.height < side || it.height == side && !self.default_ladder);
             }
@@ -183,11 +183,7 @@ impl Renditions {
 
     fn all_rungs(&self) -> Vec<Rung> {
         let usual = DEFAULT_LADDER.into_iter().filter(|_| self.default_ladder);
-        let usual = usual.map(|(height, bitrate)| Rung {
-            name: format!("{height}p"),
-            height,
-            bitrate,
-        });
+        let usual = usual.map(|(height, bitrate)| Rung::new(None, height, bitrate));
         usual.chain(self.rungs.iter().cloned()).collect()
     }
 
@@ -201,6 +197,16 @@ impl Renditions {
 }
 
 impl Rung {
+    /// Without a name, a rung with a height of 720 is `720p`.
+    #[must_use]
+    pub fn new(name: Option<String>, height: u16, bitrate: u64) -> Self {
+        Self {
+            name: name.unwrap_or_else(|| format!("{height}p")),
+            height,
+            bitrate,
+        }
+    }
+
     /// Width and height for a source, with its aspect ratio and never larger. Both are even, as H.264 needs.
     #[must_use]
     pub fn size(&self, (width, height): (u16, u16)) -> (u16, u16) {
@@ -211,6 +217,32 @@ impl Rung {
         };
         (scale(width), scale(height))
     }
+}
+
+/// Reads a bit rate such as `6000k`, `2.5M`, `8 Mbit/s` or `8000000`.
+#[must_use]
+pub fn bits_per_second(text: &str) -> Option<u64> {
+    let text = text.trim().to_ascii_lowercase();
+    let units = ["bit/s", "bits/s", "bps", "b/s"];
+    let without = units.iter().find_map(|unit| text.strip_suffix(unit));
+    let text = without.unwrap_or(&text).trim_end();
+    let (number, scale) = match text.char_indices().next_back()? {
+        (at, 'k') => (text.get(..at)?, 1_000),
+        (at, 'm') => (text.get(..at)?, 1_000_000),
+        _ => (text, 1),
+    };
+    let (whole, part) = number
+        .trim_end()
+        .split_once('.')
+        .unwrap_or((number.trim_end(), ""));
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    if whole.is_empty() || !is_number(whole) || !is_number(part) || part.len() > 6 {
+        return None;
+    }
+    let fraction = format!("{part:0<6}").parse::<u64>().ok()?;
+    let bits = whole.parse::<u64>().ok()?.checked_mul(scale)?;
+    bits.checked_add(fraction * scale / 1_000_000)
+        .filter(|it| *it > 0)
 }
 
 /// The name of the rendition that is published with a suffix: `720p` for `_720p`.
@@ -328,7 +360,7 @@ impl Ladder {
         }
         let others = source.of(Kind::Video).skip(1);
         let others =
-            others.filter(|it| !converts && is_carried(it.codec) && has_same_shape(it, video));
+            others.filter(|it| !converts && is_carried(it.codec) && has_same_shape(source, it));
         variants.extend(others.map(|it| Folder::of_tracks(Take::Track(it.id), audio)));
         let published = rule.suffixes.iter().filter(|_| !converts);
         variants.extend(published.map(|it| Folder::of_rendition(name_of_suffix(it), audio)));
@@ -348,8 +380,12 @@ impl Ladder {
                     .into_iter()
                     .chain(audio_codecs.clone())
                     .collect(),
-                size: video.and_then(|it| it.size).map(|size| rung.size(size)),
-                frame_rate: 0,
+                size: video
+                    .and_then(|it| source.shape(it))
+                    .map(|size| rung.size(size)),
+                range: video.map(|it| it.look.colours.range()),
+                captions: source.captions(),
+                ..Description::default()
             };
             (Folder::of_rendition(&rung.name, audio), Some(expected))
         }));
@@ -362,24 +398,23 @@ impl Ladder {
         })
     }
 
-    /// The other playlists, as paths from the folder of one of them.
-    #[must_use]
-    pub fn others(&self, own: &Folder) -> Vec<String> {
+    /// The other variants, each with the path to it from the folder `own`.
+    pub fn others<'a>(&'a self, own: &'a Folder) -> impl Iterator<Item = (&'a Folder, String)> {
         let up = if *own == Folder::default() { "" } else { "../" };
         let all = self
             .variants
             .iter()
             .map(|(it, _)| it)
             .chain(self.languages.iter().map(|(it, _)| it));
-        all.filter(|it| *it != own)
-            .map(|it| format!("{up}{}", it.path()))
-            .collect()
+        all.filter(move |it| *it != own)
+            .map(move |it| (it, format!("{up}{}", it.path())))
     }
 }
 
 /// A track with another aspect ratio has other content, such as the upright canvas of OBS.
-fn has_same_shape(track: &Listed, main: Option<&Listed>) -> bool {
-    let sizes = track.size.zip(main.and_then(|it| it.size));
+fn has_same_shape(source: &Inventory, track: &Listed) -> bool {
+    let main = source.main(Kind::Video).and_then(|it| source.shape(it));
+    let sizes = source.shape(track).zip(main);
     sizes.is_none_or(|((width, height), (main_width, main_height))| {
         let (own, other) = (
             u64::from(width) * u64::from(main_height),

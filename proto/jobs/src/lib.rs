@@ -21,6 +21,7 @@
 //! | [`hls`] | sources with `http` and `https` URLs |
 //! | [`memory`] | the prices of jobs and child processes |
 //! | [`pull`] | which URL a pull reads, when it reconnects, and what becomes of its audio |
+//! | [`push`] | the frames that a destination gets, with silence for missing audio |
 //! | [`via`] | loop detection |
 //! | [`wire`] | messages between edges and origins |
 //! | [`ladder`] | the variants of a stream |
@@ -41,6 +42,7 @@ pub mod ladder;
 pub mod limits;
 pub mod memory;
 pub mod pull;
+pub mod push;
 mod retries;
 mod rule;
 mod runner;

@@ -45,6 +45,10 @@ pub struct Definition {
     pub key: Secret,
     /// A file with the authorities for TLS.
     pub ca: Option<PathBuf>,
+    /// The same as PEM text, in a rule from the API, which must not name a file. A worker of 0.3.0 ignores this.
+    pub ca_pem: String,
+    /// A push adds no silence for missing audio.
+    pub omits_silence: bool,
     /// A pull runs only while it has viewers.
     pub on_demand: bool,
     /// The audio of a pull is not converted to AAC.
@@ -193,9 +197,20 @@ impl Rule {
                 "{stream} or {name} in it, since streams is a pattern",
             ),
             (
-                it.ca.is_none() || endpoints.iter().all(|it| it.scheme != Scheme::Rtsps),
+                it.ca.is_none() && it.ca_pem.is_empty()
+                    || endpoints.iter().all(|it| it.scheme != Scheme::Rtsps),
                 "ca",
                 "none with rtsps://, whose certificates FFmpeg does not check",
+            ),
+            (
+                it.ca_pem.is_empty() || (is_push || is_pull) && is_certificates(&it.ca_pem),
+                "ca",
+                "certificates as PEM text, without a private key and not the name of a file, for a push or a pull",
+            ),
+            (
+                is_push || !it.omits_silence,
+                "silence",
+                "it only for a push",
             ),
             (is_pull || !it.on_demand, "on_demand", "it only for a pull"),
             (
@@ -337,6 +352,14 @@ impl About {
     }
 }
 
+fn is_certificates(pem: &str) -> bool {
+    let count = |mark| pem.matches(mark).count();
+    let blocks = count("-----BEGIN ");
+    blocks > 0
+        && blocks == count("-----BEGIN CERTIFICATE-----")
+        && blocks == count("-----END CERTIFICATE-----")
+}
+
 fn is_name(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     text.len() <= NAME_MAX
@@ -345,10 +368,17 @@ fn is_name(text: &str) -> bool {
 }
 
 /// The same at every edge, wherever the rule stands in a file. A stream has one pull, so the name need not depend on its
-/// URL, whose password may be weak enough to be guessed from 24 bits. Pushes to one host differ only in their long keys.
+/// URL, whose password may be weak enough to be guessed from 24 bits. Pushes to one host differ only in their long keys,
+/// so the name of a push depends on everything but its login.
 fn default_name(it: &Definition, streams: &Streams, endpoints: &[Endpoint]) -> String {
     let secrets = it.urls.iter().chain([&it.key]).map(|it| it.expose().trim());
     let secrets = secrets.filter(|_| it.kind == Kind::Push);
+    let secrets = secrets.map(|text| {
+        let login = model::url::Url::parse(text).and_then(|url| url.login);
+        login.map_or(text, |login| {
+            text.split_once(&format!("{login}@")).unwrap_or_default().1
+        })
+    });
     let texts = [it.kind.name(), &streams.text].into_iter().chain(secrets);
     let host = endpoints.first().map(|it| it.host.name.as_str());
     let host = host.filter(|host| is_name(host) && host.len() + 7 <= NAME_MAX);

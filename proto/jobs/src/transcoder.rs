@@ -9,7 +9,7 @@
 //! the source's frame with the same index, which gives a rendition the source's parts as well as its segments.
 //!
 //! The machine outlasts FFmpeg. The next process decodes from the last key frame on, and encodes from the first missing
-//! frame on.
+//! frame on. When the source changes its size or its look, one process finishes the old frames and another one follows.
 
 mod start;
 
@@ -23,7 +23,7 @@ use segment::inventory::Inventory;
 use segment::timeline::{self, is_media};
 
 pub use self::start::{Start, inventory};
-use crate::ffmpeg::Video;
+use crate::ffmpeg::{Source, Video};
 use crate::ladder::{CONVERTED, Renditions, Rung};
 
 /// What is made of a source.
@@ -43,7 +43,9 @@ pub struct Outputs {
 #[derive(Debug)]
 pub struct Transcoder {
     outputs: Outputs,
-    size: Option<(u16, u16)>,
+    /// The tracks at the newest frame, and the video that the process is set up for.
+    tracks: Inventory,
+    source: Source,
     renditions: Vec<Rendition>,
     timeline: timeline::Reader,
     /// What is added to times of the timeline for FFmpeg.
@@ -68,10 +70,20 @@ pub struct Transcoder {
 #[derive(Debug)]
 struct Rendition {
     aligner: Aligner,
-    /// Source frames without an encoded one: decoding time, and the presentation time of a key frame.
-    pending: VecDeque<(u64, Option<i64>)>,
+    pending: VecDeque<Pending>,
     /// The presentation time of the newest encoded frame.
     done: Option<i64>,
+}
+
+/// A frame of the source without an encoded one.
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    /// Its decoding time.
+    time: u64,
+    /// Its presentation time, if it is a key frame.
+    key: Option<i64>,
+    /// Its [orientation](segment::sei::orientation), which encoders do not pass on.
+    orientation: Option<[u8; 11]>,
 }
 
 /// The time of FFmpeg's first frame. Encoders begin somewhat before their input.
@@ -140,7 +152,8 @@ impl Transcoder {
             done: None,
         });
         let mut this = Self {
-            size: source.main(Kind::Video).and_then(|it| it.size),
+            tracks: source.clone(),
+            source: Source::default(),
             renditions: renditions.collect(),
             outputs,
             timeline: timeline::Reader::default(),
@@ -158,6 +171,7 @@ impl Transcoder {
         };
         let main = source.main(Kind::Video).map_or(0, |it| it.id);
         for config in &start.configs {
+            this.tracks.note(config);
             for rendition in &mut this.renditions {
                 rendition.aligner.push_source(0, config);
             }
@@ -166,7 +180,35 @@ impl Transcoder {
                     .extend(flv::plain_track(config, main).map(std::borrow::Cow::into_owned));
             }
         }
+        this.source = this.current();
         this
+    }
+
+    /// Call it before a segment boundary is pushed. Returns whether the video has another size or look from there on.
+    /// The process must then finish, and the boundary is the first frame for the next one.
+    pub fn reshape(&mut self) -> bool {
+        let current = self.current();
+        if self.outputs.rungs.is_empty() || current.size.is_none() || current == self.source {
+            return false;
+        }
+        self.source = current;
+        self.forget(self.video.len());
+        true
+    }
+
+    /// Whether the process has had a frame.
+    #[must_use]
+    pub const fn has_frame(&self) -> bool {
+        self.has_frame
+    }
+
+    fn current(&self) -> Source {
+        let video = self.tracks.main(Kind::Video);
+        Source {
+            size: video.and_then(|it| self.tracks.shape(it)),
+            look: video.map(|it| it.look).unwrap_or_default(),
+            has_aspect: self.tracks.has_aspect(),
+        }
     }
 
     /// A process begins. Returns its video outputs and the frame rate, for [`crate::ffmpeg::transcode`].
@@ -201,7 +243,8 @@ impl Transcoder {
             .iter()
             .zip(&self.renditions)
             .map(|(rung, it)| Video {
-                size: self.size.map(|size| rung.size(size)),
+                size: self.source.size.map(|size| rung.size(size)),
+                source: self.source,
                 height: rung.height,
                 bitrate: rung.bitrate,
                 from_ms: it
@@ -216,6 +259,7 @@ impl Transcoder {
         for rendition in &mut self.renditions {
             rendition.aligner.push_source(0, frame);
         }
+        self.tracks.note(frame);
         let time = self.timeline.place(frame);
         self.offset.get_or_insert(FIRST_MS - time.0.cast_signed());
         let is_wanted = match frame.kind {
@@ -250,10 +294,15 @@ impl Transcoder {
         if frame.kind == Kind::Audio {
             return self.audio.push_back(frame);
         }
-        if is_media(&frame) {
-            let key = (frame.class == Class::Key).then(|| shown(&frame));
+        if is_media(&frame) && !segment::lacks_picture(&frame) {
+            let is_key = frame.class == Class::Key;
+            let pending = Pending {
+                time: time.0,
+                key: is_key.then(|| shown(&frame)),
+                orientation: is_key.then(|| segment::sei::orientation(&frame)).flatten(),
+            };
             for rendition in &mut self.renditions[..self.outputs.rungs.len()] {
-                rendition.pending.push_back((time.0, key));
+                rendition.pending.push_back(pending);
             }
         }
         self.keep(frame);
@@ -327,7 +376,8 @@ impl Transcoder {
     pub fn awaits_sparse_frames(&self) -> bool {
         self.renditions.iter().any(|it| {
             let span = it.pending.front().zip(it.pending.back());
-            it.pending.len() <= KEPT_MAX && span.is_some_and(|(old, new)| new.0 > old.0 + SPARSE_MS)
+            it.pending.len() <= KEPT_MAX
+                && span.is_some_and(|(old, new)| new.time > old.time + SPARSE_MS)
         })
     }
 
@@ -406,15 +456,20 @@ impl Transcoder {
                 .flatten(),
         };
         if let Some(first) = first {
-            let config = self
-                .video
-                .drain(..first)
-                .rfind(|it| it.class == Class::Config && it.slot.0 == 0);
-            if let Some(config) = config {
-                self.video.push_front(config);
-            }
-            self.video_bytes = self.video.iter().map(|it| it.payload.len()).sum();
+            self.forget(first);
         }
+    }
+
+    /// Drops the kept video frames before this index, except the configuration that is in force there.
+    fn forget(&mut self, first: usize) {
+        let config = self
+            .video
+            .drain(..first)
+            .rfind(|it| it.class == Class::Config && it.slot.0 == 0);
+        if let Some(config) = config {
+            self.video.push_front(config);
+        }
+        self.video_bytes = self.video.iter().map(|it| it.payload.len()).sum();
     }
 }
 
@@ -424,20 +479,27 @@ impl Rendition {
     fn retime(&mut self, frame: Frame) -> Frame {
         let shown = shown(&frame);
         self.done = self.done.max(Some(shown));
-        let is_reached =
-            |(_, key): &(u64, Option<i64>)| key.is_some_and(|key| key.abs_diff(shown) <= 1);
+        let is_reached = |it: &Pending| it.key.is_some_and(|key| key.abs_diff(shown) <= 1);
         let reached = (frame.class == Class::Key).then(|| self.pending.iter().position(is_reached));
         self.pending.drain(..reached.flatten().unwrap_or(0));
         let next = self
             .pending
-            .pop_front_if(|(_, key)| key.is_none_or(|key| key <= shown + 1));
+            .pop_front_if(|it| it.key.is_none_or(|key| key <= shown + 1));
         // Only H.264 in its classic form is rewritten; other encoders keep their own times.
-        let Some((time, _)) =
-            next.filter(|_| matches!(frame.payload[..], [0x17 | 0x27, 1, _, _, _, ..]))
+        let Some(Pending {
+            time, orientation, ..
+        }) = next.filter(|_| matches!(frame.payload[..], [0x17 | 0x27, 1, _, _, _, ..]))
         else {
             return frame;
         };
         let mut payload = BytesMut::from(frame.payload);
+        if let Some(unit) = orientation {
+            // SEI must follow an access unit delimiter.
+            let has_delimiter = matches!(payload[5..], [0, 0, 0, 2, 9, _, ..]);
+            let slices = payload.split_off(if has_delimiter { 11 } else { 5 });
+            payload.put_slice(&unit);
+            payload.put_slice(&slices);
+        }
         payload[2..5].copy_from_slice(&(shown - time.cast_signed()).to_be_bytes()[5..]);
         Frame {
             time: MediaTime(time),

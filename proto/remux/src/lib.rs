@@ -13,7 +13,6 @@
 #![forbid(unsafe_code)]
 
 pub mod audio;
-mod bits;
 mod clock;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -27,6 +26,7 @@ pub mod ts;
 pub mod video;
 
 use amf::Value;
+use flv::bits;
 use model::{Class, FourCc, Frame, Kind, MediaTime};
 
 pub use notice::Notice;

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 mod filler;
+mod standing;
 #[cfg(test)]
 mod tests;
 mod tracks;
@@ -147,7 +148,9 @@ impl Cutter {
         let after_data = self.data.end(frame, arrived_ms);
         let ids = self.tracks.ids();
         let is_shifted = (std::mem::replace(&mut self.clock.mapping.ids, ids) != ids)
-            | self.clock.adjust(medium, frame.time, arrived_ms);
+            | self
+                .clock
+                .adjust(medium, frame, self.tracks.audio(), arrived_ms);
         let (mapping, before) = (self.clock.mapping, self.clock.track(medium).copied());
         let audio = self.clock.track(Medium::Audio).copied();
         let time = self.clock.place(medium, frame.time, arrived_ms);

@@ -3,13 +3,17 @@
 use flv::TrackList;
 use model::{Class, FourCc, Frame, Kind};
 
-use crate::track::{Track, is_carried};
+use crate::sei::Captions;
+use crate::track::{Look, Presentation, Track, is_carried};
 
 /// Finds the tracks of a publish in its frames.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
     list: TrackList,
     tracks: Vec<Listed>,
+    captions: Captions,
+    /// The pixel aspect ratio in the metadata.
+    aspect: Option<[i32; 2]>,
 }
 
 /// A video or audio track.
@@ -25,6 +29,8 @@ pub struct Listed {
     pub codecs: Option<String>,
     /// Width and height, under the same conditions.
     pub size: Option<(u16, u16)>,
+    /// How its codec says that video is shown.
+    pub look: Look,
 }
 
 impl Inventory {
@@ -41,11 +47,17 @@ impl Inventory {
                     codec,
                     codecs: None,
                     size: None,
+                    look: Look::default(),
                 })
             });
             self.tracks = listed.collect();
         }
         let is_config = frame.class == Class::Config;
+        if is_config && frame.slot == flv::slot_of(b"onMetaData") {
+            self.aspect = Presentation::in_force(std::slice::from_ref(frame)).aspect;
+        } else if matches!(frame.class, Class::Key | Class::Delta) {
+            self.captions.note(frame);
+        }
         if !is_config && !matches!(frame.class, Class::Key | Class::Audio) {
             return;
         }
@@ -62,9 +74,31 @@ impl Inventory {
                 false => Track::of(&[], (frame.kind, 0), Some(&own)),
             };
             if let Some(found) = found {
+                listed.look = found.look();
                 (listed.codecs, listed.size) = (Some(found.codec), found.size);
             }
         }
+    }
+
+    /// The closed captions that its video has had so far.
+    #[must_use]
+    pub const fn captions(&self) -> Captions {
+        self.captions
+    }
+
+    /// Whether the metadata has a pixel aspect ratio, which replaces that of the codec in every variant.
+    #[must_use]
+    pub const fn has_aspect(&self) -> bool {
+        self.aspect.is_some()
+    }
+
+    /// The size of a video track in square pixels. If the metadata [stretches](Self::has_aspect) it, the size before that.
+    #[must_use]
+    pub fn shape(&self, track: &Listed) -> Option<(u16, u16)> {
+        track.size.map(|size| match self.aspect {
+            Some(_) => size,
+            None => track.look.shown(size),
+        })
     }
 
     /// The tracks of a kind, the main one first.

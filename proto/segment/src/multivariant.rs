@@ -6,6 +6,7 @@ use crate::Packager;
 use crate::mapping::Medium;
 use crate::playlist::seconds;
 use crate::segment::Segment;
+use crate::sei::Captions;
 
 /// What a multivariant playlist says about a variant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,10 +17,34 @@ pub struct Description {
     pub average: u64,
     /// The codecs, video first.
     pub codecs: Vec<String>,
-    /// Width and height.
+    /// Width and height, in square pixels.
     pub size: Option<(u16, u16)>,
     /// Video frames in 1,000 seconds, or 0.
     pub frame_rate: u64,
+    /// The dynamic range, if it has video.
+    pub range: Option<&'static str>,
+    /// The closed captions in its video.
+    pub captions: Captions,
+    /// The number of audio channels.
+    pub channels: Option<u8>,
+}
+
+/// A part of a segment. Later ones are greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartId {
+    /// The media sequence number of the segment.
+    pub number: u64,
+    /// The index of the part.
+    pub part: usize,
+}
+
+/// Another variant, about which a low-latency playlist reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Other {
+    /// The path to its folder, empty or with a final slash.
+    pub folder: String,
+    /// Its [last part](Packager::last_part) if it is a stream of its own, which may lag or stall.
+    pub last: Option<PartId>,
 }
 
 /// An audio track that players may choose.
@@ -37,18 +62,33 @@ pub struct Language {
 /// variants have only video. `suffix` is appended to every URL.
 #[must_use]
 pub fn write(variants: &[(String, Description)], languages: &[Language], suffix: &str) -> String {
-    let mut text = String::from("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n");
+    // All variants must name the same captions (RFC 8216, 4.3.4.2).
+    let captions = variants.iter().map(|(_, it)| it.captions);
+    let captions = captions.fold(Captions::default(), Captions::union);
+    let has_services = captions.names().any(|it| it.starts_with("SERVICE"));
+    let version = if has_services { 7 } else { 6 };
+    let mut text = format!("#EXTM3U\n#EXT-X-VERSION:{version}\n#EXT-X-INDEPENDENT-SEGMENTS\n");
+    let mut group = "NONE";
+    for name in captions.names() {
+        group = "\"captions\"";
+        let _ = writeln!(
+            text,
+            "#EXT-X-MEDIA:TYPE=CLOSED-CAPTIONS,GROUP-ID={group},NAME=\"{name}\",INSTREAM-ID=\"{name}\""
+        );
+    }
     let mut audio = Description::default();
     for (index, it) in languages.iter().enumerate() {
         let (name, tag) = match &it.tag {
             Some(tag) => (tag.clone(), format!("LANGUAGE=\"{tag}\",")),
             None => (format!("Audio {}", index + 1), String::new()),
         };
+        let channels = it.description.channels;
+        let channels = channels.map_or_else(String::new, |it| format!(",CHANNELS=\"{it}\""));
         let is_default = if index == 0 { "YES" } else { "NO" };
         let _ = writeln!(
             text,
             "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"audio\",NAME=\"{name}\",{tag}DEFAULT={is_default},AUTOSELECT=YES,\
-             URI=\"{}low.m3u8{suffix}\"",
+             URI=\"{}low.m3u8{suffix}\"{channels}",
             it.folder
         );
         audio.peak = audio.peak.max(it.description.peak);
@@ -73,6 +113,9 @@ pub fn write(variants: &[(String, Description)], languages: &[Language], suffix:
         if it.frame_rate > 0 {
             let _ = write!(text, ",FRAME-RATE={}", seconds(it.frame_rate));
         }
+        if let Some(range) = it.range {
+            let _ = write!(text, ",VIDEO-RANGE={range},CLOSED-CAPTIONS={group}");
+        }
         if !languages.is_empty() {
             text.push_str(",AUDIO=\"audio\"");
         }
@@ -94,6 +137,7 @@ impl Packager {
     pub fn describe(&self) -> Option<Description> {
         self.newest()?;
         let (finished, open) = self.listed();
+        let open = open.filter(|it| !it.parts.is_empty() || !self.has_playlist());
         let all: Vec<&Segment> = finished.chain(open).collect();
         let tracks = &all.last()?.tracks.as_ref()?.each;
         let bits = |segment: &&Segment| {
@@ -104,8 +148,16 @@ impl Packager {
         let bits = all.iter().filter(|it| it.duration_ms() > 1_000).map(bits);
         let peak = bits.max().unwrap_or(1_000_000).next_multiple_of(1_000);
         let bytes: u64 = all.iter().map(|it| it.bytes() as u64).sum();
-        let frames: u64 = all.iter().map(|it| it.video_frames() as u64).sum();
         let duration = all.iter().map(|it| it.duration_ms()).sum::<u64>().max(1);
+        // The frame rate may have changed together with the tracks.
+        let is_current = |it: &Segment| it.tracks.as_ref().is_some_and(|it| it.each == *tracks);
+        let current = all.iter().filter(|it| is_current(it) && !it.is_gap());
+        let (frames, lasted) = current.fold((0, 0), |(frames, ms), it| {
+            (frames + it.video_frames() as u64, ms + it.duration_ms())
+        });
+        let video = tracks[Medium::Video]
+            .as_ref()
+            .map(|it| (it.size, it.look()));
         Some(Description {
             peak,
             average: (bytes * 8_000 / duration).min(peak).max(1),
@@ -115,24 +167,35 @@ impl Packager {
                 .flatten()
                 .map(|it| it.codec.clone())
                 .collect(),
-            size: tracks[Medium::Video].as_ref().and_then(|it| it.size),
-            frame_rate: frames * 1_000_000 / duration,
+            size: video.and_then(|(size, look)| Some(look.shown(size?))),
+            frame_rate: frames * 1_000_000 / lasted.max(1),
+            range: video.map(|(_, look)| look.colours.range()),
+            captions: self.inventory().captions(),
+            channels: tracks[Medium::Audio].as_ref().and_then(|it| it.channels()),
         })
     }
 
-    /// Appends a report about each other variant to a low-latency playlist. Variants have the same segments, so the
-    /// reports name this one's last part: they are the same at every edge, and a request for a part that is late waits.
-    pub(crate) fn report(&self, playlist: &mut String, folders: &[String], suffix: &str) {
-        if folders.is_empty() {
+    /// The newest part in its low-latency playlist.
+    #[must_use]
+    pub fn last_part(&self) -> Option<PartId> {
+        self.has_playlist().then_some(())?;
+        let (finished, open) = self.listed();
+        let last = open.filter(|it| !it.parts.is_empty()).or(finished.last())?;
+        Some(PartId {
+            number: last.cut.number,
+            part: last.parts.len().saturating_sub(1),
+        })
+    }
+
+    /// Appends a report about each other variant to a low-latency playlist. Variants have the same segments, so a report
+    /// names this one's last part, unless the other variant is behind.
+    pub(crate) fn report(&self, playlist: &mut String, others: &[Other], suffix: &str) {
+        if others.is_empty() || self.has_ended {
             return;
         }
-        let (finished, open) = self.listed();
-        let last = open.filter(|it| !it.parts.is_empty()).or(finished.last());
-        let Some(last) = last.filter(|_| !self.has_ended) else {
-            return;
-        };
-        let (number, part) = (last.cut.number, last.parts.len().saturating_sub(1));
-        for folder in folders {
+        let Some(own) = self.last_part() else { return };
+        for Other { folder, last } in others {
+            let PartId { number, part } = last.map_or(own, |last| last.min(own));
             let _ = writeln!(
                 playlist,
                 "#EXT-X-RENDITION-REPORT:URI=\"{folder}low.m3u8{suffix}\",LAST-MSN={number},LAST-PART={part}"

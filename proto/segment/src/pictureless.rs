@@ -2,7 +2,7 @@
 //! stop with a decoding error at a sample that has nothing else.
 
 use bytes::{BufMut as _, Bytes};
-use model::FourCc;
+use model::{FourCc, Frame};
 
 /// Bytes that wait for the next picture, at most.
 const LEADING_MAX: usize = 64 << 10;
@@ -46,6 +46,12 @@ fn units(codec: FourCc, sample: &[u8]) -> Option<impl Iterator<Item = (Role, &[u
     }
     rest = sample;
     Some(std::iter::from_fn(move || take(codec, &mut rest)))
+}
+
+/// Whether a video frame has only parameter sets, SEI and the like.
+#[must_use]
+pub fn lacks_picture(frame: &Frame) -> bool {
+    crate::track::sample(frame).is_some_and(|sample| units(frame.codec, &sample.data).is_some())
 }
 
 /// Whether a sample has no picture, and no parameter set but those in `known`, which are given with their lengths.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::cut::target;
 use crate::limits::AHEAD_MAX;
+use crate::multivariant::Other;
 use crate::{File, Latency, Packager, Problem};
 
 /// Stands for the client's query in a playlist that all clients share. No playlist has this character otherwise.
@@ -76,12 +77,12 @@ impl Packager {
     }
 
     /// The response, or `None` if the request must wait. A media playlist is made once for all requests until the next frame.
-    /// `others` returns the folders of the other variants, which a low-latency playlist reports about.
+    /// `others` returns the other variants, which a low-latency playlist reports about.
     #[must_use]
     pub fn respond(
         &self,
         request: Request<'_>,
-        others: &dyn Fn() -> Vec<String>,
+        others: &dyn Fn() -> Vec<Other>,
     ) -> Option<Result<Response, Refusal>> {
         let latency = match request {
             Request::Multivariant => {

@@ -6,12 +6,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use model::{Class, Frame, MediaTime};
+use model::{Class, Frame, Kind, MediaTime};
 
 use crate::draft::Sample;
 use crate::limits::WITNESSED_GAP_MS;
 use crate::mapping::Mapping;
-use crate::track::{Track, silent};
+use crate::track::{self, Track, silent};
 
 /// Audio frames that are further apart have a hole between them that browsers do not play over.
 pub(crate) const HOLE_MS: u64 = 500;
@@ -61,6 +61,48 @@ pub fn stored(times: &Range<u64>, time: MediaTime) -> Frame {
 #[must_use]
 pub fn times(stamp: &Frame) -> Option<Range<u64>> {
     Silence::read(stamp).map(|silence| silence.times)
+}
+
+/// A silent message for an output that sends frames.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quiet {
+    /// The message, with the time 0.
+    pub frame: Frame,
+    /// Its length in samples.
+    pub samples: u32,
+    /// Samples in a second.
+    pub rate: u32,
+}
+
+impl Quiet {
+    /// Silence in the format of track 0, by the configurations in force and one of its frames. There is some for AAC, MP3 and
+    /// Opus in mono or stereo. Only AAC needs no frame.
+    #[must_use]
+    pub fn of(in_force: &[Frame], like: Option<&Frame>) -> Option<Self> {
+        let track = Track::of(in_force, (Kind::Audio, 0), like)?;
+        let (head, sample) = match like {
+            Some(like) => {
+                let data = flv::content(Kind::Audio, &like.payload)?.data;
+                let head = like.payload.slice(..like.payload.len() - data.len());
+                // Frames with ADTS headers may have no configuration.
+                let is_raw = track::sample(like)?.data.len() == data.len();
+                is_raw.then_some((head, data))?
+            }
+            None => {
+                silent::aac_config(&track)?;
+                (Bytes::from_static(b"\xaf\x01"), Bytes::new())
+            }
+        };
+        let is_simple = track.channels().is_some_and(|count| count <= 2);
+        let data = silent::frame(&track, &sample).filter(|_| is_simple);
+        let data = data.or_else(|| silent::any_aac(&track))?;
+        let payload = [head, data.clone()].concat().into();
+        Some(Self {
+            frame: flv::frame(Kind::Audio, MediaTime(0), payload).ok()??,
+            samples: track.length(&data).max(1),
+            rate: track.timescale.get(),
+        })
+    }
 }
 
 /// The silent frame of a track whose configuration says all about it.

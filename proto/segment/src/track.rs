@@ -4,9 +4,11 @@ mod aac;
 mod audio;
 mod dolby;
 pub mod elementary;
+mod look;
 mod mp3;
 mod nal;
 mod presentation;
+mod sequence;
 pub(crate) mod silent;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ use shiguredo_mp4::boxes::{SampleEntry, TkhdBox, UnknownBox};
 use shiguredo_mp4::{BoxSize, BoxType, Decode};
 
 use self::audio::FrameLength;
+pub use self::look::{Colours, Look};
 use self::nal::Syntax;
 pub use self::presentation::Presentation;
 

@@ -219,7 +219,23 @@ impl Raw {
             ));
         }
         socket.write_all(&answer[1..1537])?;
-        Ok(Self {
+        Ok(Self::over(socket))
+    }
+
+    /// Makes the handshake as a server.
+    ///
+    /// # Errors
+    /// The connection breaks.
+    pub fn accept(mut socket: TcpStream) -> io::Result<Self> {
+        let mut hello = [0_u8; 1537];
+        socket.read_exact(&mut hello)?;
+        socket.write_all(&[&[3], &[0; 1536][..], &hello[1..]].concat())?;
+        socket.read_exact(&mut hello[1..])?;
+        Ok(Self::over(socket))
+    }
+
+    const fn over(socket: TcpStream) -> Self {
+        Self {
             socket,
             chunks_in: BTreeMap::new(),
             chunk_in: 128,
@@ -228,7 +244,7 @@ impl Raw {
             received: 0,
             acknowledged: 0,
             transaction: 0.0,
-        })
+        }
     }
 
     /// Connects to an application.

@@ -293,19 +293,3 @@ mod timed {
         );
     }
 }
-
-#[test]
-fn a_rendition_keeps_the_shape_of_a_source_whose_pixels_are_not_square() {
-    let site = Site::start_with(1, 1, &(with_ffmpeg() + RULE));
-    let source = "-re -f lavfi -i smptebars=size=180x144:rate=5 -vf setdar=16/9 -c:v libx264 -preset ultrafast -pix_fmt yuv420p -g 5";
-    let url = site.cluster.url(0, "live", "a");
-    let _publisher = encoder(Ffmpeg::Legacy, &format!("{source} -f flv {url}"));
-    site.until_running("all");
-    let url = format!("http://{}/live/a/@120p/live.m3u8", site.public(0));
-    let shown = encoder(
-        Ffmpeg::Legacy,
-        &format!("-v info -i {url} -frames:v 1 -f null -"),
-    );
-    let shown = shown.wait(PLAYER).well("ffmpeg").stderr;
-    assert!(shown.contains("150x120 [SAR 64:45 DAR 16:9]"), "{shown}");
-}

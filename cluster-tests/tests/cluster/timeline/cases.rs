@@ -148,6 +148,21 @@ pub(super) fn of_sources() -> Vec<Case> {
     all().into_iter().chain(chosen(made)).collect()
 }
 
+/// Faults that only RTMP and FLV can carry.
+pub(super) fn of_rtmp() -> Vec<Case> {
+    // The second real key frame comes late, so a segment could begin at a frame that is only marked as one.
+    let all_keys = regular(12_000).without_keys(1..4_000).all_marked_as_keys();
+    chosen([
+        ("sei-apart", regular(8_000).sei_apart()),
+        ("every-frame-marked-as-key", all_keys),
+        ("audio-stamped-0", regular(12_000).audio_stamped_0()),
+        (
+            "audio-stamped-0-after-hours",
+            regular(12_000).jump(0, 18_000_000).audio_stamped_0(),
+        ),
+    ])
+}
+
 /// All of these cases, or those that `SELVAGE_CASES` lists.
 fn chosen(cases: impl IntoIterator<Item = (&'static str, Encoder)>) -> Vec<Case> {
     let wanted = std::env::var("SELVAGE_CASES").ok().filter(|it| it != "all");

@@ -49,10 +49,10 @@ impl Sent {
         units
     }
 
-    /// Whether it is an H.264 frame that has only parameter sets.
+    /// Whether it is an H.264 frame that has only parameter sets or SEI.
     pub(super) fn lacks_picture(&self) -> bool {
-        let is_set = |unit: &&[u8]| matches!(unit[0] & 31, 7 | 8);
-        self.body.starts_with(&[0x17, 1]) && self.units().iter().all(is_set)
+        let is_set = |unit: &&[u8]| matches!(unit[0] & 31, 6..=8);
+        matches!(self.body[..], [0x17 | 0x27, 1, ..]) && self.units().iter().all(is_set)
     }
 
     pub(super) fn wire_time(&self) -> u32 {
@@ -242,6 +242,33 @@ impl Encoder {
             self.all.push(sent);
         }
         self
+    }
+
+    /// Before each picture, its timing SEI is a message of its own.
+    pub(super) fn sei_apart(mut self) -> Self {
+        for sent in std::mem::take(&mut self.all) {
+            if sent.kind == VIDEO && sent.is_frame() {
+                let body = [&sent.body[..5], &[0, 0, 0, 5, 6, 1, 1, 0x14, 0x80]].concat();
+                let due = sent.due - 1;
+                self.all.push(Sent {
+                    body,
+                    due,
+                    ..sent.clone()
+                });
+            }
+            self.all.push(sent);
+        }
+        self
+    }
+
+    /// Every audio frame is stamped 0.
+    pub(super) fn audio_stamped_0(self) -> Self {
+        self.change(Some(AUDIO), |it| it.stamped = 0)
+    }
+
+    /// Every video frame is marked as a key frame.
+    pub(super) fn all_marked_as_keys(self) -> Self {
+        self.change(Some(VIDEO), |it| it.body[0] = 0x17)
     }
 
     /// An FLV file with the times that the encoder stamps.

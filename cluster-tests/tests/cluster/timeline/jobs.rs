@@ -167,7 +167,8 @@ fn judge(stage: &Stage, api: &Api, destination: &Stage, case: &Case) -> Result<(
 
 #[test]
 fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
-    let (cases, destination) = (cases::all(), Stage::start(&[], ""));
+    let (mut cases, destination) = (cases::all(), Stage::start(&[], ""));
+    cases.extend(cases::of_rtmp());
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, TOKEN).unwrap();
     let api = Api {

@@ -169,11 +169,23 @@ fn judge(stage: &Stage, case: &Case) -> Vec<String> {
     std::fs::write(&source, encoder.file()).unwrap();
     let whole = probe(&source);
     let mut carried = whole.clone();
-    let has_sets_apart = name == "parameter-sets-apart";
+    let has_sets_apart = name.ends_with("-apart");
     if has_sets_apart {
         encoder.all.retain(|it| !it.lacks_picture());
         std::fs::write(&source, encoder.file()).unwrap();
         carried = probe(&source);
+    }
+    if name == "every-frame-marked-as-key" {
+        let list = std::fs::read_to_string(&live).unwrap();
+        if list
+            .split("#EXTINF:")
+            .nth(1)
+            .is_none_or(|it| !it.starts_with("4."))
+        {
+            faults.push(format!(
+                "the first segment does not end at the second key frame: {list}"
+            ));
+        }
     }
     let mut in_hls = carried.clone();
     if name == "audio-pauses-with-delay" {
@@ -243,6 +255,7 @@ pub(super) fn for_all(
 #[test]
 fn every_case_has_all_its_frames_at_their_times_in_every_output() {
     let mut cases = cases::of_sources();
+    cases.extend(cases::of_rtmp());
     // RTMP has no counters.
     cases.retain(|it| !it.name.starts_with("counters-"));
     let stage = Stage::start(&cases, "");

@@ -12,28 +12,8 @@ pub struct Bitrate(pub u64);
 const EXPECTED: &str = "bits per second, such as \"6000k\" or \"8M\"";
 
 impl Bitrate {
-    /// Reads `6000k`, `2.5M`, `8 Mbit/s` or `8000000`.
     fn parse(text: &str) -> Option<Self> {
-        let text = text.trim().to_ascii_lowercase();
-        let units = ["bit/s", "bits/s", "bps", "b/s"];
-        let without = units.iter().find_map(|unit| text.strip_suffix(unit));
-        let text = without.unwrap_or(&text).trim_end();
-        let (number, scale) = match text.char_indices().next_back()? {
-            (at, 'k') => (text.get(..at)?, 1_000),
-            (at, 'm') => (text.get(..at)?, 1_000_000),
-            _ => (text, 1),
-        };
-        let (whole, part) = number
-            .trim_end()
-            .split_once('.')
-            .unwrap_or((number.trim_end(), ""));
-        let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-        if whole.is_empty() || !is_number(whole) || !is_number(part) || part.len() > 6 {
-            return None;
-        }
-        let fraction = format!("{part:0<6}").parse::<u64>().ok()?;
-        let bits = whole.parse::<u64>().ok()?.checked_mul(scale)?;
-        Some(Self(bits + fraction * scale / 1_000_000)).filter(|it| it.0 > 0)
+        jobs::ladder::bits_per_second(text).map(Self)
     }
 }
 

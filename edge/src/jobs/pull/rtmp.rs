@@ -19,15 +19,13 @@ struct Reader<'a> {
 }
 
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
-    let play = async {
-        let (connection, name) = remote::connect(job, endpoint, Options::player()).await?;
-        let request = PlayRequest {
-            start: PlayStart::Live,
-            ..PlayRequest::default()
-        };
-        connection.play(&name, request).await
+    let (server, name) = endpoint.server(&job.stream);
+    let accepted = remote::connect(job, endpoint, server, Options::player()).await?;
+    let request = PlayRequest {
+        start: PlayStart::Live,
+        ..PlayRequest::default()
     };
-    let player = play.await;
+    let player = accepted.connection.play(&name, request).await;
     let reader = Box::new(Reader {
         endpoint,
         player: player.map_err(|error| remote::failure(&error, endpoint, true))?,

@@ -4,11 +4,11 @@ use std::time::Instant;
 
 use jobs::limits::{PUSH_LINGER, STALL};
 use jobs::wire::{Failure, State};
-use model::{Class, Frame, MediaTime};
+use model::{Class, Frame};
 use node::telemetry::frames::KeyValue;
 use remux::ts;
 
-use super::EARLY;
+use super::{EARLY, Frames};
 use crate::egress::{Next, Reader, frame_traces};
 use crate::jobs::job::Job;
 use crate::jobs::remote;
@@ -42,6 +42,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
     };
     // Nothing is known of a stream that has ended before this reader joined.
     let mut ends = Some(began + PUSH_LINGER);
+    let mut frames = Frames::new(job);
     let mut ignore = |_: srt::Received<'_>| {};
     loop {
         let next = tokio::select! {
@@ -59,7 +60,11 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
         match next {
             Some(Next::Frame { frame, time }) => {
                 ends = None;
-                let is_key = to.write(&frame, time)? && frame.class == Class::Key;
+                frames.push(&frame, time);
+                let mut is_key = false;
+                while let Some(frame) = frames.feed.poll() {
+                    is_key |= to.write(&frame)? && frame.class == Class::Key;
+                }
                 if let Some(passing) = is_key.then(|| reader.trace_of(&frame)).flatten() {
                     let name = KeyValue::new("selvage.job.name", job.rule.about.name.clone());
                     frame_traces::pass(passing, "frame.push.write", vec![name]);
@@ -84,9 +89,9 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
 
 impl Destination<'_> {
     /// Returns whether the frame is queued.
-    fn write(&mut self, frame: &Frame, time: MediaTime) -> Result<bool, Failure> {
+    fn write(&mut self, frame: &Frame) -> Result<bool, Failure> {
         self.packets.clear();
-        self.writer.write(frame, time, &mut self.packets);
+        self.writer.write(frame, frame.time, &mut self.packets);
         while let Some(notice) = self.writer.poll_notice() {
             self.link.job.note_skipped(notice);
         }

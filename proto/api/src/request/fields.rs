@@ -95,9 +95,12 @@ impl Body {
             [] => Map::new(),
             bytes => serde_json::from_slice(bytes).map_err(|why| no_object(&why))?,
         };
-        let mut body = Self(fields);
-        let taken = take(&mut body)?;
-        body.0
+        Self(fields).take_all(take)
+    }
+
+    fn take_all<T>(mut self, take: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+        let taken = take(&mut self)?;
+        self.0
             .keys()
             .next()
             .map_or(Ok(taken), |name| Err(unknown(name)))
@@ -122,6 +125,40 @@ impl Body {
 
     pub(super) fn secret(&mut self, name: &str) -> Result<Option<Secret>, Error> {
         Ok(self.text(name)?.map(Secret::new))
+    }
+
+    /// A list of texts, which is empty if it is absent.
+    pub(super) fn list(&mut self, name: &str) -> Result<Vec<String>, Error> {
+        let text = |value: &Value| value.as_str().and_then(crate::some).map(str::to_owned);
+        let texts = |value: &Value| value.as_array()?.iter().map(text).collect();
+        let list = self.take(name, "a list of texts that are not empty", texts)?;
+        Ok(list.unwrap_or_default())
+    }
+
+    /// A list of objects. A field that is no list stays in the body, because it may have another form.
+    pub(super) fn objects<T>(
+        &mut self,
+        name: &str,
+        take: fn(&mut Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let Some(Value::Array(items)) = self.0.get(name).cloned() else {
+            return Ok(Vec::new());
+        };
+        self.0.remove(name);
+        let object = |item: &Value| {
+            let fields = item
+                .as_object()
+                .ok_or_else(|| expected(name, "a list of objects"))?;
+            Self(fields.clone()).take_all(take)
+        };
+        items.iter().map(object).collect()
+    }
+
+    pub(super) fn bitrate(&mut self, name: &str) -> Result<Option<u64>, Error> {
+        self.take(name, "bits per second, such as 800000 or \"3M\"", |value| {
+            let written = value.as_str().and_then(jobs::ladder::bits_per_second);
+            written.or(value.as_u64())
+        })
     }
 
     /// An object whose values are texts.

@@ -86,7 +86,7 @@ fn frame_rate(source: &Backlog) -> u64 {
     steps.sort_unstable();
     steps
         .get(steps.len() / 2)
-        .map_or(30, |step| (1_000 / step.max(&1)).clamp(1, 120))
+        .map_or(30, |step| ((1_000 + step / 2) / step.max(&1)).clamp(1, 120))
 }
 
 fn video_times(source: &Backlog) -> Vec<u64> {

@@ -7,9 +7,11 @@
 mod audio;
 mod bounds;
 mod continuity;
+mod destinations;
 mod exchanges;
 mod machines;
 mod pulls;
+mod pushes;
 mod rules;
 mod secrets;
 mod srt_urls;

@@ -1,5 +1,7 @@
 //! The few fields of NAL units that decide where frames begin, and which of them are key frames.
 
+use segment::elementary::{Sequence, skip_to_hevc_sequence_id};
+
 use super::Codec;
 use crate::bits::Reader;
 
@@ -74,13 +76,12 @@ pub(crate) fn role(codec: Codec, unit: &[u8]) -> Role {
 
 /// The bytes after the header of a unit, without emulation prevention.
 pub(super) fn content(codec: Codec, unit: &[u8]) -> impl Iterator<Item = u8> {
-    let mut zeros = 0_usize;
-    let bytes = unit.iter().skip(1 + usize::from(codec == Codec::Hevc));
-    bytes.copied().filter(move |byte| {
-        let is_inserted = zeros >= 2 && *byte == 3;
-        zeros = if *byte == 0 { zeros + 1 } else { 0 };
-        !is_inserted
-    })
+    flv::nal::unescaped(body(codec, unit))
+}
+
+fn body(codec: Codec, unit: &[u8]) -> &[u8] {
+    let header = 1 + usize::from(codec == Codec::Hevc);
+    unit.get(header..).unwrap_or_default()
 }
 
 /// The beginning of [`content`], which has the fields of a slice header that are read here.
@@ -108,38 +109,9 @@ pub(super) fn set_id(codec: Codec, unit: &[u8]) -> Option<SetId> {
     Some(SetId { kind, number })
 }
 
-/// H.265, 7.3.2.2 and 7.3.3.
-pub(super) fn skip_to_hevc_sequence_id(bits: &mut Reader<'_>) -> Option<()> {
-    let sub_layers = bits.take(8)? >> 1 & 7;
-    bits.skip(96)?;
-    let flags = if sub_layers > 0 { bits.take(16)? } else { 0 };
-    (0..sub_layers).try_for_each(|layer| {
-        let present = (flags >> (14 - 2 * layer)) as usize;
-        bits.skip((present >> 1 & 1) * 88 + (present & 1) * 8)
-    })
-}
-
 /// Whether an SEI unit says that decoding may begin at its picture.
 pub(super) fn has_recovery_point(codec: Codec, unit: &[u8]) -> bool {
-    const RECOVERY_POINT: usize = 6;
-    fn number(bytes: &mut impl Iterator<Item = u8>) -> Option<usize> {
-        let mut sum = 0;
-        loop {
-            let byte = bytes.next()?;
-            sum += usize::from(byte);
-            if byte != 0xff {
-                return Some(sum);
-            }
-        }
-    }
-    let mut bytes = content(codec, unit);
-    while let Some((kind, len)) = number(&mut bytes).zip(number(&mut bytes)) {
-        if kind == RECOVERY_POINT {
-            return true;
-        }
-        bytes.by_ref().take(len).for_each(drop);
-    }
-    false
+    flv::nal::has_recovery_point(body(codec, unit))
 }
 
 /// Whether a slice of H.264 is an I slice.
@@ -172,47 +144,10 @@ impl Field {
 impl Interlace {
     /// Reads a sequence parameter set (H.264, 7.3.2.1.1). `None` if all pictures are frames.
     pub(super) fn of(codec: Codec, set: &[u8]) -> Option<Self> {
-        let content: Vec<u8> = content(codec, set).collect();
-        let mut bits = Some(Reader::new(&content)).filter(|_| codec == Codec::H264)?;
-        let interlace = Self::read(&mut bits)?;
-        let has_only_frames = bits.flag()?;
-        (!has_only_frames).then_some(interlace)
-    }
-
-    /// Reads a sequence parameter set up to `frame_mbs_only_flag`.
-    pub(super) fn read(bits: &mut Reader<'_>) -> Option<Self> {
-        let profile = bits.take(24)? >> 16;
-        bits.golomb()?;
-        let mut has_colour_planes = false;
-        if !matches!(profile, 66 | 77 | 88) {
-            let is_444 = bits.golomb()? == 3;
-            has_colour_planes = is_444 && bits.flag()?;
-            skip_codes(bits, 2)?;
-            if bits.take(2)? & 1 == 1 {
-                for list in 0..if is_444 { 12 } else { 8 } {
-                    if bits.flag()? {
-                        skip_scaling_list(bits, if list < 6 { 16 } else { 64 })?;
-                    }
-                }
-            }
-        }
-        let frame_number_bits = bits.golomb().filter(|it| *it <= 12)? as usize + 4;
-        match bits.golomb()? {
-            0 => skip_codes(bits, 1)?,
-            1 => {
-                bits.skip(1)?;
-                skip_codes(bits, 2)?;
-                let cycle = bits.golomb()?;
-                skip_codes(bits, cycle)?;
-            }
-            _ => {}
-        }
-        skip_codes(bits, 1)?;
-        bits.skip(1)?;
-        skip_codes(bits, 2)?;
-        Some(Self {
-            has_colour_planes,
-            frame_number_bits,
+        let sequence = Sequence::read(codec, set);
+        sequence.look.is_interlaced.then_some(Self {
+            has_colour_planes: sequence.has_colour_planes,
+            frame_number_bits: sequence.frame_number_bits,
         })
     }
 
@@ -220,7 +155,7 @@ impl Interlace {
     pub(super) fn field(self, slice: &[u8]) -> Option<Field> {
         let head = head(Codec::H264, slice);
         let mut bits = Reader::new(&head);
-        skip_codes(&mut bits, 3)?;
+        bits.skip_codes(3)?;
         bits.skip(2 * usize::from(self.has_colour_planes))?;
         let frame_number = bits.take(self.frame_number_bits)?;
         let (is_field, is_bottom) = (bits.flag()?, bits.flag()?);
@@ -229,22 +164,4 @@ impl Interlace {
             is_bottom,
         })
     }
-}
-
-pub(super) fn skip_codes(bits: &mut Reader<'_>, count: u32) -> Option<()> {
-    (0..count).try_for_each(|_| bits.golomb().map(drop))
-}
-
-/// 7.3.2.1.1.1: a scale of 0 ends the list.
-fn skip_scaling_list(bits: &mut Reader<'_>, len: usize) -> Option<()> {
-    let mut scale = 8;
-    for _ in 0..len {
-        let code = i64::from(bits.golomb()?);
-        let delta = if code % 2 == 1 { code + 1 } else { -code } / 2;
-        scale = (scale + delta).rem_euclid(256);
-        if scale == 0 {
-            break;
-        }
-    }
-    Some(())
 }

@@ -1,17 +1,20 @@
 //! Tells the gaps of a publish, which keep their length, from the jumps of the encoder's clock, which are closed.
 
-use model::MediaTime;
+use model::{Frame, MediaTime};
 
+use super::standing::Standing;
 use crate::limits::{
     APART_MS, GAP_MS, JITTER_MS, LEAP_MS, PAUSE_MS, SPARSE_GAP_MS, WITNESSED_GAP_MS,
 };
 use crate::mapping::{Both, Mapping, Medium};
+use crate::track::Track;
 
 /// Decides the times of the frames of one video track and one audio track.
 ///
 /// * A step back of up to [`JITTER_MS`] only holds the track until it has caught up. A longer one is a jump.
 /// * A track that pauses while the other one goes on has a gap, also if its last frames before the pause come late.
 /// * One frame with a wrong time moves no later frame for good, so the tracks stay in sync.
+/// * Audio whose clock [stands still](Standing) advances by the lengths of its frames.
 /// * If both tracks were flowing, a step of [`LEAP_MS`] is a jump.
 /// * Any other step forward is a gap if as much time has passed at the edge. For a file, and for a publisher that is
 ///   faster than real time, it is a gap up to [`GAP_MS`], or [`SPARSE_GAP_MS`] if frames are rare.
@@ -24,6 +27,9 @@ pub(crate) struct Clock {
     tracks: Both<Option<Progress>>,
     /// The offset before the newest frame of a track, if that frame was a jump.
     former: Both<Option<i64>>,
+    standing: Standing,
+    /// The offset of audio before its clock began to stand.
+    moving: Option<i64>,
 }
 
 /// How far a track has come. All times are on the timeline.
@@ -94,8 +100,32 @@ impl Clock {
         self.tracks[medium].as_ref()
     }
 
+    /// Decides the offset of a frame. `audio` describes the audio track. Returns whether the mapping has changed.
+    pub(crate) fn adjust(
+        &mut self,
+        medium: Medium,
+        frame: &Frame,
+        audio: Option<&Track>,
+        now_ms: Option<u64>,
+    ) -> bool {
+        if medium == Medium::Video {
+            return self.close_jump(medium, frame.time, now_ms);
+        }
+        let before = self.mapping.offsets[medium];
+        let newest = |medium| self.track(medium).map(|it| it.last);
+        let newest = (newest(Medium::Audio), newest(Medium::Video));
+        if let Some(time) = self.standing.place(frame, audio, newest) {
+            self.moving.get_or_insert(before);
+            self.mapping.offsets[medium] = time.wrapping_sub(frame.time.0).cast_signed();
+        } else {
+            self.mapping.offsets[medium] = self.moving.take().unwrap_or(before);
+            self.close_jump(medium, frame.time, now_ms);
+        }
+        self.mapping.offsets[medium] != before
+    }
+
     /// Closes the jump before a frame, if there is one. Returns whether the mapping has changed.
-    pub(crate) fn adjust(&mut self, medium: Medium, time: MediaTime, now_ms: Option<u64>) -> bool {
+    fn close_jump(&mut self, medium: Medium, time: MediaTime, now_ms: Option<u64>) -> bool {
         let (own, other) = (self.tracks[medium], self.tracks[medium.other()]);
         let Some(due) = own.map(|own| own.due()).or(other.map(|other| other.last)) else {
             return false;

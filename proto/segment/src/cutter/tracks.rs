@@ -97,6 +97,10 @@ impl Tracks {
         Both(self.main.0.each_ref().map(Main::is_listed))
     }
 
+    pub(super) fn audio(&self) -> Option<&Track> {
+        self.main[Medium::Audio].description.as_ref()
+    }
+
     pub(super) fn has_mp3(&self) -> bool {
         let audio = &self.main[Medium::Audio];
         audio.description.as_ref().is_some_and(Track::is_mp3)

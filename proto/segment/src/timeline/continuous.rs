@@ -64,6 +64,15 @@ impl Continuous {
     fn place_main(&mut self, medium: Medium, frame: &Frame, now_ms: u64) -> MediaTime {
         let wire = |offset: i64| MediaTime(offset.cast_unsigned()).wire();
         let stamped = self.offsets.map(|offsets| wire(offsets[medium]));
+        if let (Some(offsets), None) = (self.offsets, self.distance)
+            && medium == Medium::Audio
+            && self.line.has(Medium::Video)
+            && !self.line.has(Medium::Audio)
+        {
+            // Only the stamps know where audio with a clock of its own belongs.
+            let video = wire(self.line.offset(Medium::Video));
+            self.distance = Some(video.wrapping_sub(wire(offsets[Medium::Video])));
+        }
         if let Some((stamped, distance)) = stamped.zip(self.distance) {
             let newest = self.line.newest();
             let wanted = frame
@@ -138,6 +147,19 @@ mod tests {
                 .collect();
             errors.dedup();
             assert_eq!(errors.len(), 1, "from frame {first}: {errors:?}");
+        }
+    }
+
+    #[test]
+    fn audio_that_is_always_stamped_0_stays_with_the_video() {
+        let sent = publish(Epoch(1), |kind, now| now * u64::from(kind == Kind::Video));
+        let keys = (0..sent.len()).filter(|it| sent[*it].1.frame.class == Class::Key);
+        for first in keys {
+            let mut times = Continuous::default();
+            for (now, item) in &sent[first..] {
+                let time = times.place(item, *now);
+                assert!(time.is_none_or(|it| it.0 == *now), "{time:?} at {now}");
+            }
         }
     }
 

@@ -1,10 +1,10 @@
 //! The timeline of frames that come without stamps.
 
-use model::{Frame, MediaTime};
+use model::{Class, Frame, Kind, MediaTime};
 
 use crate::cutter::clock::Clock;
 use crate::mapping::{Both, Medium, is_media};
-use crate::track;
+use crate::track::{self, Track};
 
 /// Decides times by the rules of the publisher's edge, and makes no stamps.
 #[derive(Clone, Debug, Default)]
@@ -13,12 +13,19 @@ pub struct Line {
     /// The main tracks are those with the lowest IDs.
     ids: Both<Option<u8>>,
     first: Option<MediaTime>,
+    /// The main audio track, if it has a configuration.
+    audio: Option<Box<Track>>,
 }
 
 impl Line {
     /// The time of the next frame. `now_ms` is its arrival by any monotonic clock; frames of a file have none.
     pub fn place(&mut self, frame: &Frame, now_ms: Option<u64>) -> MediaTime {
         let Some(medium) = self.main(frame) else {
+            let id = (Kind::Audio, self.ids[Medium::Audio].unwrap_or_default());
+            if frame.class == Class::Config && (frame.kind, track::id(frame)) == id {
+                let described = Track::of(std::slice::from_ref(frame), id, None);
+                self.audio = described.map(Box::new).or(self.audio.take());
+            }
             let time = MediaTime(self.clock.mapping.place_beside(frame.kind, frame.time));
             let own = Medium::of(frame.kind).and_then(|it| self.clock.track(it));
             return match is_media(frame) {
@@ -26,7 +33,8 @@ impl Line {
                 false => time.max(own.map_or(self.newest(), |own| MediaTime(own.last))),
             };
         };
-        self.clock.adjust(medium, frame.time, now_ms);
+        self.clock
+            .adjust(medium, frame, self.audio.as_deref(), now_ms);
         let time = MediaTime(self.clock.place(medium, frame.time, now_ms));
         self.first.get_or_insert(time);
         time
@@ -59,6 +67,11 @@ impl Line {
         let main = self.ids[medium].map_or(id, |main| main.min(id));
         self.ids[medium] = Some(main);
         (id == main).then_some(medium)
+    }
+
+    /// Whether a main track has had a frame.
+    pub(super) fn has(&self, medium: Medium) -> bool {
+        self.clock.track(medium).is_some()
     }
 
     /// What is added to the times of a main track.

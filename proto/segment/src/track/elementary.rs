@@ -7,6 +7,7 @@ use shiguredo_mp4::boxes::{AvccBox, HvccBox, SampleEntry};
 pub use super::aac::{Adts, RATES as AAC_RATES};
 pub use super::audio::opus_samples;
 pub use super::nal::{Sets, Syntax, by_length};
+pub use super::sequence::{Sequence, skip_to_hevc_sequence_id};
 use super::{dolby, mp3, read, video};
 
 /// What the header of an audio frame says about its length.

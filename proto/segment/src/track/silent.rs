@@ -1,6 +1,7 @@
 //! Silent audio frames.
 
 use bytes::Bytes;
+use flv::bits::{Reader, Writer};
 use shiguredo_mp4::boxes::SampleEntry;
 
 use super::Track;
@@ -36,6 +37,43 @@ pub(crate) fn frame(track: &Track, sample: &[u8]) -> Option<Bytes> {
         _ => return None,
     };
     Some(Bytes::from_static(bytes))
+}
+
+/// A silent frame of AAC-LC or HE-AAC with a standard layout: an element without spectral data for each channel or pair
+/// (ISO/IEC 14496-3, 4.4.2 and table 1.19).
+pub(crate) fn any_aac(track: &Track) -> Option<Bytes> {
+    const SINGLE: usize = 0;
+    const PAIR: usize = 1;
+    const LFE: usize = 3;
+    const END: u32 = 7;
+    let mut config = Reader::new(aac_config(track)?);
+    let (object_type, rate) = (config.take(5)?, config.take(4)?);
+    (matches!(object_type, 2 | 5 | 29) && rate != 15).then_some(())?;
+    let elements: &[usize] = match config.take(4)? {
+        1 => &[SINGLE],
+        2 => &[PAIR],
+        3 => &[SINGLE, PAIR],
+        4 => &[SINGLE, PAIR, SINGLE],
+        5 => &[SINGLE, PAIR, PAIR],
+        6 => &[SINGLE, PAIR, PAIR, LFE],
+        7 => &[SINGLE, PAIR, PAIR, PAIR, LFE],
+        _ => return None,
+    };
+    let (mut frame, mut counts) = (Writer::default(), [0; 4]);
+    for &element in elements {
+        frame.put(3, u32::try_from(element).ok()?);
+        frame.put(4, counts[element]);
+        counts[element] += 1;
+        // A pair has no common window.
+        frame.put(usize::from(element == PAIR), 0);
+        for _ in 0..=usize::from(element == PAIR) {
+            // The gain, one long window without bands, and no tools.
+            frame.put(8, 100);
+            frame.put(14, 0);
+        }
+    }
+    frame.put(3, END);
+    Some(frame.bytes.into())
 }
 
 /// A frame of layer III with the lowest bit rate, no checksum, and no coefficients (ISO/IEC 11172-3, 2.4.2.3).

@@ -56,10 +56,12 @@ impl<'a> Http<'a> {
     pub(super) async fn new(job: &'a Job, endpoint: &Endpoint) -> Result<(Self, Url), Fault> {
         let (session, url) = Session::new(&endpoint.url(&job.stream))?;
         let ca = job.rule.definition.ca.clone();
+        let pem = job.rule.definition.ca_pem.clone();
         let client = node::task::spawn_blocking(move || {
             static USUAL: OnceLock<Arc<Trust>> = OnceLock::new();
             let trust = match (ca, USUAL.get()) {
                 (Some(ca), _) => Trust::from_file(&ca)?,
+                _ if !pem.is_empty() => Trust::from_pem("ca".as_ref(), pem.as_bytes())?,
                 (None, Some(usual)) => usual.clone(),
                 (None, None) => {
                     let usual = Trust::public_and_system()?;

@@ -2,23 +2,24 @@
 
 /// Reads fields. Missing bits are `None`.
 #[derive(Clone)]
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     data: &'a [u8],
     at: usize,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) const fn new(data: &'a [u8]) -> Self {
+    /// Reads from the first bit of `data`.
+    pub const fn new(data: &'a [u8]) -> Self {
         Self { data, at: 0 }
     }
 
     /// The number of bits that have been read.
-    pub(crate) const fn position(&self) -> usize {
+    pub const fn position(&self) -> usize {
         self.at
     }
 
     /// A field of up to 32 bits.
-    pub(crate) fn take(&mut self, len: usize) -> Option<u32> {
+    pub fn take(&mut self, len: usize) -> Option<u32> {
         let end = self.at + len;
         let bytes = self.data.get(self.at / 8..end.div_ceil(8))?;
         let all = bytes.iter().fold(0, |all, it| all << 8 | u64::from(*it));
@@ -26,38 +27,48 @@ impl<'a> Reader<'a> {
         u32::try_from(all >> ((8 - end % 8) % 8) & ((1 << len) - 1)).ok()
     }
 
-    pub(crate) fn flag(&mut self) -> Option<bool> {
+    /// One bit.
+    pub fn flag(&mut self) -> Option<bool> {
         Some(self.take(1)? == 1)
     }
 
-    pub(crate) fn byte(&mut self) -> Option<u8> {
+    /// Eight bits.
+    pub fn byte(&mut self) -> Option<u8> {
         u8::try_from(self.take(8)?).ok()
     }
 
-    pub(crate) fn skip(&mut self, len: usize) -> Option<()> {
+    /// Passes over `len` bits.
+    pub fn skip(&mut self, len: usize) -> Option<()> {
         self.at = (self.at.checked_add(len)).filter(|end| *end <= self.data.len() * 8)?;
         Some(())
     }
 
     /// An unsigned Exp-Golomb code (H.264, 9.1).
-    pub(crate) fn golomb(&mut self) -> Option<u32> {
+    pub fn golomb(&mut self) -> Option<u32> {
         let mut zeros = 0;
         while !self.flag()? {
             zeros = Some(zeros + 1).filter(|zeros| *zeros < 32)?;
         }
         Some((1 << zeros) - 1 + self.take(zeros)?)
     }
+
+    /// Passes over `count` Exp-Golomb codes.
+    pub fn skip_codes(&mut self, count: u32) -> Option<()> {
+        (0..count).try_for_each(|_| self.golomb().map(drop))
+    }
 }
 
 /// Writes fields. The last byte is padded with zeros.
 #[derive(Default)]
-pub(crate) struct Writer {
-    pub(crate) bytes: Vec<u8>,
+pub struct Writer {
+    /// The fields so far.
+    pub bytes: Vec<u8>,
     len: usize,
 }
 
 impl Writer {
-    pub(crate) fn put(&mut self, len: usize, field: u32) {
+    /// Appends the lowest `len` bits of `field`.
+    pub fn put(&mut self, len: usize, field: u32) {
         for bit in (0..len).rev() {
             if self.len.is_multiple_of(8) {
                 self.bytes.push(0);
@@ -68,13 +79,14 @@ impl Writer {
     }
 
     /// Copies a field, and returns it.
-    pub(crate) fn copy(&mut self, from: &mut Reader<'_>, len: usize) -> Option<u32> {
+    pub fn copy(&mut self, from: &mut Reader<'_>, len: usize) -> Option<u32> {
         let field = from.take(len)?;
         self.put(len, field);
         Some(field)
     }
 
-    pub(crate) const fn align(&mut self) {
+    /// Continues at the next whole byte.
+    pub const fn align(&mut self) {
         self.len = self.len.next_multiple_of(8);
     }
 }

@@ -1,0 +1,178 @@
+//! The NAL units at the beginning of an H.264 or HEVC frame.
+//!
+//! Some encoders mark every frame as a key frame. Viewers and segments would then begin at frames that cannot be decoded, so
+//! the classification checks that mark against the first slice.
+
+use model::FourCc;
+
+use crate::bits::Reader;
+
+/// A NAL unit, without its header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit<'a> {
+    /// A part of a picture, with the type of the unit.
+    Slice(u8, &'a [u8]),
+    /// Supplemental information about the next picture.
+    Sei(&'a [u8]),
+    /// A parameter set.
+    Set,
+    /// A delimiter, filler, or an unknown unit.
+    Other,
+}
+
+/// Units before the first slice that are read, at most.
+const UNITS_MAX: usize = 64;
+
+/// Bytes of an SEI unit that are read, at most. x264 describes its settings in about 700.
+const SEI_MAX: usize = 4_096;
+
+const RECOVERY_POINT: usize = 6;
+
+/// The units of a frame up to its first slice. They have lengths of four bytes, or start codes. Other codecs have none.
+pub fn leading(codec: FourCc, data: &[u8]) -> impl Iterator<Item = Unit<'_>> {
+    let has_start_codes = data.starts_with(&[0, 0, 0, 1]);
+    let mut rest = data;
+    let next = move || {
+        let whole = match has_start_codes {
+            true => &rest[rest.windows(3).position(|it| it == [0, 0, 1])? + 3..],
+            false => {
+                let (len, after) = rest.split_first_chunk()?;
+                let (whole, after) = after.split_at_checked(u32::from_be_bytes(*len) as usize)?;
+                rest = after;
+                whole
+            }
+        };
+        let mut unit = unit(codec, whole)?;
+        if has_start_codes {
+            rest = whole;
+        }
+        match &mut unit {
+            Unit::Slice(..) => rest = &[],
+            Unit::Sei(body) if has_start_codes => {
+                let end = body.windows(3).position(|it| matches!(it, [0, 0, 0 | 1]));
+                *body = &body[..end.unwrap_or(body.len())];
+            }
+            Unit::Sei(_) | Unit::Set | Unit::Other => {}
+        }
+        Some(unit)
+    };
+    std::iter::from_fn(next).take(UNITS_MAX)
+}
+
+fn unit(codec: FourCc, whole: &[u8]) -> Option<Unit<'_>> {
+    Some(match (&codec.0, whole) {
+        (b"avc1", [header @ ..0x80, body @ ..]) => match header & 0x1f {
+            kind @ 1..=5 => Unit::Slice(kind, body),
+            6 => Unit::Sei(body),
+            7 | 8 => Unit::Set,
+            _ => Unit::Other,
+        },
+        (b"hvc1", [header @ ..0x80, _, body @ ..]) => match header >> 1 {
+            kind @ 0..=31 => Unit::Slice(kind, body),
+            32..=34 => Unit::Set,
+            39 => Unit::Sei(body),
+            _ => Unit::Other,
+        },
+        _ => return None,
+    })
+}
+
+/// The body of a unit without the bytes that prevent the emulation of start codes.
+pub fn unescaped(body: &[u8]) -> impl Iterator<Item = u8> {
+    let mut zeros = 0_usize;
+    body.iter().copied().filter(move |byte| {
+        let is_inserted = zeros >= 2 && *byte == 3;
+        zeros = if *byte == 0 { zeros + 1 } else { 0 };
+        !is_inserted
+    })
+}
+
+/// The messages in the body of an SEI unit: their types and payloads.
+pub fn messages(body: &[u8]) -> impl Iterator<Item = (usize, Vec<u8>)> {
+    fn number(bytes: &mut impl Iterator<Item = u8>) -> Option<usize> {
+        let mut sum = 0;
+        loop {
+            let byte = bytes.next()?;
+            sum += usize::from(byte);
+            if byte != 0xff {
+                return Some(sum);
+            }
+        }
+    }
+    let mut bytes = unescaped(body).take(SEI_MAX);
+    std::iter::from_fn(move || {
+        let (kind, len) = (number(&mut bytes)?, number(&mut bytes)?);
+        Some((kind, bytes.by_ref().take(len).collect()))
+    })
+}
+
+/// Whether the body of an SEI unit says that decoding may begin at its picture.
+#[must_use]
+pub fn has_recovery_point(body: &[u8]) -> bool {
+    messages(body).any(|(kind, _)| kind == RECOVERY_POINT)
+}
+
+/// Whether the units prove that decoding cannot begin at a frame: its picture is predicted, or it has only SEI.
+pub(crate) fn is_dependent(codec: FourCc, data: &[u8]) -> bool {
+    let is_start = |unit| matches!(unit, Unit::Sei(body) if has_recovery_point(body));
+    let is_dependent = match leading(codec, data).last() {
+        Some(Unit::Slice(kind, body)) => {
+            let mut bits = Reader::new(body);
+            // In both codecs, the first slice of a picture begins with a 1.
+            bits.flag() == Some(true)
+                && match &codec.0 {
+                    b"avc1" => kind == 1 && matches!(bits.golomb(), Some(0 | 1 | 5 | 6)),
+                    _ => kind <= 9,
+                }
+        }
+        Some(Unit::Sei(_)) => leading(codec, data).all(|unit| unit != Unit::Set),
+        Some(Unit::Set | Unit::Other) | None => false,
+    };
+    is_dependent && !leading(codec, data).any(is_start)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Class;
+
+    const IDR: &[u8] = b"\x65\x88\x84";
+    const INTRA: &[u8] = b"\x41\x88\x84";
+    const PREDICTED: &[u8] = b"\x41\x9a\x21";
+    const TIMING: &[u8] = b"\x06\x01\x04\0\0\x03\x01\x06\x80";
+    const RECOVERY: &[u8] = b"\x06\x01\x04\0\0\x03\x01\x07\x06\x01\xc4\x80";
+    const SPS: &[u8] = b"\x67\x42\xc0";
+
+    #[test]
+    fn a_frame_that_is_marked_as_a_key_frame_is_one_unless_its_units_prove_otherwise() {
+        let (avc, hevc) = (&b"\x17\x01\0\0\0"[..], &b"\x93hvc1"[..]);
+        for (head, units, class) in [
+            (avc, &[TIMING, IDR][..], Class::Key),
+            (avc, &[INTRA], Class::Key),
+            (avc, &[RECOVERY, PREDICTED], Class::Key),
+            (avc, &[SPS], Class::Key),
+            (avc, &[SPS, TIMING], Class::Key),
+            (avc, &[PREDICTED], Class::Delta),
+            (avc, &[SPS, TIMING, PREDICTED], Class::Delta),
+            (avc, &[TIMING], Class::Delta),
+            (b"\x96\x01avc1\x02\0\0\0", &[PREDICTED], Class::Delta),
+            (hevc, &[b"\x26\x01\xaf"], Class::Key),
+            (hevc, &[b"\x2a\x01\xaf"], Class::Key),
+            (hevc, &[b"\x02\x01\xd0"], Class::Delta),
+            (b"\x91av01", &[PREDICTED], Class::Key),
+        ] {
+            for has_start_codes in [false, true] {
+                let mut payload = head.to_vec();
+                for unit in units {
+                    let len = u32::try_from(unit.len()).unwrap();
+                    payload.extend(if has_start_codes { 1 } else { len }.to_be_bytes());
+                    payload.extend(*unit);
+                }
+                let found = crate::classify_video(&payload).class;
+                assert_eq!(found, class, "{payload:02x?}");
+                for len in 0..payload.len() {
+                    let _ = crate::classify_video(&payload[..len]);
+                }
+            }
+        }
+    }
+}
