@@ -294,6 +294,7 @@ fn streams_and_jobs_outlast_failing_writes_and_a_kill_meanwhile_loses_no_key() {
 }
 
 mod needs_system {
+    use selvage_cluster_tests::lab::valve::{Flow, Valve};
     use std::fs::File;
     use std::io::Write as _;
 
@@ -374,6 +375,36 @@ mod needs_system {
         server.until_recovered();
         assert!(server.has_key("full-49"));
         server.broadcasts(&key);
+    }
+
+    #[test]
+    fn a_push_reconnects_while_the_disk_hangs() {
+        let (disk, outside) = (Disk::image(64), Cluster::start(1, 1));
+        let valve = Valve::before(outside.edges[0].addr);
+        let config = tempfile::NamedTempFile::new().unwrap();
+        let rule = format!(
+            "record.keep_free = '1MiB'\nproblems.stall = '2s'\n\
+             [[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/a'\n",
+            valve.addr
+        );
+        std::fs::write(&config, rule).unwrap();
+        let server = Server::start(disk.path(), config.path());
+        let (key, later) = (server.key("a"), server.key("later"));
+        let source = Encoder::start(server.rtmp, &key, "live", 1);
+        let viewer = Viewer::play(outside.edges[0].addr, "live", "a");
+        let delivers = || {
+            let sent = source.count();
+            until("the push delivers new frames", SOON, || {
+                watched(&viewer).last().is_some_and(|it| it.number > sent)
+            });
+        };
+        delivers();
+        let _frozen = disk.freeze();
+        server.refuses_publish(&later);
+        valve.set(Flow::Closed);
+        until("the push connects again", SOON, || valve.connections() > 1);
+        valve.set(Flow::Open);
+        delivers();
     }
 
     #[test]
