@@ -14,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Relay and transcode",
-        &["push", "pull", "transcode", "jobs"],
+        &["push", "pull", "transcode", "fallback", "jobs"],
     ),
     (
         "Operate a cluster",

@@ -108,6 +108,9 @@ pub(crate) struct Pull {
     /// File with the authorities for rtmps and https, in PEM. The rule keeps its content.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Priority among the sources of the stream, from 1 (the main one) to 9.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "on_demand")]
+    priority: Option<u64>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -121,6 +124,28 @@ pub(crate) struct Transcode {
     /// The languages of the audio tracks, such as en,pt-BR.
     #[arg(long, value_name = "TAG", value_delimiter = ',')]
     languages: Vec<String>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Fallback {
+    /// Play this VOD file in a loop, such as vod/break [default: a neutral image].
+    #[arg(long, value_name = "NAME", group = "content")]
+    file: Option<String>,
+    /// Show the PNG or JPEG file with this name in the server's folder jobs.images.
+    #[arg(long, value_name = "NAME", group = "content")]
+    image: Option<String>,
+    /// Show this live stream.
+    #[arg(long, value_name = "STREAM", group = "content")]
+    stream: Option<String>,
+    /// End the broadcast after this time without an encoder, such as 30m [default: 10m].
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    duration: Option<u64>,
+    /// Stay on air until an encoder returns.
+    #[arg(long, conflicts_with = "duration")]
+    always: bool,
+    /// Also go on air when the encoder ends the stream on purpose.
+    #[arg(long)]
+    after_end: bool,
 }
 
 /// The arguments of one kind of rule.
@@ -168,6 +193,7 @@ impl Arguments for Pull {
             "variant": self.variant,
             "fallback": given(&fallback?),
             "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
+            "priority": self.priority,
         }))
     }
 }
@@ -199,7 +225,29 @@ fn rung(text: &str) -> Result<Value, &'static str> {
     Ok(rung)
 }
 
-/// Runs `selvage push`, `pull` or `transcode`.
+impl Arguments for Fallback {
+    const KIND: &'static str = "fallback";
+
+    fn fields(&self) -> Result<Value, Failure> {
+        Ok(json!({
+            "file": self.file,
+            "image": self.image,
+            "stream": self.stream,
+            "seconds": self.duration,
+            "always": self.always,
+            "after_end": self.after_end,
+        }))
+    }
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let duration = node::config::parse_duration(text).map(|it| it.as_secs());
+    duration
+        .filter(|it| *it > 0)
+        .ok_or("expected a time such as 90s, 30m or 2h")
+}
+
+/// Runs `selvage push`, `pull`, `transcode` or `fallback`.
 pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
     match command {
         Command::Add(Add {

@@ -96,6 +96,9 @@ enum Command {
     /// Give streams several qualities, with FFmpeg.
     #[command(subcommand)]
     Transcode(jobs::Command<jobs::Transcode>),
+    /// Keep streams on air with a file, an image or another stream while no encoder sends.
+    #[command(subcommand)]
+    Fallback(jobs::Command<jobs::Fallback>),
     /// List all pushes, pulls and transcodes, with their states and last errors.
     Jobs(inspect::Flags),
     Trace(operate::Trace),
@@ -155,6 +158,7 @@ fn main() -> ExitCode {
         Command::Push(command) => jobs::pushes(&command),
         Command::Pull(command) => jobs::main(&command),
         Command::Transcode(command) => jobs::main(&command),
+        Command::Fallback(command) => jobs::main(&command),
         Command::Jobs(flags) => jobs::list(&flags, None),
         Command::Trace(flags) => operate::trace(&flags),
         Command::Publish(flags) => publish::main(&flags),

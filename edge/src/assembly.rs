@@ -405,6 +405,7 @@ impl Edge {
         };
         let (name, addresses) = (self.id.to_string(), self.addresses.clone());
         let leases = leases::start(name.clone(), dialling.clone(), addresses.clone());
+        let recordings = self.web.recordings.clone();
         let parts = Parts::start(parts::Setup {
             id: self.id,
             problems: problems.clone(),
@@ -442,6 +443,8 @@ impl Edge {
             failures,
             permits: crate::jobs::Permits::new(self.budget.clone()),
             cursors: crate::jobs::Cursors::default(),
+            recordings,
+            clips: crate::jobs::Clips::default(),
         };
         let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);

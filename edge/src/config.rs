@@ -23,7 +23,7 @@ pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Method, S
 pub use self::coalesce::Coalesce;
 pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};
-pub use self::jobs::{Jobs, Pull, Push, Renditions, Rung, Transcode};
+pub use self::jobs::{Fallback, Jobs, Pull, Push, Renditions, Rung, Transcode};
 pub use self::proxy::Trust;
 pub(crate) use self::srt::LATENCY_MAX as SRT_LATENCY_MAX;
 pub use self::srt::{PassphraseError, Srt};
@@ -62,6 +62,8 @@ pub struct Config {
     pub pull: Vec<Pull>,
     /// The variants of streams in HLS.
     pub renditions: Vec<Renditions>,
+    /// What is on air while no encoder of a stream is.
+    pub fallback: Vec<Fallback>,
     /// Who may publish, play, read and write.
     pub access: Access,
     /// Players.
@@ -216,6 +218,9 @@ pub struct Publish {
     /// How long a publisher may be silent when another client wants its name, before it counts as gone.
     #[serde(with = "node::config::duration")]
     pub timeout: Duration,
+    /// How long a better encoder must have been healthy before the stream returns to it from a backup.
+    #[serde(with = "node::config::duration")]
+    pub return_after: Duration,
 }
 
 /// Shared objects.
@@ -293,6 +298,7 @@ impl Default for Config {
             push: Vec::new(),
             pull: Vec::new(),
             renditions: Vec::new(),
+            fallback: Vec::new(),
             access: Access::default(),
             play: Play::default(),
             publish: Publish::default(),
@@ -357,6 +363,7 @@ impl Default for Publish {
             // Longer than the lease of a lost edge, which may hold the name.
             wait: Duration::from_secs(7),
             timeout: Duration::from_secs(2),
+            return_after: Duration::from_secs(10),
         }
     }
 }
@@ -408,7 +415,7 @@ impl Config {
 
     /// The rules for jobs, with the secrets in files.
     pub(crate) fn load_rules(&self) -> Result<Vec<::jobs::Rule>, Unusable> {
-        jobs::load((&self.push, &self.pull, &self.renditions))
+        jobs::load((&self.push, &self.pull, &self.renditions, &self.fallback))
     }
 
     /// The files with the keys and URLs of those rules.

@@ -14,6 +14,7 @@ mod uncarried;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -22,8 +23,9 @@ use node::problems::Problems;
 use node::telemetry::frames::wall_micros;
 use problems::End;
 use relay::Recording as Recorded;
+use relay::placement::Request;
 use relay::publisher::{Action, Cause, Input, Notice, Publisher};
-use relay::{Parting, PublicationId, Reason, ToPublisher};
+use relay::{Parting, Priority, PublicationId, Reason, ToPublisher};
 use segment::timeline::Line;
 use segment::{Cut, Cutter};
 use tracing::{debug, info};
@@ -62,6 +64,10 @@ pub(crate) struct Options {
     /// Its frames get the times of the timeline, also for viewers of RTMP and FLV. The clocks of other protocols wrap and
     /// jump where those players expect none to.
     pub(crate) is_retimed: bool,
+    /// A source with a priority stands by while another source of the stream is on air.
+    pub(crate) priority: Option<Priority>,
+    /// Gets each epoch of the publish before any frame of that epoch is sent.
+    pub(crate) epoch: Option<Arc<AtomicU64>>,
 }
 
 /// One publish, from its request to its end.
@@ -83,6 +89,8 @@ pub(crate) struct Ingest {
     cutter: Option<Cutter>,
     /// The last segment boundary of the publish before.
     last_cut: Option<Cut>,
+    /// See [`Options::epoch`].
+    reported_epoch: Option<Arc<AtomicU64>>,
     /// Set if the source may send only so much.
     meter: Option<Meter>,
     /// The log has a hint about the interval of key frames.
@@ -119,11 +127,19 @@ impl Ingest {
         options: Options,
         now: Instant,
     ) -> Self {
-        let (stream, span) = (grant.stream().clone(), grant.trace().place());
-        let source = (grant.address(), options.record);
-        setup
-            .streams
-            .publish(id, stream, options.token, source, span);
+        let request = Request {
+            key: grant.stream().clone(),
+            token: options.token,
+            client: grant.address(),
+            span: grant.trace().place(),
+            record: options.record,
+            priority: options.priority,
+        };
+        setup.streams.publish(id, request);
+        let priority = options.priority.unwrap_or(Priority::MAIN);
+        if let Some(session) = grant.trace().session() {
+            session.set_priority(priority);
+        }
         Self {
             id,
             streams: setup.streams.clone(),
@@ -135,11 +151,12 @@ impl Ingest {
             cutter: (!options.has_stamps).then(Cutter::default),
             line: options.is_retimed.then(Box::default),
             last_cut: None,
+            reported_epoch: options.epoch,
             meter: grant.bitrate().map(Meter::new),
             is_hinted: false,
             tracks: setup.uncarried.watch(id),
             figures: Figures::default(),
-            events: Events::new(setup.problems.clone()),
+            events: Events::new(setup.problems.clone(), priority),
             grant,
         }
     }
@@ -175,7 +192,7 @@ impl Ingest {
         let stamps = self
             .cutter
             .as_mut()
-            .map(|it| it.note(&frame, now_micros / 1000));
+            .map(|it| stamp(it, &mut frame, now_micros / 1000));
         for stamp in stamps.into_iter().flatten() {
             self.publisher.push(stamp, now_micros);
         }
@@ -247,9 +264,8 @@ impl Ingest {
     pub(crate) fn handle(&mut self, event: PublishEvent, now: Instant) {
         match event {
             PublishEvent::Granted(uplink, grant, last_cut) => {
-                self.last_cut = Cut::read(&last_cut);
-                if let Some(cutter) = &mut self.cutter {
-                    cutter.begin(grant.epoch, self.last_cut);
+                if self.publisher.expects(grant.epoch) {
+                    self.begin_epoch(grant.epoch, Cut::read(&last_cut));
                 }
                 if !self.is_requested() {
                     self.sampler.change_origin();
@@ -359,7 +375,7 @@ impl Ingest {
         self.publisher.position().epoch
     }
 
-    /// Whether another publisher with the same token has the name.
+    /// Whether another source of the stream has the turn.
     pub(crate) fn is_standing_by(&self) -> bool {
         self.epoch().0 == 0
     }
@@ -387,6 +403,25 @@ impl Ingest {
     /// When [`Self::handle_timeout`] is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.publisher.deadline()
+    }
+
+    /// An origin carries the publish, and knows this segment boundary of the publish before.
+    fn begin_epoch(&mut self, epoch: model::Epoch, last_cut: Option<Cut>) {
+        self.last_cut = last_cut;
+        if let Some(reported) = &self.reported_epoch {
+            reported.store(epoch.0, Ordering::Relaxed);
+        }
+        let Some(cutter) = &mut self.cutter else {
+            return;
+        };
+        let has_stood_by = cutter.is_paused();
+        cutter.begin(epoch, last_cut);
+        if has_stood_by {
+            let now_ms = wall_micros() / 1000;
+            self.publisher.restamp(epoch, |frame, age_ms| {
+                stamp(cutter, frame, now_ms.saturating_sub(age_ms))
+            });
+        }
     }
 
     fn report_state(&mut self) {
@@ -488,6 +523,18 @@ impl Ingest {
             }
         });
     }
+}
+
+/// The stamps before a frame. A key frame also gets the parameter sets that HLS players may not have read.
+fn stamp(cutter: &mut Cutter, frame: &mut Frame, now_ms: u64) -> Vec<Frame> {
+    let stamps = cutter.note(frame, now_ms);
+    if frame.class == Class::Key
+        && let Some(config) = cutter.unannounced_config()
+        && let Some(whole) = relay::stream::with_parameter_sets(&config.payload, &frame.payload)
+    {
+        frame.payload = whole;
+    }
+    stamps
 }
 
 /// Explains [`Event::Refused`].

@@ -6,6 +6,7 @@
 mod align;
 mod compat;
 pub(crate) mod exchange;
+mod fallback;
 mod ffmpeg;
 mod job;
 mod lease;
@@ -19,6 +20,7 @@ mod srt;
 mod transcode;
 pub(crate) mod worker;
 
+pub(crate) use self::fallback::Clips;
 pub(crate) use self::ffmpeg::check as check_ffmpeg;
 pub use self::ffmpeg::exec_if_child;
 pub(crate) use self::job::Context;

@@ -18,11 +18,19 @@ function picture(video) {
   return parts.filter(Boolean).join(", ") || null;
 }
 
+/**
+ * Names the source of a stream, unless the main encoder is on air.
+ * @param {Json} stream
+ */
+function standIn(stream) {
+  return stream.source === "fallback" ? badge("bad", "Fallback") : stream.source === "backup" && badge("warn", "Backup");
+}
+
 /** @param {Json} answer A page of streams. */
 export function streamTable(answer) {
   const cells = (/** @type {Json} */ it) => [
     link("streams", it.name),
-    row(health(it), it.recording && badge("bad", "Recording")),
+    row(health(it), standIn(it), it.recording && badge("bad", "Recording")),
     picture(it.video),
     it.audio?.codec,
     scaled(it.bitrate, "bit/s"),
@@ -37,7 +45,7 @@ export function streamTable(answer) {
 function clientTable(answer) {
   const cells = (/** @type {Json} */ it) => [
     it.address,
-    it.plays_recording ? "viewer of the recording" : it.role,
+    it.plays_recording ? "viewer of the recording" : it.standby ? "publisher on standby" : it.role,
     link(it.plays_recording ? "recordings" : "streams", it.stream),
     it.srt ? h("span", {}, it.protocol, h("br"), h("small", { class: "dim" }, network(it.srt))) : it.protocol,
     it.key ?? it.sub,
@@ -45,7 +53,7 @@ function clientTable(answer) {
     duration(it.seconds),
     row(
       action("Kick", () => call("POST", "/kicks", { client: it.id }), `Disconnect ${it.id} at ${it.address}? It may connect again.`),
-      it.protocol !== "pull" && action("Ban", () => call("POST", "/kicks", { client: it.id, seconds: BAN_SECONDS }), `Disconnect ${it.id}, and refuse ${it.address} for an hour?`),
+      !["pull", "fallback"].includes(it.protocol) && action("Ban", () => call("POST", "/kicks", { client: it.id, seconds: BAN_SECONDS }), `Disconnect ${it.id}, and refuse ${it.address} for an hour?`),
     ),
   ];
   const heads = ["Address", "Role", "Stream", "Protocol", "Key or user", "Edge", "Connected for", ""];
@@ -89,6 +97,8 @@ function encoder(name, live) {
       ["Bit rate", scaled(live.bitrate, "bit/s")],
       ["Live for", duration(live.seconds)],
       ["Publisher", from && `${from.address}, ${from.protocol}${from.key ? `, key ${from.key}` : ""}`],
+      ["On air", live.source && `${live.source}${from?.priority > 1 ? `, priority ${from.priority}` : ""}`],
+      ["On standby", live.standby?.map((/** @type {Json} */ it) => (it.priority ? `${it.address}, priority ${it.priority}` : it.protocol)).join("; ") || null],
       ["Skipped", live.skipped?.join("; ") || null],
       ["SRT", from?.srt && network(from.srt)],
       ["Viewers", `${live.viewers}${protocols.length > 0 ? ` (${protocols.join(", ")})` : ""}`],
@@ -137,6 +147,7 @@ export async function stream(name) {
       head,
       h("h1", {}, h("bdi", {}, name)),
       live ? health(live) : badge("dim", "Off air"),
+      live && standIn(live),
       live?.recording && badge("bad", "Recording"),
       live && (live.recording ? stopping(name) : action("Record", record(true))),
       live && action("Never record", record(false), `Record neither this nor any later publish of ${name}, until you press Record?`),

@@ -129,6 +129,8 @@ struct Shared {
     notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
+    /// The publishes that are fallbacks.
+    fallbacks: Mutex<BTreeMap<StreamKey, Epoch>>,
     /// How many complete pieces of a stream are being written, and cannot be listed yet. Locked last.
     unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     ready: Mutex<Ready>,
@@ -227,6 +229,7 @@ impl Recorder {
             sessions: Sessions::new(raft.clone(), config.record.session_gap),
             notes: notes.downgrade(),
             registry: Mutex::default(),
+            fallbacks: Mutex::default(),
             unwritten: Mutex::default(),
             ready: Mutex::default(),
             last: AtomicU32::new(0),
@@ -352,7 +355,7 @@ impl Recorder {
         by: OnLink,
         wanted: Option<RecordMode>,
     ) {
-        if key.is_rendition() {
+        if key.is_rendition() || self.is_fallback(key, epoch) {
             return;
         }
         let shared = &self.shared;

@@ -31,9 +31,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric::v1::refused::Reason;
 use fabric::{Arrival, Credit};
-use model::{EdgeId, EdgeLife, Epoch, MediaTime, Position};
+use model::{EdgeId, EdgeLife, Epoch, Position};
 use node::telemetry::frames::Passing;
-use segment::Cut;
+use segment::Ending;
 
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
@@ -80,8 +80,7 @@ pub struct Stream {
     subscribers: BTreeMap<SubscriberId, Subscriber>,
     /// Frames and bytes that arrived.
     taken: (u64, u64),
-    /// The payload of the newest cut.
-    last_cut: Bytes,
+    ending: Ending,
 }
 
 impl Stream {
@@ -97,7 +96,7 @@ impl Stream {
             first: 0,
             subscribers: BTreeMap::new(),
             taken: (0, 0),
-            last_cut: Bytes::new(),
+            ending: Ending::new(),
         }
     }
 
@@ -246,10 +245,7 @@ impl Stream {
         let needed = subscribers.filter_map(|it| it.needs(serial)).min();
         let held = needed.map(|seq| Position { epoch, seq });
         incarnation.backlog.hold(held);
-        let taken = incarnation.append(frames, ingest_micros);
-        if let Some(cut) = &incarnation.last_cut {
-            self.last_cut.clone_from(cut);
-        }
+        let taken = incarnation.append(frames, ingest_micros, &mut self.ending);
         let next = incarnation.next();
         self.taken.0 += taken.frames;
         self.taken.1 += taken.bytes;
@@ -398,19 +394,16 @@ impl Stream {
         self.holder.is_none() && self.subscribers.is_empty()
     }
 
-    /// The payload of the newest cut, also if that publish is over; empty if there was none.
+    /// See [`Ending::payload`]. It stays when the publish is over.
     #[must_use]
     pub fn last_cut(&self) -> Bytes {
-        self.last_cut.clone()
+        self.ending.payload()
     }
 
     /// A subscriber has received this cut, perhaps from another origin. The next publisher must number its segments
     /// after it.
     pub fn note_cut(&mut self, payload: &Bytes) {
-        let known = Cut::read(&self.last_cut).map(|known| known.number);
-        if let Some(cut) = Cut::read(payload).filter(|cut| Some(cut.number) > known) {
-            self.last_cut = cut.frame(MediaTime::default()).payload;
-        }
+        self.ending.merge(payload);
     }
 
     /// Its statistics.

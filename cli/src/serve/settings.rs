@@ -50,6 +50,7 @@ impl Settings {
             .or_default("access.trust_loopback", false)
             .or_default("play.live_only", LIVE)
             .or_default("admin.listen", "127.0.0.1:9352")
+            .or_default("jobs.default_fallback", "10m")
             .or_default("log.filter", LOG)
             .file(file.clone().unwrap_or_default())
             .environment()
@@ -62,6 +63,7 @@ impl Settings {
         let origin = origin.load::<origin::Config>()?;
         let token = origin.value.folder().join(TOKEN);
         let edge = edge.or_default("admin.token_file", token);
+        let edge = edge.or_default("jobs.images", origin.value.folder().join("images"));
         let edge = edge.load::<edge::Config>().map_err(explain)?;
         if let Some(key) = CLUSTER_KEYS.iter().find(|key| edge.is_set(key)) {
             return Err(

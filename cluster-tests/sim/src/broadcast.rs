@@ -11,6 +11,8 @@
 //! or a competitor. Origins are killed, drained and restarted. Links to origins and to the log break,
 //! and either end detects it later than the other. Then all faults are repaired, and all streams end.
 //!
+//! The module `turns` plays the same world with sources that have priorities.
+//!
 //! | rule | checked |
 //! |---|---|
 //! | A position of a stream has one frame, and the frames of an epoch are its publisher's, without a gap | at every frame that a viewer gets |
@@ -28,6 +30,7 @@ mod faults;
 mod links;
 mod log;
 mod origin;
+mod turns;
 mod viewers;
 mod wire;
 
@@ -43,6 +46,7 @@ use self::events::Event;
 use self::links::Link;
 use self::log::{LOG, Log};
 use self::origin::Origin;
+pub(super) use self::turns::run_turns;
 use self::viewers::{Shown, Viewer};
 use crate::dice::Dice;
 use crate::net::{Host, Net};
@@ -77,7 +81,7 @@ pub(super) struct Counts {
 /// # Errors
 /// The rule that was broken, and when.
 pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, String> {
-    let mut world = World::new(seed, trace);
+    let mut world = World::with(seed, trace, 2, encoders::of);
     let outcome = world.run(trouble);
     outcome.map_err(|error| format!("{:?}: {error}", world.now))?;
     Ok(world.counts)
@@ -110,12 +114,17 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, trace: bool) -> Self {
+    fn with(
+        seed: u64,
+        trace: bool,
+        streams_max: usize,
+        encoders: impl FnOnce(&[StreamKey], &mut Dice) -> Vec<Encoder>,
+    ) -> Self {
         let mut dice = Dice::new(seed ^ 0x0b5e_55ed_0b5e_55ed);
         let base = Instant::now();
         let origins = 1 + dice.below(3);
         let edges = 1 + dice.below(3);
-        let streams: Vec<_> = (0..1 + dice.below(2)).map(stream_key).collect();
+        let streams: Vec<_> = (0..1 + dice.below(streams_max)).map(stream_key).collect();
         let viewers = (0..edges).flat_map(|edge| {
             let keys = streams.iter().cloned();
             keys.flat_map(move |key| {
@@ -137,7 +146,7 @@ impl World {
                 .collect(),
             links: BTreeMap::new(),
             cuts: BTreeSet::new(),
-            encoders: encoders::of(&streams, &mut dice),
+            encoders: encoders(&streams, &mut dice),
             viewers: viewers.collect(),
             shown: Shown::default(),
             holders: BTreeMap::new(),

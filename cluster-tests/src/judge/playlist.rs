@@ -348,6 +348,7 @@ impl Media {
     fn faults(&self) -> Vec<String> {
         let mut found = Vec::new();
         let mut date: Option<(f64, u64)> = None;
+        let mut publish = None;
         let parts: f64 = self.open.iter().map(|part| part.seconds).sum();
         let mut left = parts + self.segments.iter().map(|it| it.seconds).sum::<f64>();
         for segment in &self.segments {
@@ -358,10 +359,17 @@ impl Media {
             must(&mut found, !segment.map.is_empty(), || {
                 format!("{uri} has no #EXT-X-MAP (RFC 8216, 3.3)")
             });
+            // A name begins with the epoch of its publish.
+            let epoch = uri
+                .split_once('-')
+                .map(|(it, _)| it.trim_start_matches(char::is_alphabetic));
+            let is_next_publish = std::mem::replace(&mut publish, epoch) != epoch;
             if let (Some(is), Some((expected, discontinuity))) = (segment.date, date) {
                 let apart = (is - expected).rem_euclid(DAY);
-                // Dates catch up with the clock after a publisher was silent for long.
-                let is_near = apart.min(DAY - apart) <= DRIFT || (10.0..DAY / 2.0).contains(&apart);
+                // Dates catch up with the clock after a publisher was silent for long, or was away.
+                let least = if is_next_publish { 0.0 } else { 10.0 };
+                let is_near =
+                    apart.min(DAY - apart) <= DRIFT || (least..DAY / 2.0).contains(&apart);
                 must(
                     &mut found,
                     is_near || segment.discontinuity != discontinuity,

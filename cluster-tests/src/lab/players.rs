@@ -25,6 +25,8 @@ pub enum Kind {
     GStreamer,
     /// GStreamer with the newer element.
     GStreamer2,
+    /// GStreamer with `playbin`, for HLS.
+    GStreamerHls,
 }
 
 /// A running player.
@@ -75,7 +77,7 @@ impl Player {
                     .filter(|file| file.path().extension().is_some_and(|end| end == "png"));
                 pictures.count() * VLC_WRITES
             }
-            Kind::GStreamer | Kind::GStreamer2 => {
+            Kind::GStreamer | Kind::GStreamer2 | Kind::GStreamerHls => {
                 let said = self.process.stdout();
                 let last = said
                     .rsplit("rendered: ")
@@ -151,6 +153,19 @@ fn command(kind: Kind, url: &str, folder: &Path) -> Command {
             command.arg(format!("--scene-ratio={VLC_WRITES}"));
             command.arg(format!("--scene-path={}", folder.display()));
             command.arg(url);
+            command
+        }
+        Kind::GStreamerHls => {
+            let mut command = program("gst-launch-1.0", "gstreamer1.0-tools");
+            command.args([
+                "-v",
+                "--no-fault",
+                "playbin",
+                "audio-sink=fakesink sync=true",
+            ]);
+            command
+                .arg("video-sink=fpsdisplaysink video-sink=fakevideosink text-overlay=false")
+                .arg(format!("uri={url}"));
             command
         }
         Kind::GStreamer | Kind::GStreamer2 => {

@@ -40,7 +40,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("archive", &["model", "recording"]),
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
-    ("relay", &["ledger", "media", "model"]),
+    ("relay", &["ledger", "media", "model", "segment"]),
     (
         "jobs",
         &[

@@ -7,6 +7,7 @@
 )]
 
 mod access;
+mod air;
 mod apps;
 mod architecture;
 mod backups;

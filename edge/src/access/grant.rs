@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use access::gate::{self, Disclosure, Redaction, Sharing};
 use access::{AtOnce, Refused, Verb};
-use api::live::PULL;
+use api::live::{FALLBACK, PULL};
 use futures_util::StreamExt as _;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
@@ -248,10 +248,19 @@ impl Grant<Publish> {
 
     /// The same for a pull, which operators see as a publisher with the protocol `pull`.
     pub(crate) fn publish_as_pull(gate: &Gate, stream: StreamKey) -> Self {
+        Self::publish_as_job(gate, stream, PULL)
+    }
+
+    /// The same for a fallback, with the protocol `fallback`.
+    pub(crate) fn publish_as_fallback(gate: &Gate, stream: StreamKey) -> Self {
+        Self::publish_as_job(gate, stream, FALLBACK)
+    }
+
+    fn publish_as_job(gate: &Gate, stream: StreamKey, protocol: &'static str) -> Self {
         let granted = gate::Grant::publish_as_server(stream.clone());
         let is_concealed = gate.has_key_in(&stream);
         let source = Source {
-            protocol: PULL,
+            protocol,
             ..Source::default()
         };
         let trace = RequestTrace::begin(source, || Disclosure {
@@ -267,7 +276,7 @@ impl Grant<Publish> {
             is_concealed,
             stream,
             address: granted.caller().peer().ip(),
-            protocol: PULL,
+            protocol,
             key: None,
             subject: None,
         });

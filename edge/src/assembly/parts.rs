@@ -422,6 +422,7 @@ fn ingest_setup(
                 .wait
                 .max(config.publish.timeout + CHALLENGE_TIME),
             timeout: config.publish.timeout,
+            return_after: config.publish.return_after,
             coalesce: config.publish.coalesce.time(),
         },
         trace: trace::Settings {

@@ -21,7 +21,14 @@ use crate::jobs::worker::Running;
 use crate::observe::publishes::Publishes;
 
 /// The keys that take effect without a restart.
-const RELOADED: &[&str] = &["access", "push", "pull", "renditions", "jobs.hosts"];
+const RELOADED: &[&str] = &[
+    "access",
+    "push",
+    "pull",
+    "renditions",
+    "fallback",
+    "jobs.hosts",
+];
 
 /// The parts that are inspected.
 pub(super) struct Watched {

@@ -82,6 +82,8 @@ pub(crate) enum Command {
         follows: Option<SpanPlace>,
         /// Whether the client wants a recording.
         record: Option<RecordMode>,
+        /// Whether the publish is a fallback.
+        is_fallback: bool,
         /// Ends with the response.
         phase: Phase,
     },

@@ -12,12 +12,12 @@ mod charges;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use model::{OriginId, RecordMode, StreamKey};
+use model::{OriginId, StreamKey};
 use node::budget::{Account, Short};
 use node::link::PerAddress;
 use node::resolve::Addresses;
@@ -128,22 +128,8 @@ impl Handle {
         }
     }
 
-    /// A client at the address `client` wants to publish, and maybe a recording. Its shard receives [`PublishEvent`]s.
-    pub(crate) fn publish(
-        &self,
-        publication: PublicationId,
-        key: StreamKey,
-        token: Bytes,
-        (client, record): (IpAddr, Option<RecordMode>),
-        span: Option<SpanPlace>,
-    ) {
-        let request = Request {
-            key,
-            token,
-            client,
-            span,
-            record,
-        };
+    /// A client wants to publish. Its shard receives [`PublishEvent`]s.
+    pub(crate) fn publish(&self, publication: PublicationId, request: Request<Spans>) {
         self.send(Message::Publish(publication, request));
     }
 
@@ -461,7 +447,7 @@ impl Task {
                     publication,
                     message,
                 } => {
-                    if let ToPublisher::Ended { .. } = message {
+                    if let ToPublisher::Ended { .. } | ToPublisher::Standby = message {
                         self.claims.remove(&publication);
                     }
                     let event = (publication, PublishEvent::Placement(message));

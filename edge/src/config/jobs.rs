@@ -1,6 +1,7 @@
 //! Pushes, pulls and renditions.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use jobs::endpoint::Host;
 use jobs::ladder::Renditions as Ladder;
@@ -28,6 +29,12 @@ pub struct Jobs {
     pub transcodes: usize,
     /// Arguments of FFmpeg that replace those for x264.
     pub encoder: Vec<String>,
+    /// The folder with the images that fallback rules from the API may name.
+    #[serde(deserialize_with = "node::config::path")]
+    pub images: Option<PathBuf>,
+    /// How long a neutral image covers a stream that has a push and no fallback rule. 0 turns that off.
+    #[serde(with = "node::config::duration")]
+    pub default_fallback: Duration,
 }
 
 /// Streams that are sent to another server.
@@ -83,6 +90,8 @@ pub struct Pull {
     pub drop_audio: bool,
     /// The variant of an HLS source, such as `720p`, if it is not the best one.
     pub variant: String,
+    /// Its priority among the sources of the stream, from 1 to 9.
+    pub priority: Option<u64>,
 }
 
 /// The variants of streams in HLS.
@@ -101,6 +110,30 @@ pub struct Renditions {
     pub suffixes: Vec<String>,
     /// The languages of the audio tracks.
     pub languages: Vec<String>,
+}
+
+/// What is on air while no encoder of a stream is. Without `file`, `image` and `stream`, it is a neutral image.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Fallback {
+    /// Its name in the status and in metrics.
+    pub name: Option<String>,
+    /// A stream, or a pattern.
+    pub streams: String,
+    /// A VOD file, such as `vod/break`.
+    pub file: String,
+    /// A PNG or JPEG file.
+    #[serde(deserialize_with = "node::config::path")]
+    pub image: Option<PathBuf>,
+    /// Another live stream.
+    pub stream: String,
+    /// How long it stays on air; 10 minutes if absent.
+    #[serde(with = "node::config::duration_option")]
+    pub duration: Option<Duration>,
+    /// Whether it stays on air until an encoder returns.
+    pub always: bool,
+    /// Whether it also follows an encoder that has ended the stream on purpose.
+    pub after_end: bool,
 }
 
 /// A ladder.
@@ -129,7 +162,7 @@ pub struct Rung {
 type Read<'a> = &'a dyn Fn(&Path) -> Result<Option<String>, KeyFileError>;
 
 /// The rules of a configuration.
-type Tables<'a> = (&'a [Push], &'a [Pull], &'a [Renditions]);
+type Tables<'a> = (&'a [Push], &'a [Pull], &'a [Renditions], &'a [Fallback]);
 
 impl Default for Jobs {
     fn default() -> Self {
@@ -145,6 +178,8 @@ impl Default for Jobs {
             ffmpeg: None,
             transcodes: 4,
             encoder: Vec::new(),
+            images: None,
+            default_fallback: Duration::ZERO,
         }
     }
 }
@@ -208,7 +243,10 @@ pub(super) fn load(tables: Tables<'_>) -> Result<Vec<Rule>, Unusable> {
     rules(tables, &|file| read_file(file).map(Some))
 }
 
-fn rules((pushes, pulls, renditions): Tables<'_>, read: Read<'_>) -> Result<Vec<Rule>, Unusable> {
+fn rules(
+    (pushes, pulls, renditions, fallbacks): Tables<'_>,
+    read: Read<'_>,
+) -> Result<Vec<Rule>, Unusable> {
     let pushes = pushes
         .iter()
         .map(|it| (Kind::Push, it.define(read)))
@@ -221,8 +259,12 @@ fn rules((pushes, pulls, renditions): Tables<'_>, read: Read<'_>) -> Result<Vec<
         .iter()
         .map(|it| (Kind::Renditions, Ok(Some(it.define()))))
         .enumerate();
+    let fallbacks = fallbacks
+        .iter()
+        .map(|it| (Kind::Fallback, Ok(Some(it.define()))))
+        .enumerate();
     let mut rules: Vec<Rule> = Vec::new();
-    for (index, (kind, definition)) in pushes.chain(pulls).chain(renditions) {
+    for (index, (kind, definition)) in pushes.chain(pulls).chain(renditions).chain(fallbacks) {
         let within =
             |invalid: Invalid| Unusable::Value(invalid.within(&format!("{}.{index}", kind.name())));
         let definition = definition.map_err(|unusable| match unusable {
@@ -335,6 +377,7 @@ impl Pull {
             copy_audio: self.copy_audio,
             drop_audio: self.drop_audio,
             variant: self.variant.clone(),
+            priority: self.priority,
             ..Definition::default()
         }))
     }
@@ -359,6 +402,26 @@ impl Renditions {
                 convert_audio: self.convert_audio,
                 suffixes: self.suffixes.clone(),
                 languages: self.languages.clone(),
+            },
+            ..Definition::default()
+        }
+    }
+}
+
+impl Fallback {
+    fn define(&self) -> Definition {
+        Definition {
+            name: self.name.clone().unwrap_or_default(),
+            kind: Kind::Fallback,
+            streams: self.streams.clone(),
+            slate: jobs::fallback::Settings {
+                file: self.file.clone(),
+                image: String::new(),
+                image_path: self.image.clone(),
+                stream: self.stream.clone(),
+                seconds: self.duration.map(|it| it.as_secs()),
+                always: self.always,
+                after_end: self.after_end,
             },
             ..Definition::default()
         }

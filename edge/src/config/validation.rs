@@ -29,7 +29,7 @@ impl Validate for Config {
         self.validate_access()?;
         self.validate_groups()?;
         self.srt.validate()?;
-        jobs::validate((&self.push, &self.pull, &self.renditions))?;
+        jobs::validate((&self.push, &self.pull, &self.renditions, &self.fallback))?;
         self.pages()?;
         self.live_only()?;
         if let Some(url) = &self.http.public_url {

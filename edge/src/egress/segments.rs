@@ -224,7 +224,7 @@ async fn forget(lives: &Lives, (key, live): &Named) {
         let is_awaited = Arc::strong_count(&live) > 2;
         if is_awaited {
             *lock(&live.asked) = Instant::now();
-        } else if *lock(&live.asked) == asked {
+        } else if *lock(&live.asked) == asked && (has_segments || !live.has_segments()) {
             by_key.remove(key);
             return;
         }

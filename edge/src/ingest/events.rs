@@ -2,12 +2,14 @@
 
 use model::{Epoch, VhostName};
 use node::problems::Problems;
-use problems::{End, Happening, Tracing};
+use problems::{End, Happening, OnAir, Tracing};
+use relay::Priority;
 
 use crate::access::{Grant, Publish};
 
 /// Dropping it ends the stream, so that every beginning has an end.
 pub(super) struct Events {
+    source: OnAir,
     problems: Problems,
     /// 0 while the publisher stands by.
     epoch: Epoch,
@@ -16,8 +18,13 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) const fn new(problems: Problems) -> Self {
+    pub(super) const fn new(problems: Problems, priority: Priority) -> Self {
         Self {
+            source: match priority {
+                Priority::MAIN => OnAir::Main,
+                Priority::FALLBACK => OnAir::Fallback,
+                _ => OnAir::Backup,
+            },
             problems,
             epoch: Epoch(0),
             open: None,
@@ -43,6 +50,7 @@ impl Events {
                 &Happening::StreamBegan {
                     name,
                     epoch: epoch.0,
+                    source: Some(self.source),
                 },
                 tracing,
             );

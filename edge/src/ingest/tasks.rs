@@ -56,6 +56,14 @@ enum State {
 #[error("the stream cannot be published: {0}")]
 pub(crate) struct Over(String);
 
+const KICKED: &str = "an operator has ended it";
+
+impl Over {
+    pub(crate) fn is_kick(&self) -> bool {
+        self.0 == KICKED
+    }
+}
+
 enum ToTask {
     Event(PublishEvent),
     Trace(Arc<str>, trace::Request, oneshot::Sender<bool>),
@@ -234,7 +242,7 @@ async fn run(
             Some(message) = inbox.recv() => match message {
                 ToTask::Event(event) => ingest.handle(event, Instant::now()),
                 ToTask::Trace(name, request, reply) => drop(reply.send(ingest.trace(&name, &request))),
-                ToTask::Kick => break ("an operator has ended it".to_owned(), Some(End::Closed)),
+                ToTask::Kick => break (KICKED.to_owned(), Some(End::Closed)),
             },
             count = frames.recv_many(&mut batch, FRAMES_AHEAD), if takes_frames => {
                 if count == 0 {

@@ -50,6 +50,8 @@ pub(crate) struct Context {
     pub(crate) problems: Problems,
     pub(crate) permits: Permits,
     pub(crate) cursors: super::Cursors,
+    pub(crate) recordings: crate::egress::Recordings,
+    pub(crate) clips: super::Clips,
 }
 
 /// See the [module](self).
@@ -147,7 +149,13 @@ impl Job {
     ) -> Option<Self> {
         let listed = hosts.clone();
         let hosts = offer.stored.is_some().then(|| hosts.clone());
-        let Offer { id, role, via, .. } = offer;
+        let Offer {
+            id,
+            role,
+            via,
+            memo,
+            ..
+        } = offer;
         let stream = StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?;
         Some(Self {
             is_for_viewers: offer.is_for_viewers.into(),
@@ -164,6 +172,7 @@ impl Job {
                 status: Status {
                     id,
                     role,
+                    memo,
                     since: node::clock::since_1970().as_secs(),
                     ..Status::default()
                 },
@@ -496,6 +505,12 @@ impl Job {
 
     pub(super) fn set_link(&self, link: Option<srt::Stats>) {
         self.progress().status.srt = link.as_ref().map(jobs::wire::Link::from);
+    }
+
+    pub(super) fn set_memo(&self, memo: Option<jobs::fallback::Memo>) {
+        if std::mem::replace(&mut self.progress().status.memo, memo) != memo {
+            self.context.streams.jobs().notify();
+        }
     }
 
     pub(super) fn set_lag(&self, ms: u64) {

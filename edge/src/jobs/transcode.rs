@@ -262,8 +262,8 @@ impl Session<'_> {
                         }
                     }
                     Tapped::Pending => break,
-                    Tapped::Concluded | Tapped::Over => is_concluded = true,
-                    Tapped::Replaced => return Ok(Exit::Ended(End::Changed)),
+                    // FFmpeg still has the last frames of a source that another one has replaced.
+                    Tapped::Concluded | Tapped::Over | Tapped::Replaced => is_concluded = true,
                     Tapped::Dropped => {
                         let why = "FFmpeg is slower than the stream: give this worker more cores, or fewer renditions";
                         return Err(Failure::new("slow", why));

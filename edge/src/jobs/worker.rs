@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
+use jobs::fallback::DEFAULT_RULE;
 use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER};
 use jobs::wire::{Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
@@ -30,7 +31,7 @@ use tracing::{Level, info, warn};
 use super::compat::EarlierOrigins;
 use super::job::{Context, Job};
 use super::reloading::Configured;
-use super::{align, exchange, ffmpeg, pull, push, transcode};
+use super::{align, exchange, fallback, ffmpeg, pull, push, transcode};
 use crate::cluster::channels::Dialling;
 use crate::cluster::origins::Following;
 
@@ -131,8 +132,11 @@ impl Outgoing {
         if kept.is_some_and(|it| Arc::ptr_eq(it, &self.rules)) {
             return self.report.encode();
         }
+        let all = BTreeMap::clone(&self.rules).into_iter();
+        let (fallbacks, rules) = all.partition(|(_, it)| it.kind == Kind::Fallback);
         let whole = Report {
-            rules: BTreeMap::clone(&self.rules),
+            rules,
+            fallbacks,
             has_same_rules: false,
             ..Report::clone(&self.report)
         };
@@ -201,6 +205,7 @@ impl Worker {
             edge,
             has_same_rules: true,
             keeps_rules: true,
+            knows_fallbacks: true,
             is_worker: settings.worker,
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
             misses_ffmpeg: !ffmpeg::is_installed(settings),
@@ -332,6 +337,7 @@ impl Worker {
             plan.offers = self.plan.take().map(|it| it.offers).unwrap_or_default();
         }
         self.plan = Some(plan.clone());
+        self.offer_default_fallback(plan.rules.iter().any(|it| it.kind == Kind::Push));
         jobs::compat::offer_exchanges(&mut plan, &self.report);
         let Plan {
             cluster,
@@ -352,13 +358,30 @@ impl Worker {
         });
         let is_taken = |rule: &Rule| match rule.about.kind {
             Kind::Exchange => !self.report.is_draining,
-            Kind::Push | Kind::Pull | Kind::Renditions => self.report.is_worker,
+            Kind::Push | Kind::Pull | Kind::Renditions | Kind::Fallback => self.report.is_worker,
         };
         let offers: Vec<_> = offers
             .into_iter()
             .filter_map(|offer| Some((self.rule(&offer).filter(is_taken)?, offer)))
             .collect();
         self.keep(offers).await;
+    }
+
+    /// Adds the default fallback to the rules of the configuration while the cluster has a push.
+    fn offer_default_fallback(&mut self, has_push: bool) {
+        let settings = &self.context.settings;
+        let is_wanted = has_push && !self.report.misses_ffmpeg;
+        let rule = jobs::fallback::default_rule(settings.default_fallback).filter(|_| is_wanted);
+        if rule.is_some() == self.rules.contains_key(DEFAULT_RULE) {
+            return;
+        }
+        let mut rules = BTreeMap::clone(&self.rules);
+        rules.remove(DEFAULT_RULE);
+        if let Some(rule) = rule {
+            rules.insert(DEFAULT_RULE.to_owned(), rule.about.clone());
+            self.configured.insert(DEFAULT_RULE.to_owned(), rule);
+        }
+        self.rules = Arc::new(rules);
     }
 
     /// The rule of an offer. The origin has checked the hosts, too, but this edge makes the connection.
@@ -469,6 +492,7 @@ async fn run(job: Arc<Job>) {
         Kind::Renditions if job.aligns() => align::attempt,
         Kind::Renditions => transcode::attempt,
         Kind::Exchange => return exchange::run(&job).await,
+        Kind::Fallback => return fallback::run(&job).await,
     };
     job.run(&mut || attempt(&job)).await;
 }

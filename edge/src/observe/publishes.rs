@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use problems::{Code, Inspection, Subject, encoder, link, losses};
+use relay::Priority;
 
 use super::sessions::Sessions;
 
@@ -43,6 +44,9 @@ impl Publishes {
                     .find(Code::NotForwarded, Subject::stream(&path()), cause)
                     .confirm = stall;
             } else {
+                if let Some((code, cause)) = session.priority().and_then(stand_in) {
+                    inspection.find(code, Subject::stream(&path()), &cause);
+                }
                 let watch = self.0.entry(number).or_default();
                 session.with_progress(|progress, format, losses| {
                     watch.losses.inspect(losses, progress, &path, inspection);
@@ -60,5 +64,20 @@ impl Publishes {
                 }
             }
         }
+    }
+}
+
+/// The problem of a stream whose source on air has this priority.
+fn stand_in(priority: Priority) -> Option<(Code, String)> {
+    match priority {
+        Priority::MAIN => None,
+        Priority::FALLBACK => Some((
+            Code::FallbackOnAir,
+            "The fallback is on air, because no encoder sends.".to_owned(),
+        )),
+        backup => Some((
+            Code::OnBackup,
+            format!("The backup with priority {} is on air.", backup.get()),
+        )),
     }
 }

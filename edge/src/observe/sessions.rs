@@ -15,6 +15,7 @@ use model::{Epoch, Frame, StreamKey};
 use node::clock::now_ms;
 use problems::encoder::{Format, Progress};
 use problems::losses::Losses;
+use relay::Priority;
 use remux::Notice;
 use remux::limits::NOTICES_MAX;
 use tracing::info;
@@ -53,6 +54,7 @@ pub(crate) struct Session {
     began: OnceLock<Began>,
     /// The first one of a publish.
     epoch: OnceLock<Epoch>,
+    priority: OnceLock<Priority>,
     bytes: AtomicU64,
     is_recorded: AtomicBool,
     is_kicked: AtomicBool,
@@ -93,6 +95,7 @@ impl Sessions {
             began: OnceLock::new(),
             link: OnceLock::new(),
             epoch: OnceLock::new(),
+            priority: OnceLock::new(),
             bytes: AtomicU64::new(0),
             is_recorded: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
@@ -261,6 +264,15 @@ impl Session {
         let _ = self.epoch.set(epoch);
     }
 
+    pub(crate) fn set_priority(&self, priority: Priority) {
+        let _ = self.priority.set(priority);
+    }
+
+    /// Only a publish has one.
+    pub(super) fn priority(&self) -> Option<Priority> {
+        self.priority.get().copied()
+    }
+
     pub(crate) fn set_recorded(&self, is_recorded: bool) {
         self.is_recorded.store(is_recorded, Relaxed);
     }
@@ -399,6 +411,11 @@ impl Session {
             recorded: self.is_recorded.load(Relaxed),
             encoder,
             link: self.link(),
+            priority: self
+                .priority()
+                .filter(|it| *it != Priority::FALLBACK)
+                .map_or(0, |it| it.get().into()),
+            is_standing_by: self.is_standing_by(),
         })
     }
 }

@@ -25,7 +25,9 @@ use tokio::sync::Notify;
 use tracing::debug;
 
 pub(super) use self::grants::Watched;
-pub(super) use self::publication::{Denial, Outcome, Parting, Publication, publisher_token};
+pub(super) use self::publication::{
+    Denial, Outcome, Parting, Publication, publisher_priority, publisher_token,
+};
 use super::context::Context;
 use crate::cluster::link::PublishEvent;
 use crate::observe::metrics::{Connected, Protocol};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::live::{PULL, check_confirmed, is_pulled};
+use api::live::{check_confirmed, refuse_ban};
 use api::{ClientId, Error, KeyChange};
 use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
@@ -73,8 +73,12 @@ impl Running {
                 .answers
                 .remove(&id.edge);
             let mut publishes = publishes.into_iter().flat_map(|it| it.sessions);
-            if let Some(pull) = publishes.find(|it| it.number == id.number && it.protocol == PULL) {
-                return Err(is_pulled(&pull.stream));
+            if let Some(refusal) = publishes
+                .find(|it| it.number == id.number)
+                .as_ref()
+                .and_then(refuse_ban)
+            {
+                return Err(refusal);
             }
         }
         let edges = self.edges(Wanted::Close(client)).await;

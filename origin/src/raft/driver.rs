@@ -319,8 +319,10 @@ impl Driver {
             }
             Input::Streams { max, answer } => {
                 let streams = self.member.ledger().streams();
+                // Other virtual hosts have renditions, quota slots, and the marks of sources on standby.
+                let public = model::VhostName::default_vhost();
                 let held =
-                    streams.filter(|(key, state)| state.holder.is_some() && !key.is_rendition());
+                    streams.filter(|(key, state)| state.holder.is_some() && key.at.vhost == public);
                 let named = held.map(|(key, state)| (key.clone(), state));
                 let _ = answer.send(named.take(max).collect());
             }

@@ -31,6 +31,22 @@ impl Recorder {
         Ok(())
     }
 
+    /// This origin carries a fallback from now on. The recording pauses until the next encoder publishes.
+    pub(crate) fn leave_out(&self, hub: &Hub, key: &StreamKey, epoch: Epoch) {
+        {
+            let mut fallbacks = lock(&self.shared.fallbacks);
+            fallbacks.retain(|key, _| hub.has_publisher(key));
+            fallbacks.insert(key.clone(), epoch);
+        }
+        if self.records(key) {
+            self.shared.stop(hub, key);
+        }
+    }
+
+    pub(super) fn is_fallback(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        lock(&self.shared.fallbacks).get(key) == Some(&epoch)
+    }
+
     fn follow_order(&self, hub: &Hub, key: &StreamKey) {
         let publication = hub.publication(key);
         if let Some((_, epoch)) = publication

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use fabric::Arrival;
 use media::{Backlog, Cursor, Marks, Pushed};
 use model::{Epoch, Position};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
+use segment::Ending;
 
 use super::{Claimed, PublishEnd, Taken};
 use crate::limits::INGEST_TIMES_MAX;
@@ -27,8 +27,7 @@ pub(super) struct Incarnation {
     pub(super) gap_end: u64,
     /// The frames among them that are traced.
     pub(super) traced: Marks<Passing>,
-    /// The payload of the newest cut.
-    pub(super) last_cut: Option<Bytes>,
+
     /// The tracks that its frames have had.
     pub(super) tracks: flv::TrackList,
     /// `None` while it continues.
@@ -58,7 +57,7 @@ impl Incarnation {
             replay_end: claimed.next,
             gap_end: 0,
             traced: Marks::new(),
-            last_cut: None,
+
             tracks: flv::TrackList::default(),
             end: None,
             start,
@@ -77,6 +76,7 @@ impl Incarnation {
         &mut self,
         frames: impl IntoIterator<Item = Arrival>,
         ingest_micros: u64,
+        ending: &mut Ending,
     ) -> Taken {
         let mut taken = Taken::default();
         let mut first = None;
@@ -96,9 +96,8 @@ impl Incarnation {
                         seq,
                     };
                     let bytes = frame.payload.len() as u64;
-                    if frame.is_boundary() {
-                        // A slice would keep the whole message.
-                        self.last_cut = Some(Bytes::copy_from_slice(&frame.payload));
+                    if seq >= self.next() {
+                        ending.note(self.epoch, &frame, frame.time);
                     }
                     if !self.backlog.is_empty() && seq > self.next() {
                         self.gap_end = seq;

@@ -27,7 +27,15 @@ pub fn list(scheduler: &Scheduler, known: &Known) -> Value {
             "jobs": own.map(|listed| job(listed, it.kind, problems.get(listed.id.stream.as_str()))).collect::<Vec<_>>(),
         })
     });
-    json!({"rules": rules.collect::<Vec<_>>()})
+    // The operator has not added the default fallback, so it is listed only while it acts.
+    let acts = |job: &Value| job["state"] != State::Idle.name();
+    let is_shown = |rule: &Value| {
+        rule["name"] != jobs::fallback::DEFAULT_RULE
+            || rule["jobs"]
+                .as_array()
+                .is_some_and(|jobs| jobs.iter().any(acts))
+    };
+    json!({"rules": rules.filter(is_shown).collect::<Vec<_>>()})
 }
 
 /// `problems` are those of the job's stream.

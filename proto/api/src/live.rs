@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ::problems::{Code, Problem};
+use ::problems::{Code, OnAir, Problem};
 use fabric::v1::{Encoder, Session, SessionAnswer};
 use ledger::claim::StreamState;
 use model::StreamKey;
@@ -13,6 +13,21 @@ use crate::{ClientId, Error, Page, compat, some};
 
 /// The protocol of a publish that is a pull.
 pub const PULL: &str = "pull";
+
+/// The protocol of a publish that is a fallback.
+pub const FALLBACK: &str = "fallback";
+
+/// The refusal of a ban of a publish that a job makes, and that has no address. `None` for the session of a client.
+#[must_use]
+pub fn refuse_ban(session: &Session) -> Option<Error> {
+    match session.protocol.as_str() {
+        PULL => Some(is_pulled(&session.stream)),
+        FALLBACK => Some(Error::Refused(
+            "a fallback cannot be banned: kick it without a time".to_owned(),
+        )),
+        _ => None,
+    }
+}
 
 /// The refusal of a ban of a pull, which has no address.
 #[must_use]
@@ -60,6 +75,7 @@ pub struct Live<'a> {
 struct Stream<'a> {
     state: &'a StreamState,
     publisher: Option<(&'a str, &'a Session)>,
+    standby: Vec<(&'a str, &'a Session)>,
     /// Edge, protocol and number.
     viewers: Vec<(&'a str, &'a str, u64)>,
     problems: Vec<&'a Problem>,
@@ -79,6 +95,7 @@ impl<'a> Live<'a> {
             let stream = Stream {
                 state,
                 publisher: None,
+                standby: Vec::new(),
                 viewers: Vec::new(),
                 problems: problems.remove(path.as_str()).unwrap_or_default(),
             };
@@ -88,9 +105,13 @@ impl<'a> Live<'a> {
         let age = |session: &Session| session.encoder.as_ref().map(|it| it.age_ms);
         for (edge, answer) in &edges.answers {
             for session in &answer.sessions {
-                // Others may stand by for the name.
-                if let Some(stream) = streams.get_mut(&session.stream)
-                    && stream.edge() == Some(edge)
+                let Some(stream) = streams.get_mut(&session.stream) else {
+                    continue;
+                };
+                // An edge of 0.3.0 does not say who stands by, so the age of the figures decides there.
+                if session.is_standing_by {
+                    stream.standby.push((edge, session));
+                } else if stream.edge() == Some(edge)
                     && stream
                         .publisher
                         .is_none_or(|(_, known)| age(session) < age(known))
@@ -214,6 +235,8 @@ impl<'a> Live<'a> {
             "edge": stream.edge(),
             "origin": stream.state.origin.as_ref().map(|it| it.as_str()),
             "publisher": stream.publisher.map(|(edge, it)| client(edge, it)),
+            "source": stream.publisher.map(|(_, it)| source(it)),
+            "standby": stream.standby.iter().map(|(edge, it)| client(edge, it)).collect::<Vec<_>>(),
             "seconds": stream.publisher.map(|(_, it)| it.duration_ms / 1_000),
             "recording": stream.publisher.is_some_and(|(_, it)| it.recorded) && !is_unrecorded,
             "video": video,
@@ -259,6 +282,14 @@ pub fn clients(edges: &Edges, limit: usize) -> Value {
     json!({"clients": shown, "next": next, "silent": edges.silent})
 }
 
+fn source(session: &Session) -> OnAir {
+    match session.priority {
+        _ if session.protocol == FALLBACK => OnAir::Fallback,
+        0 | 1 => OnAir::Main,
+        _ => OnAir::Backup,
+    }
+}
+
 fn client(edge: &str, session: &Session) -> Value {
     let is_publisher = session.encoder.is_some();
     let id = ClientId {
@@ -271,6 +302,8 @@ fn client(edge: &str, session: &Session) -> Value {
         "role": if is_publisher { "publisher" } else { "viewer" },
         "stream": session.stream,
         "plays_recording": session.recorded && !is_publisher,
+        "priority": (session.priority > 0).then_some(session.priority),
+        "standby": session.is_standing_by,
         "address": session.address,
         "protocol": session.protocol,
         "key": some(&session.key),

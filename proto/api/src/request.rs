@@ -411,7 +411,7 @@ fn files(body: &mut Body) -> Result<String, Error> {
 }
 
 fn new_rule(body: &mut Body) -> Result<Request, Error> {
-    let kinds = [Kind::Push, Kind::Pull, Kind::Renditions];
+    let kinds = [Kind::Push, Kind::Pull, Kind::Renditions, Kind::Fallback];
     let kind = body
         .text("kind")?
         .and_then(|name| kinds.into_iter().find(|it| it.name() == name));
@@ -433,7 +433,7 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
     urls.extend(fallback.into_iter().map(model::Secret::new));
     let rungs = body.objects("transcode", rung)?;
     Ok(Request::AddRule(Box::new(Definition {
-        kind: kind.ok_or_else(|| invalid("kind: expected push, pull or renditions"))?,
+        kind: kind.ok_or_else(|| invalid("kind: expected push, pull, renditions or fallback"))?,
         name: body.text("name")?.unwrap_or_default(),
         streams,
         urls,
@@ -447,6 +447,16 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
         drop_audio: body.option("drop_audio")?,
         variant: body.text("variant")?.unwrap_or_default(),
         rendition: body.text("rendition")?.unwrap_or_default(),
+        priority: body.number("priority", 1..=9)?,
+        slate: jobs::fallback::Settings {
+            file: body.text("file")?.unwrap_or_default(),
+            image: body.text("image")?.unwrap_or_default(),
+            image_path: None,
+            stream: body.text("stream")?.unwrap_or_default(),
+            seconds: body.number("seconds", 1..=SECONDS_MAX)?,
+            always: body.option("always")?,
+            after_end: body.option("after_end")?,
+        },
         renditions: Renditions {
             default_ladder: body.option("transcode")?,
             convert_audio: body.option("convert_audio")?,

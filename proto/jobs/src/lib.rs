@@ -18,6 +18,8 @@
 //! |---|---|
 //! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
 //! | [`demand`] | which requests of its viewers an edge reports |
+//! | [`fallback`] | when a fallback goes on air, its format, and its loop |
+//! | [`fallback_encoding`] | the arguments with which FFmpeg encodes a fallback |
 //! | [`hls`] | sources with `http` and `https` URLs |
 //! | [`memory`] | the prices of jobs and child processes |
 //! | [`pull`] | which URL a pull reads, when it reconnects, and what becomes of its audio |
@@ -33,6 +35,8 @@ mod catalog;
 pub mod compat;
 pub mod demand;
 pub mod endpoint;
+pub mod fallback;
+pub mod fallback_encoding;
 pub mod ffmpeg;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

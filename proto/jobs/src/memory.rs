@@ -132,6 +132,25 @@ impl Price {
         })
     }
 
+    /// An FFmpeg that encodes a fallback of the size `output` from frames of the size `input`.
+    ///
+    /// # Errors
+    /// The frames are too large for any worker.
+    pub fn of_fallback(input: Size, output: Size) -> Result<Self, Failure> {
+        let size = input.or_larger(output);
+        if size.pixels() > LARGEST.pixels() {
+            let why = format!("the video has {size} pixels, and at most {LARGEST} are encoded");
+            return Err(Failure::new(TOO_LARGE, &why));
+        }
+        let usual = 16 * MIB + 11 * input.pixels() + 50 * output.pixels();
+        // The size of an image is not known before it is decoded.
+        Ok(Self {
+            usual,
+            most: 4 * usual + 384 * MIB,
+            threads: 32,
+        })
+    }
+
     /// The most that the child may allocate at a worker whose memory is limited to `limit`. FFmpeg allocates up to twice as
     /// much as it uses.
     #[must_use]

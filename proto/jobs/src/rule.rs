@@ -8,6 +8,7 @@ use model::{Secret, StreamKey, VhostName};
 use serde::{Deserialize, Serialize};
 
 use crate::endpoint::{Endpoint, Host, Scheme};
+use crate::fallback;
 use crate::ladder::{self, Renditions};
 use crate::limits::LIST_MAX;
 use crate::via::fingerprint;
@@ -25,6 +26,8 @@ pub enum Kind {
     Renditions,
     /// Feeds a stream into an RTMFP group, or publishes a stream of a group. See [`Rule::exchange`].
     Exchange,
+    /// Publishes a file, an image or another stream while no encoder of a stream works. Release 0.3.0 cannot read this kind.
+    Fallback,
 }
 
 /// A rule as it is configured or stored, with its secrets. Empty texts are absent values.
@@ -61,6 +64,12 @@ pub struct Definition {
     pub rendition: String,
     /// For [`Kind::Renditions`].
     pub renditions: Renditions,
+    /// The priority of a pull among the sources of its stream. A worker of 0.3.0 ignores this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u64>,
+    /// For [`Kind::Fallback`].
+    #[serde(skip_serializing_if = "fallback::Settings::is_empty")]
+    pub slate: fallback::Settings,
 }
 
 /// A valid rule.
@@ -83,7 +92,7 @@ pub struct About {
     pub kind: Kind,
     /// Which streams get a job.
     pub streams: Streams,
-    /// Scheme and host of its first URL, or empty.
+    /// Scheme and host of its first URL, what a fallback plays, or empty.
     pub target: String,
     /// The hosts of all its URLs.
     pub hosts: Vec<Host>,
@@ -125,7 +134,13 @@ const NAME_MAX: usize = 64;
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::Push, Self::Pull, Self::Renditions, Self::Exchange];
+    pub const ALL: [Self; 5] = [
+        Self::Push,
+        Self::Pull,
+        Self::Renditions,
+        Self::Exchange,
+        Self::Fallback,
+    ];
 
     /// Its name in the configuration, the API and metrics.
     #[must_use]
@@ -135,6 +150,7 @@ impl Kind {
             Self::Pull => "pull",
             Self::Renditions => "renditions",
             Self::Exchange => "exchange",
+            Self::Fallback => "fallback",
         }
     }
 }
@@ -173,12 +189,18 @@ impl Rule {
             (
                 it.kind != Kind::Exchange,
                 "kind",
-                "push, pull or renditions",
+                "push, pull, renditions or fallback",
             ),
             (
-                endpoints.is_empty() == (it.kind == Kind::Renditions),
+                endpoints.is_empty() != (is_push || is_pull),
                 "url",
-                "one for a push or a pull, and none for renditions",
+                "one for a push or a pull, and none for renditions or a fallback",
+            ),
+            (
+                it.priority
+                    .is_none_or(|priority| is_pull && !it.on_demand && (1..=9).contains(&priority)),
+                "priority",
+                "a number from 1 to 9, only for a pull that is not on demand",
             ),
             (
                 !is_push || matches!(&endpoints[..], [it] if it.takes_push()),
@@ -252,6 +274,8 @@ impl Rule {
                 .check()
                 .map_err(|(field, expected)| Invalid { field, expected })?;
         }
+        it.slate.check(it.kind, &streams)?;
+        let is_fallback = it.kind == Kind::Fallback;
         if it.name.is_empty() {
             definition.name = default_name(it, &streams, &endpoints);
         }
@@ -262,12 +286,15 @@ impl Rule {
             target: endpoints
                 .first()
                 .map(Endpoint::to_string)
+                .or_else(|| is_fallback.then(|| definition.slate.target()))
                 .unwrap_or_default(),
             hosts: endpoints.iter().map(|it| it.host.clone()).collect(),
             on_demand: definition.on_demand,
             is_single: is_push && !is_per_stream,
-            needs_ffmpeg: endpoints.iter().any(is_external) || definition.renditions.needs_ffmpeg(),
-            prefers_ffmpeg: is_pull && !is_rtmp,
+            needs_ffmpeg: endpoints.iter().any(is_external)
+                || definition.renditions.needs_ffmpeg()
+                || is_fallback && definition.slate.needs_ffmpeg(),
+            prefers_ffmpeg: is_pull && !is_rtmp || !definition.slate.file.is_empty(),
             renditions: definition.renditions.clone(),
             group: String::new(),
         };
@@ -287,6 +314,12 @@ impl Rule {
             return Err(Invalid {
                 field: "streams",
                 expected: "a name without a query: jobs need no key",
+            });
+        }
+        if self.about.name == fallback::DEFAULT_RULE {
+            return Err(Invalid {
+                field: "name",
+                expected: "another name than that of the default fallback",
             });
         }
         let checked = self.endpoints.iter().try_for_each(Endpoint::check_options);
@@ -344,7 +377,9 @@ impl About {
         match self.kind {
             Kind::Push if self.is_single => format!("push {}", self.name),
             Kind::Push => format!("push {} {stream}", self.name),
-            Kind::Pull | Kind::Renditions => format!("{} {stream}", self.kind.name()),
+            Kind::Pull | Kind::Renditions | Kind::Fallback => {
+                format!("{} {stream}", self.kind.name())
+            }
             // Without the direction: a stream that comes from a group must not go into it, whatever other edges are
             // configured with.
             Kind::Exchange => format!("group {}", self.group),

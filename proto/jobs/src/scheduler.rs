@@ -2,6 +2,7 @@
 
 mod continuity;
 mod exchanges;
+mod fallbacks;
 mod held;
 mod plans;
 mod trials;
@@ -35,6 +36,7 @@ pub struct Scheduler {
     jobs: BTreeMap<JobId, Job>,
     /// Jobs that are wanted, and that a limit or a back-off keeps from starting.
     held: BTreeMap<JobId, Held>,
+    memos: fallbacks::Memos,
     trials: Trials,
     /// See [`Plan::served`](crate::wire::Plan::served).
     served: BTreeSet<String>,
@@ -114,6 +116,7 @@ impl Scheduler {
         {
             report.rules = std::mem::take(&mut edge.report.rules);
         }
+        report.rules.append(&mut report.fallbacks);
         for (name, stream) in std::mem::take(&mut report.exchanges) {
             let about = About::exchange(&name, &stream);
             report.rules.insert(name, about);
@@ -227,6 +230,7 @@ impl Scheduler {
 
     /// Decides about the jobs of the catalog's rules.
     fn decide(&mut self, published: &BTreeSet<String>, now: Instant) {
+        self.keep_memos(now);
         let mut trials = std::mem::take(&mut self.trials);
         let (reported, viewers) = (self.reported(), self.viewers());
         let mut jobs = self.wanted(published, &reported, now);
@@ -426,7 +430,7 @@ impl Scheduler {
                 (Kind::Push | Kind::Pull, Some(only)) => drop(paths.insert(only)),
                 (Kind::Exchange, only) => paths.extend(only),
                 (Kind::Pull, None) => paths.extend(demand.keys()),
-                (Kind::Push | Kind::Renditions, _) => {
+                (Kind::Push | Kind::Renditions | Kind::Fallback, _) => {
                     paths.extend(published.iter().map(String::as_str));
                 }
             }
@@ -454,6 +458,7 @@ impl Scheduler {
                 let is_wanted = match (about.kind, aligned) {
                     (Kind::Push, _) => is_live,
                     (Kind::Exchange, _) => true,
+                    (Kind::Fallback, _) => self.wants_fallback(&id, is_live),
                     (Kind::Renditions, Some((rule, source, _))) => {
                         rule.name == about.name
                             && is_live
@@ -566,6 +571,8 @@ impl Scheduler {
                     let (report, name) = (&edge.report, &edge.report.edge);
                     if !report.is_worker || edge.is_silent {
                         Some((0, NO_WORKER.to_owned()))
+                    } else if about.kind == Kind::Fallback && !report.knows_fallbacks {
+                        Some((1, "no worker has release 0.4.0 or later".to_owned()))
                     } else if !is_stored && !report.rules.contains_key(&id.rule) {
                         Some((1, "no worker has this rule in its configuration".to_owned()))
                     } else if let Some(why) = unlisted(report, about).filter(|_| is_stored) {

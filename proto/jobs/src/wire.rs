@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::fallback::Memo;
 use crate::via::Via;
 use crate::{About, Definition};
 
@@ -34,6 +35,10 @@ pub struct Report {
     pub hosts: Vec<String>,
     /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
+    /// The rules for fallbacks. They are apart from `rules`, because an origin of 0.3.0 could not read the report otherwise.
+    pub fallbacks: BTreeMap<String, About>,
+    /// Whether the edge can read rules for fallbacks. An edge of 0.3.0 cannot.
+    pub knows_fallbacks: bool,
     /// `rules` is left out, because the last report on this link had the same ones.
     pub has_same_rules: bool,
     /// Whether the edge understands [`Plan::has_same_rules`].
@@ -91,6 +96,9 @@ pub struct Status {
     /// Set while it has an SRT connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub srt: Option<Link>,
+    /// Set while a fallback has a broadcast to cover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memo: Option<Memo>,
 }
 
 /// The network path of an SRT connection. The fields are those of [`srt::Stats`].
@@ -208,6 +216,9 @@ pub struct Offer {
     pub is_for_viewers: bool,
     /// Whether the job ends at its first failure, because it has delivered nothing for a name that a viewer has chosen.
     pub is_trial: bool,
+    /// The last [`Status::memo`] of the job, from any worker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memo: Option<Memo>,
 }
 
 impl State {

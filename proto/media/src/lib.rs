@@ -92,6 +92,7 @@ mod keys;
 pub mod limits;
 mod marks;
 mod payloads;
+mod pulse;
 mod rebase;
 mod view;
 
@@ -101,5 +102,6 @@ pub use credit::{Credit, Owed};
 pub use cursor::{Cursor, JoinAt};
 pub use limits::Limits;
 pub use marks::Marks;
+pub use pulse::Pulse;
 pub use rebase::{CONTINUES_MS, Rebase, STEP_MS};
 pub use view::{Selection, View};

@@ -73,6 +73,8 @@ codes! {
     SrtLatency "srt_latency" Warning "Set the SRT latency of the encoder, or srt.latency, to four round trips or more.",
     NotForwarded "not_forwarded" Critical "Check the origins, and the network between them and this edge.",
     PublisherLost "publisher_lost" Warning "Start the encoder again, and turn on its automatic reconnect.",
+    OnBackup "on_backup" Warning "Repair or start the main encoder. The stream returns to it by itself.",
+    FallbackOnAir "fallback_on_air" Critical "Repair or start an encoder. To end the broadcast instead, run selvage kick with the name of the stream.",
     KeyFrames "key_frames" Warning "Set the key frame interval of the encoder to 2 s.",
     NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
     VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",

@@ -43,7 +43,13 @@ pub struct Tracing {
 #[allow(missing_docs, reason = "the manual describes the fields")]
 pub enum Happening {
     #[serde(rename = "stream.began")]
-    StreamBegan { name: String, epoch: u64 },
+    StreamBegan {
+        name: String,
+        epoch: u64,
+        /// `None` for a publisher at an edge that does not report.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        source: Option<OnAir>,
+    },
     #[serde(rename = "stream.ended")]
     StreamEnded {
         name: String,
@@ -80,6 +86,18 @@ pub enum Happening {
     ProblemBegan(Problem),
     #[serde(rename = "problem.ended")]
     ProblemEnded(Problem),
+}
+
+/// Which kind of source a publish is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnAir {
+    /// A publisher with the priority 1, or without one.
+    Main,
+    /// A publisher with another priority.
+    Backup,
+    /// The fallback.
+    Fallback,
 }
 
 /// Why a publish has ended.

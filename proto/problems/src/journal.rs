@@ -104,7 +104,7 @@ impl Journal {
             (it.code.clone(), it.subject.clone(), node.to_owned())
         };
         match event.happening() {
-            Some(Happening::StreamBegan { name, epoch }) => {
+            Some(Happening::StreamBegan { name, epoch, .. }) => {
                 self.forget_loss(&name, epoch);
                 self.streams.insert((name, epoch), opened());
             }

@@ -39,7 +39,7 @@ pub mod recording;
 mod wire;
 
 pub use self::code::{Code, Severity};
-pub use self::event::{Cursor, End, Event, Happening, Tracing};
+pub use self::event::{Cursor, End, Event, Happening, OnAir, Tracing};
 pub use self::inspection::{Finding, Inspection, Now, Settings};
 pub use self::journal::{Batch, EVENTS_MAX};
 pub use self::monitor::Change;

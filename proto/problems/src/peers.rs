@@ -245,7 +245,14 @@ impl Peers {
             let (name, epoch) = (name.clone(), *epoch);
             let key = (name.clone(), epoch);
             if !self.all.contains_key(edge) && !journal.streams.contains_key(&key) {
-                missing.push((Happening::StreamBegan { name, epoch }, Tracing::default()));
+                missing.push((
+                    Happening::StreamBegan {
+                        name,
+                        epoch,
+                        source: None,
+                    },
+                    Tracing::default(),
+                ));
             }
         }
 

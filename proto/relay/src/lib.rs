@@ -49,6 +49,7 @@
 //!     client: [192, 0, 2, 1].into(),
 //!     span: None,
 //!     record: None,
+//!     priority: None,
 //! };
 //! placement.publish(PublicationId(1), request);
 //! let mut claims = 0;
@@ -82,7 +83,7 @@ pub mod telemetry;
 
 pub use link::{LinkId, OnLink, Parting, Reason, Recording, Vacancy};
 pub use placement::Placement;
-pub use publication::{PublicationId, ToPlacement, ToPublisher};
+pub use publication::{Health, Priority, PublicationId, ToPlacement, ToPublisher};
 pub use publisher::Publisher;
 pub use stream::{Event, Output, OutputId, Reach, Stream, SubscriptionId};
 pub use telemetry::Traces;

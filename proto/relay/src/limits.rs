@@ -60,3 +60,14 @@ pub const CHALLENGES_MAX: usize = 16;
 /// Milliseconds of media for which a publish waits for a segment boundary to begin its new epoch at.
 /// Default encoders send a key frame every 10 s; streams with intra-refresh never do.
 pub const BOUNDARY_WAIT_MS: u64 = 12_000;
+
+/// A publisher that is overdue for this long gives the name to a source that is ready. TCP repairs two losses of one packet
+/// in less time, and the next source is still on air within 2 s.
+pub const STALL: Duration = Duration::from_millis(1_300);
+
+/// A source on standby that is overdue for this long is no longer ready. It is shorter than [`STALL`], so two connections of
+/// one paused encoder do not pass the name between them.
+pub const LAPSE: Duration = Duration::from_secs(1);
+
+/// How long a free name is left to a better source that is marked as ready. After that, its edge is probably lost.
+pub const VACANCY_WAIT: Duration = Duration::from_secs(1);

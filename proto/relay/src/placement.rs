@@ -6,6 +6,8 @@
 //! and the next owner continues the publish. The log learns of it afterwards; media does not wait for
 //! the log. An owner that returns takes the stream back after [`SETTLE`], so that edges agree again.
 //!
+//! Several sources of one stream take turns by their priorities: see the module `turns`.
+//!
 //! Origins that cannot store recordings are avoided while there are others: see the module `recordings`.
 //!
 //! *A subscription* goes where the log says that the media is, or to the owner if the log says nothing.
@@ -18,6 +20,7 @@ mod interface;
 mod publications;
 mod recordings;
 mod subscriptions;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -27,6 +30,8 @@ use model::{OriginId, StreamKey};
 pub use self::interface::{Action, Command, Notice, Request, Settings, ToLog};
 use self::publications::Publication;
 use self::subscriptions::Subscription;
+
+use self::turns::Turns;
 use crate::link::LinkId;
 use crate::publication::PublicationId;
 use crate::route::owner;
@@ -55,6 +60,7 @@ pub struct Placement<T: Traces> {
     subscriptions: BTreeMap<SubscriptionId, Subscription<T>>,
     by_key: BTreeMap<(StreamKey, Reach), SubscriptionId>,
     last_subscription: u64,
+    turns: Turns,
     deadline: Option<Instant>,
     reachable: BTreeSet<OriginId>,
     /// No origin is reachable, and the operator has been notified.
@@ -88,6 +94,7 @@ impl<T: Traces> Placement<T> {
             subscriptions: BTreeMap::new(),
             by_key: BTreeMap::new(),
             last_subscription: 0,
+            turns: Turns::new(),
             deadline: None,
             reachable: BTreeSet::new(),
             is_cut_off: false,
@@ -160,11 +167,14 @@ impl<T: Traces> Placement<T> {
     pub fn handle_timeout(&mut self, now: Instant) {
         self.discovery_ends = self.discovery_ends.filter(|at| *at > now);
         self.expire_subscriptions(now);
+        self.expire_turns(now);
         self.count_origins();
         self.place_all(now);
         let settling = self.links.values().map(|link| link.settles);
         let deadlines = settling.chain(self.subscription_deadlines());
-        let deadlines = deadlines.chain(self.discovery_ends);
+        let deadlines = deadlines
+            .chain(self.discovery_ends)
+            .chain(self.turn_deadlines());
         self.deadline = deadlines.filter(|at| *at > now).min();
     }
 

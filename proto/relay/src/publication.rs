@@ -9,10 +9,55 @@ use crate::link::{LinkId, Reason};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicationId(pub u64);
 
+/// The position of a source among the sources of its stream. A smaller priority is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Priority(u8);
+
+impl Priority {
+    /// The main encoder, and every publisher that names no priority.
+    pub const MAIN: Self = Self(1);
+    /// The fallback, which is worse than every encoder.
+    pub const FALLBACK: Self = Self(10);
+
+    /// The priority of an encoder: the nearest number from 1 to 9.
+    #[must_use]
+    pub fn of_encoder(number: u64) -> Self {
+        Self(
+            u8::try_from(number)
+                .unwrap_or(u8::MAX)
+                .clamp(Self::MAIN.0, Self::FALLBACK.0 - 1),
+        )
+    }
+
+    /// Its number.
+    #[must_use]
+    pub const fn get(self) -> u8 {
+        self.0
+    }
+
+    pub(crate) fn better(self) -> impl Iterator<Item = Self> {
+        (Self::MAIN.0..self.0).map(Self)
+    }
+}
+
+/// What the frames of a publisher say about it. Only a source on standby is more than [`Self::Flowing`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// Its media is overdue.
+    Stalled,
+    /// Its media is not overdue.
+    #[default]
+    Flowing,
+    /// It also has a key frame to begin with.
+    Ready,
+    /// It has also been flowing for [`return_after`](crate::publisher::Settings::return_after).
+    Steady,
+}
+
 /// A message to the publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToPublisher {
-    /// Another publisher with the same token holds the name: accept the client, and keep its frames.
+    /// Another source of the stream has the turn: accept the client, and keep its frames.
     Standby,
     /// The publish continues under this epoch. Answer with [`ToPlacement::Position`].
     Restart {
@@ -74,6 +119,8 @@ pub enum ToPlacement {
         /// The number of the next frame.
         next: u64,
     },
+    /// The health of the publisher has changed.
+    Health(Health),
     /// The challenged publisher is alive.
     Affirm,
     /// The publish is over. The origin that carried it, if any, has been told.

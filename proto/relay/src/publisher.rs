@@ -24,6 +24,7 @@
 
 mod cadence;
 mod feed;
+mod health;
 mod liveness;
 mod pieces;
 mod uplink;
@@ -36,6 +37,7 @@ use model::{Epoch, Frame, Position};
 
 use self::cadence::Cadence;
 use self::feed::Feed;
+use self::health::{Monitor, Situation};
 use self::liveness::Liveness;
 pub use self::uplink::{Grant, Outgoing, Uplink};
 use crate::link::{LinkId, Parting, Reason};
@@ -50,6 +52,8 @@ pub struct Settings {
     pub keep: Duration,
     /// How long a publisher may be silent when another client wants its name.
     pub timeout: Duration,
+    /// How long a source must have been healthy on standby before it replaces a worse encoder that is healthy, too.
+    pub return_after: Duration,
     /// How long frames are collected before they leave for the origin. With `None`, only sound waits: for the
     /// next picture, and for up to [`SOUND_WAIT`](crate::limits::SOUND_WAIT).
     pub coalesce: Option<Duration>,
@@ -127,6 +131,7 @@ pub struct Publisher<U: Uplink> {
     feed: Feed<U>,
     cadence: Cadence,
     liveness: Liveness,
+    monitor: Monitor,
     actions: VecDeque<Action>,
 }
 
@@ -154,6 +159,7 @@ impl<U: Uplink> Publisher<U> {
             feed: Feed::new(settings.coalesce),
             cadence: Cadence::default(),
             liveness: Liveness::new(now),
+            monitor: Monitor::new(settings.return_after, now),
             actions: VecDeque::new(),
         }
     }
@@ -167,6 +173,7 @@ impl<U: Uplink> Publisher<U> {
         self.totals.frames += 1;
         self.totals.bytes += frame.payload.len() as u64;
         self.cadence.note(&frame);
+        self.monitor.note(&frame);
         let is_completed = self.feed.is_boundary(&frame) && {
             self.pump();
             self.feed.complete(frame.time)
@@ -250,6 +257,20 @@ impl<U: Uplink> Publisher<U> {
         }
     }
 
+    /// Whether an origin's consent to this epoch counts. It may have been asked for before a standby or a restart.
+    #[must_use]
+    pub fn expects(&self, epoch: Epoch) -> bool {
+        self.stage == Stage::Requested || epoch == self.feed.granted()
+    }
+
+    /// Adds segment boundaries to the frames that were kept on standby, if they begin this epoch. Call it before
+    /// [`Self::handle_grant`]. `stamps` gets each frame and its age in milliseconds, and returns what goes before it.
+    pub fn restamp(&mut self, epoch: Epoch, stamps: impl FnMut(&mut Frame, u64) -> Vec<Frame>) {
+        if self.stage == Stage::Accepted && self.position().epoch == epoch {
+            self.feed.restamp(stamps);
+        }
+    }
+
     /// The origin records the publish.
     pub fn handle_recording(&mut self) {
         self.feed.keep_for_recording();
@@ -269,6 +290,7 @@ impl<U: Uplink> Publisher<U> {
         let arrived = self.cadence.unread_since().unwrap_or(now);
         let skipped = self.feed.send(arrived, now);
         self.notice_skipped(skipped);
+        self.judge_health(now);
     }
 
     /// As [`send`](Self::send), but nothing waits.
@@ -292,7 +314,11 @@ impl<U: Uplink> Publisher<U> {
             (_, Stage::Over) => {}
             (ToPublisher::Challenged { by }, _) => self.liveness.challenge(by, now),
             (ToPublisher::Standby, Stage::Requested) => self.accept(now),
-            (ToPublisher::Standby, Stage::Accepted) => self.feed.stand_by(),
+            (ToPublisher::Standby, Stage::Accepted) => {
+                self.pump();
+                self.feed.stand_by();
+                self.liveness = Liveness::new(now);
+            }
             (ToPublisher::Restart { epoch }, Stage::Accepted) => {
                 self.feed.regrant(epoch, now);
                 self.report_position();
@@ -325,7 +351,16 @@ impl<U: Uplink> Publisher<U> {
                 .map(|since| since + self.settings.keep),
             Stage::Over => return None,
         };
-        let due = [overdue, self.liveness.deadline(), self.feed.deadline()];
+        let health = self
+            .monitor
+            .deadline()
+            .filter(|_| self.stage == Stage::Accepted);
+        let due = [
+            overdue,
+            health,
+            self.liveness.deadline(),
+            self.feed.deadline(),
+        ];
         due.into_iter().flatten().min()
     }
 
@@ -346,6 +381,7 @@ impl<U: Uplink> Publisher<U> {
         if self.feed.deadline().is_some_and(|at| at <= now) {
             self.pump();
         }
+        self.judge_health(now);
         while let Some(by) = self.liveness.take_due(now) {
             self.check(by, now);
         }
@@ -390,7 +426,20 @@ impl<U: Uplink> Publisher<U> {
     fn accept(&mut self, now: Instant) {
         self.stage = Stage::Accepted;
         self.totals.since = now;
+        self.monitor = Monitor::new(self.settings.return_after, now);
         self.actions.push_back(Action::Accept);
+    }
+
+    fn judge_health(&mut self, now: Instant) {
+        let situation = Situation {
+            is_on_air: self.position().epoch != Epoch::default(),
+            is_held: !self.wants_frames(),
+        };
+        if self.stage == Stage::Accepted
+            && let Some(health) = self.monitor.judge(situation, now)
+        {
+            self.report(ToPlacement::Health(health));
+        }
     }
 
     /// Another client wants the name.

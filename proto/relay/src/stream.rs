@@ -15,8 +15,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
 use model::{Epoch, Frame, Kind, Position, Sequenced, StreamKey};
+use segment::Ending;
 
 use self::parameter_sets::ParameterSets;
+pub use self::parameter_sets::with_parameter_sets;
 use crate::limits::{PAST_BYTES, PAST_MS};
 use crate::telemetry::Traces;
 
@@ -44,6 +46,9 @@ pub trait Output<T: Traces>: Send + Sync {
     /// Takes the next event of a stream. It is called with the stream locked, so it must queue the
     /// event and return, and not call the stream.
     fn handle(&self, stream: SubscriptionId, event: Event<T>);
+
+    /// The publisher of this epoch has ended the stream on purpose. It is called in the same way.
+    fn handle_orderly_end(&self, _epoch: Epoch) {}
 }
 
 /// What an output learns of a stream.
@@ -159,8 +164,7 @@ struct State<T: Traces> {
     ended: Option<Position>,
     /// The configurations in force after `ended`, until a later frame arrives.
     ended_configs: Vec<Frame>,
-    /// The payload of the newest cut.
-    last_cut: Bytes,
+    ending: Ending,
     /// The first frame that the origin did not have when it began to send this publish.
     behind: Option<Position>,
     /// Gets what links deliver to this stream. It is locked after this one.
@@ -205,7 +209,7 @@ impl<T: Traces> Stream<T> {
                 completion: None,
                 ended: None,
                 ended_configs: Vec::new(),
-                last_cut: Bytes::new(),
+                ending: Ending::new(),
                 behind: None,
                 follower: None,
             }),
@@ -240,10 +244,10 @@ impl<T: Traces> Stream<T> {
         }
     }
 
-    /// The payload of the newest cut, even if its publish is over; empty if there was none.
+    /// See [`Ending::payload`]. It stays when the publish is over.
     #[must_use]
     pub fn last_cut(&self) -> Bytes {
-        self.lock().last_cut.clone()
+        self.lock().ending.payload()
     }
 
     /// The state of the publisher.
@@ -453,6 +457,13 @@ impl<T: Traces> Stream<T> {
         true
     }
 
+    /// See [`Output::handle_orderly_end`].
+    pub(crate) fn note_orderly_end(&self, epoch: Epoch) {
+        for (_, output) in &self.lock().outputs {
+            output.handle_orderly_end(epoch);
+        }
+    }
+
     /// No publisher has followed in time: viewers are told that the stream is over. Returns whether
     /// they were; a stream that is live again continues.
     pub(crate) fn give_up(&self) -> bool {
@@ -546,6 +557,7 @@ impl<T: Traces> State<T> {
                     self.rebase
                         .pause(u64::try_from(silence).unwrap_or(u64::MAX));
                 }
+                let published = frame.time;
                 if self.reach == Reach::Live {
                     frame.time = self.rebase.map(at.epoch, frame.time);
                 }
@@ -555,9 +567,7 @@ impl<T: Traces> State<T> {
                         self.last_frame = Some(now);
                         // Outputs share the backlog's memory, not the transport's buffer.
                         let newest = self.backlog.newest()?.clone();
-                        if newest.frame.is_boundary() {
-                            self.last_cut = Bytes::copy_from_slice(&newest.frame.payload);
-                        }
+                        self.ending.note(at.epoch, &newest.frame, published);
                         Some(Item::Frame(newest))
                     }
                     Ok(Pushed::Duplicate) | Err(_) => None,

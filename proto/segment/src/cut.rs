@@ -2,6 +2,7 @@
 
 use model::{Frame, MediaTime, Slot};
 
+use crate::format::Signature;
 use crate::limits::{FIRST_TARGET_MS, SEGMENTS_MIN, WINDOW_MS};
 use crate::mapping::{Both, Mapping, Medium};
 use crate::stamp::{self, Numbers};
@@ -13,7 +14,7 @@ use crate::track;
 pub struct Cut {
     /// The media sequence number. It goes on from publish to publish.
     pub number: u64,
-    /// Counts publishes and changes of the tracks.
+    /// Counts the changes of the tracks, and the publishes that do not continue the times of the one before.
     pub discontinuity: u64,
     /// The time at which the segment began: milliseconds since 1970. Between two cuts as much time passes as in
     /// the media.
@@ -53,6 +54,10 @@ pub struct Layout {
     pub(crate) is_start: bool,
     /// The audio track is MP3, which has no configuration that would say so during a pause.
     pub(crate) has_mp3: bool,
+    /// The formats of the tracks of a live publish.
+    pub(crate) formats: Both<Signature>,
+    /// One millisecond after the newest frame of each track, or 0. Only an [`Ending`](crate::Ending) sets them.
+    pub(crate) ends: Both<u64>,
 }
 
 /// The name of the data message that carries a cut.
@@ -212,7 +217,20 @@ impl Layout {
             self.early_ms,
         ];
         let own = own.map(u64::cast_signed);
-        own.into_iter().chain(self.mapping.numbers())
+        // Stamps of files have the bytes that release 0.3.0 makes, because the length of a segment is in its name.
+        let later = [
+            self.formats.0[0].0,
+            self.formats.0[1].0,
+            self.ends.0[0],
+            self.ends.0[1],
+        ];
+        let count = later
+            .iter()
+            .rposition(|it| *it > 0)
+            .map_or(0, |last| last + 1);
+        own.into_iter()
+            .chain(self.mapping.numbers())
+            .chain(later.into_iter().take(count).map(u64::cast_signed))
     }
 
     fn read(numbers: &mut Numbers<'_>) -> Option<Self> {
@@ -224,6 +242,8 @@ impl Layout {
             step_ms: numbers.unsigned()?,
             early_ms: numbers.unsigned()?,
             mapping: Mapping::read(numbers)?,
+            formats: Both([(); 2].map(|()| Signature(numbers.unsigned().unwrap_or_default()))),
+            ends: Both([(); 2].map(|()| numbers.unsigned().unwrap_or_default())),
             has: Both([flag(0), flag(1)]),
             is_audio_first: flag(2),
             is_led_by_video: flag(3),

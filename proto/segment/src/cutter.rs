@@ -16,12 +16,17 @@ use self::tracks::Tracks;
 use self::wall::Wall;
 use crate::cut::{Cut, Layout, target};
 use crate::data;
+use crate::format::Signature;
 use crate::limits::{
     CARRY_MS, EARLY_MS, ENDED_MS, FIRST_TARGET_MS, HELD_MS, LEAP_MS, MINOR_MS, PART_MS, PAUSE_MS,
     TARGET_MS,
 };
-use crate::mapping::{Mapping, Medium};
+use crate::mapping::{Both, Mapping, Medium};
 use crate::silence::Silence;
+
+/// Milliseconds of an audio frame and of a video frame, where one publish follows another and nothing better is known.
+const AUDIO_FRAME_MS: u64 = 21;
+const VIDEO_FRAME_MS: u64 = 33;
 
 /// Makes the stamps of a publish.
 ///
@@ -34,6 +39,9 @@ use crate::silence::Silence;
 ///
 /// Numbers go on where the last publish of the name ended. If nothing is known of that, they begin with the seconds since
 /// 1970. They are never compared with the wall clock, since they may come from an edge with another clock.
+///
+/// Times go on, too, if the [`Ending`](crate::Ending) of that publish is known. A publish then begins with a discontinuity only
+/// if its format differs.
 #[derive(Clone, Debug, Default)]
 pub struct Cutter {
     /// The publish, or 0 while the publisher has no name.
@@ -42,6 +50,12 @@ pub struct Cutter {
     before: Option<Cut>,
     /// The epoch has no cut yet.
     is_new: bool,
+    /// The segment whose times this publish continues, until it is known whether the formats are equal.
+    continued: Option<Layout>,
+    /// The video track of the publish before.
+    video_before: Signature,
+    /// The frames come from a file, whose stamps name no formats.
+    is_stored: bool,
     open: Option<Open>,
     clock: Clock,
     tracks: Tracks,
@@ -100,7 +114,8 @@ impl Cutter {
             return;
         }
         (self.epoch, self.is_new) = (epoch, true);
-        let known = [before, self.before].into_iter().flatten();
+        // Of equal cuts the last one counts, and only the origin knows where its segment has ended.
+        let known = [self.before, before].into_iter().flatten();
         self.before = known.max_by_key(|cut| cut.number);
     }
 
@@ -116,6 +131,21 @@ impl Cutter {
         };
     }
 
+    /// Whether it has no epoch, and so makes no stamps.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.epoch == Epoch::default()
+    }
+
+    /// The video configuration, if it differs from that of the publish before although the format is the same. VLC 3 reads only the
+    /// first init segment of a playlist, so it needs these parameter sets in the key frames.
+    #[must_use]
+    pub fn unannounced_config(&self) -> Option<&Frame> {
+        let video = self.tracks.running_formats()[Medium::Video];
+        let is_unannounced = video != self.video_before && video.has_format_of(self.video_before);
+        self.tracks.video_config().filter(|_| is_unannounced)
+    }
+
     /// Looks at the next frame, published at `now_ms`: milliseconds since 1970. Returns the stamps to send before it.
     pub fn note(&mut self, frame: &Frame, now_ms: u64) -> Vec<Frame> {
         let now_ms = self.wall.read(now_ms);
@@ -124,6 +154,7 @@ impl Cutter {
 
     /// The same for a frame of a file that is dated as if it had been published from `began_ms` on.
     pub fn note_stored(&mut self, frame: &Frame, began_ms: u64) -> Vec<Frame> {
+        self.is_stored = true;
         self.stamps(frame, None, |elapsed| began_ms + elapsed)
     }
 
@@ -146,6 +177,9 @@ impl Cutter {
         }
         self.data_ms = self.data.elapsed().unwrap_or(self.data_ms);
         let after_data = self.data.end(frame, arrived_ms);
+        if self.began.is_none() {
+            self.continue_times(frame.time);
+        }
         let ids = self.tracks.ids();
         let is_shifted = (std::mem::replace(&mut self.clock.mapping.ids, ids) != ids)
             | self
@@ -197,6 +231,47 @@ impl Cutter {
         };
         let cuts = cuts.iter().map(|cut| cut.frame(frame.time));
         after_data.into_iter().chain(between).chain(cuts).collect()
+    }
+
+    /// Puts the first frame where the publish before has ended.
+    fn continue_times(&mut self, first: MediaTime) {
+        self.continued = self
+            .before
+            .and_then(|cut| cut.layout)
+            .filter(|it| it.ends != Both::default());
+        if let Some(Layout {
+            ends,
+            step_ms,
+            time,
+            formats,
+            ..
+        }) = self.continued
+        {
+            self.video_before = formats[Medium::Video];
+            let step_ms = if step_ms == 0 {
+                VIDEO_FRAME_MS
+            } else {
+                step_ms
+            };
+            let start =
+                (ends[Medium::Video] + step_ms).max(ends[Medium::Audio] + AUDIO_FRAME_MS) - 1;
+            self.clock
+                .mapping
+                .begin_at(first, start.max(time.0 + 1), ends);
+        }
+    }
+
+    /// Whether players must reset their decoders at the first cut of an epoch, or at a later one whose tracks turn out to differ
+    /// from those of the publish before.
+    fn breaks_continuity(&mut self, formats: Both<Signature>, is_settled: bool) -> bool {
+        let Some(continued) = self.continued else {
+            // An edge that has claimed its name again goes on with its own timeline, unless another publisher came between.
+            let own = self.open.map(|open| open.cut.number);
+            return self.is_new && (own.is_none() || self.before.map(|cut| cut.number) > own);
+        };
+        let differs = Signature::differ(formats, continued.formats);
+        self.continued.take_if(|_| differs || is_settled);
+        differs
     }
 
     /// The silence before a frame. `before` is the progress of audio before that frame: after a gap in both
@@ -263,7 +338,13 @@ impl Cutter {
 
     fn ends_before(&self, open: &Open, placed: &Placed) -> bool {
         let differs = |medium| self.tracks.differs(medium, !open.layout.is_settled);
-        if differs(placed.medium) || placed.is_start && differs(placed.medium.other()) {
+        let is_unexpected = self
+            .continued
+            .is_some_and(|it| Signature::differ(self.tracks.running_formats(), it.formats));
+        if is_unexpected
+            || differs(placed.medium)
+            || placed.is_start && differs(placed.medium.other())
+        {
             return true;
         }
         let passed = placed.position.saturating_sub(open.layout.time.0);
@@ -297,18 +378,27 @@ impl Cutter {
         let passed = last.map_or(0, |last| time - last.layout.time.0);
         let was_settled = last.is_some_and(|last| last.layout.is_settled);
         let differs = |medium| self.tracks.differs(medium, !was_settled);
-        let is_discontinuous = self.is_new || !is_gap && Medium::BOTH.into_iter().any(differs);
+        let is_changed = !is_gap && Medium::BOTH.into_iter().any(differs);
+        let is_settled = was_settled || last.is_some_and(|last| self.settles(&last, placed, time));
+        let (formats, continued) = (self.tracks.formats(is_settled), self.continued);
+        let is_discontinuous = self.breaks_continuity(formats, is_settled) || is_changed;
+        let is_break = self.is_new || is_discontinuous;
         let known = [last.map(|last| last.cut), self.before.take()];
         let known = known.into_iter().flatten().max_by_key(|cut| cut.number);
         let now_ms = (placed.now_ms).saturating_sub(placed.position.saturating_sub(time));
         let wall_ms = match last.map(|last| last.cut.wall_ms + passed) {
-            Some(due_ms) if is_discontinuous => due_ms.max(now_ms),
+            Some(due_ms) if is_break => due_ms.max(now_ms),
             Some(due_ms) => wall::date(due_ms, now_ms),
-            None => now_ms,
+            // A standby begins in its past. Without a discontinuity, two segments must not have the same dates.
+            None => known
+                .zip(continued)
+                .filter(|_| !is_discontinuous)
+                .map(|(cut, layout)| cut.wall_ms + time.saturating_sub(layout.time.0))
+                .filter(|due_ms| (now_ms..now_ms + FIRST_TARGET_MS).contains(due_ms))
+                .unwrap_or(now_ms),
         };
         let wall_ms = wall_ms.max(self.least_wall_ms);
         let longest_ms = last.map_or(TARGET_MS, |last| last.cut.longest_ms);
-        let is_settled = was_settled || last.is_some_and(|last| self.settles(&last, placed, time));
         let is_overdue = time >= self.major + MINOR_MS;
         // Browsers get over a pause best if it is within one segment.
         let other = placed.medium.other();
@@ -321,7 +411,7 @@ impl Cutter {
         let shown_until = match (placed.medium, video) {
             _ if is_gap => time,
             (Medium::Video, _) => placed.time,
-            (Medium::Audio, Some(video)) if is_paused && !is_discontinuous => {
+            (Medium::Audio, Some(video)) if is_paused && !is_break => {
                 time.max(video.last + HELD_MS)
             }
             (Medium::Audio, _) => time,
@@ -336,16 +426,22 @@ impl Cutter {
                 Some(last) if is_gap && was_settled => last.layout.has,
                 Some(_) | None => self.tracks.listed(),
             },
-            is_audio_first: last.map_or_else(
-                || !self.tracks.expects_video(),
-                |last| last.layout.is_audio_first,
-            ),
+            is_audio_first: (last
+                .map(|last| last.layout)
+                .or(continued.filter(|_| !is_discontinuous)))
+            .map_or_else(|| !self.tracks.expects_video(), |it| it.is_audio_first),
             is_led_by_video: self.tracks.is_running(Medium::Video),
             is_settled,
-            is_major: is_discontinuous || is_settled && !is_gap && (is_fit || is_overdue),
+            is_major: is_break || is_settled && !is_gap && (is_fit || is_overdue),
             is_gap,
             is_start: placed.is_start && !is_gap,
             has_mp3: self.tracks.has_mp3(),
+            formats: if self.is_stored {
+                Both::default()
+            } else {
+                formats
+            },
+            ends: Both::default(),
         };
         let cut = Cut {
             number: known.map_or(now_ms / 1_000, |known| known.number + 1),

@@ -23,7 +23,9 @@ mod cut;
 mod cutter;
 pub mod data;
 mod draft;
+mod ending;
 pub mod film;
+pub mod format;
 mod fragment;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -52,6 +54,7 @@ pub mod transport;
 
 pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
+pub use ending::Ending;
 pub use packager::{File, Packager, Problem};
 pub use picture::{picture, picture_size};
 pub use pictureless::lacks_picture;

@@ -148,6 +148,12 @@ impl Mapping {
         self.floors.0 = self.floors.0.map(|it| it.saturating_sub(ms));
     }
 
+    /// Begins a timeline: a frame with the publisher's time `first` gets the time `start`, and no track goes back before its floor.
+    pub(crate) fn begin_at(&mut self, first: MediaTime, start: u64, floors: Both<u64>) {
+        self.offsets = Both([start.cast_signed().saturating_sub_unsigned(first.0); 2]);
+        self.floors = floors;
+    }
+
     /// The next frame of a track may have any time.
     pub(crate) fn clear_floor(&mut self, medium: Medium) {
         self.floors[medium] = 0;

@@ -25,6 +25,7 @@ pub(super) const WAITS: placement::Settings = placement::Settings {
 };
 
 const PUBLISHING: publisher::Settings = publisher::Settings {
+    return_after: Duration::from_secs(3),
     wait: Duration::from_secs(4),
     keep: Duration::from_secs(6),
     timeout: Duration::from_secs(2),

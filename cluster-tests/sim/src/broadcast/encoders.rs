@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Class, FourCc, Frame, Kind, MediaTime, Slot, StreamKey};
 use relay::placement::Request;
 use relay::publisher::Cause;
-use relay::{Parting, PublicationId, Reason};
+use relay::{Parting, Priority, PublicationId, Reason};
 
 use super::viewers::picture;
 use super::{Event, Outcome, PICTURE, World};
@@ -29,11 +29,31 @@ pub(super) struct Encoder {
     token: Bytes,
     address: [u8; 4],
     /// The edge of its publish.
-    at: Option<(usize, PublicationId)>,
+    pub(super) at: Option<(usize, PublicationId)>,
+    pub(super) priority: Option<Priority>,
+    /// It stays connected, and sends no pictures.
+    pub(super) is_stalled: bool,
     /// Pictures of this publish.
     pictures: u64,
     /// It does not publish again.
     pub(super) is_over: bool,
+}
+
+impl Encoder {
+    /// One of the sources of a stream. All have the same token, or none has one.
+    pub(super) fn source(key: StreamKey, token: Bytes, priority: Option<Priority>) -> Self {
+        let address = [10, 0, 1, priority.map_or(0, Priority::get)];
+        Self {
+            key,
+            token,
+            address,
+            at: None,
+            priority,
+            is_stalled: false,
+            pictures: 0,
+            is_over: false,
+        }
+    }
 }
 
 /// Encoders of these streams. Some have a spare, or a competitor without the token.
@@ -47,6 +67,8 @@ pub(super) fn of(streams: &[StreamKey], dice: &mut Dice) -> Vec<Encoder> {
                 token: Bytes::from_static(token),
                 address: [10, 0, 0, encoders.len() as u8],
                 at: None,
+                priority: None,
+                is_stalled: false,
                 pictures: 0,
                 is_over: false,
             });
@@ -67,6 +89,7 @@ impl World {
             client: encoder.address.into(),
             span: None,
             record: None,
+            priority: encoder.priority,
         };
         let edge = self.dice.below(self.edges.len());
         let publication = PublicationId(self.number());
@@ -92,7 +115,7 @@ impl World {
         let Some(client) = self.edges[edge].clients.get_mut(&publication) else {
             return Ok(());
         };
-        if !client.is_accepted || !client.publisher.wants_frames() {
+        if encoder.is_stalled || !client.is_accepted || !client.publisher.wants_frames() {
             return Ok(());
         }
         client.publisher.handle_traffic(now);
@@ -143,7 +166,11 @@ impl World {
         if let Some(client) = self.edges[edge].clients.get_mut(&publication) {
             client.is_dead = true;
         }
-        let timeout = if self.encoders[place].token.is_empty() {
+        // A dead connection on standby is never challenged, so only the edge can end it.
+        let has_turns = self.encoders.iter().any(|it| it.priority.is_some());
+        let timeout = if has_turns {
+            TIMEOUT_WITH_STANDBY * 2
+        } else if self.encoders[place].token.is_empty() {
             CLIENT_TIMEOUT
         } else {
             TIMEOUT_WITH_STANDBY

@@ -1,5 +1,7 @@
 //! The events of a run.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use model::LogIndex;
 use relay::{LinkId, Parting, PublicationId};
@@ -36,6 +38,10 @@ pub(super) enum Event {
     Connect(usize),
     /// An encoder sends its next picture.
     Picture(usize),
+    /// An encoder stalls for this time.
+    Stall(usize, Duration),
+    /// It sends again.
+    Resume(usize),
     /// A client answers a ping of its edge.
     Alive(usize, PublicationId),
     /// An edge detects that the connection of a client is dead.
@@ -80,6 +86,15 @@ impl World {
                 let now = self.instant();
                 self.edges[edge].leave(publication, Parting::Lost, now);
                 self.drain(edge)
+            }
+            Event::Stall(encoder, time) => {
+                self.stall(encoder, true);
+                self.at(time, Event::Resume(encoder));
+                Ok(())
+            }
+            Event::Resume(encoder) => {
+                self.stall(encoder, false);
+                Ok(())
             }
             Event::Join(viewer) => self.subscribe(viewer),
             Event::Fault => self.fault(),

@@ -23,6 +23,7 @@ const START_MS: u64 = 1_766_000_000_000;
 
 /// The timeouts of a publisher are not simulated.
 const PUBLISHING: Settings = Settings {
+    return_after: Duration::from_secs(3),
     wait: Duration::from_secs(3_600),
     keep: Duration::from_secs(3_600),
     timeout: Duration::from_secs(3_600),

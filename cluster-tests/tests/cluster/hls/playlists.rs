@@ -129,12 +129,11 @@ fn playlists_follow_the_rules_of_apple() {
         assert!(low.broken().is_empty(), "{}", low.broken().join("\n"));
     };
     watch(8);
+    let first = newest_epoch(&get(far, "/live/a/live.m3u8").1);
     publisher.kill();
     let _publisher = publish(Fixture::H264, &url);
     until("the publisher is back", PLAYER, || {
-        get(far, "/live/a/low.m3u8")
-            .1
-            .contains("#EXT-X-DISCONTINUITY\n")
+        newest_epoch(&get(far, "/live/a/live.m3u8").1) > first
     });
     watch(10);
 }
@@ -213,6 +212,12 @@ fn every_codec_of_mp4_is_played() {
 fn codecs_of(playlist: &str) -> usize {
     let codecs = playlist.split_once("CODECS=\"").unwrap().1;
     codecs.split_once('"').unwrap().0.split(',').count()
+}
+
+/// The publish of the last segment of a playlist.
+fn newest_epoch(playlist: &str) -> Option<u64> {
+    let name = playlist.lines().rfind(|line| !line.starts_with('#'))?;
+    name.trim_start_matches('r').split_once('-')?.0.parse().ok()
 }
 
 /// Discontinuities in a playlist, and before it.
@@ -317,8 +322,9 @@ mod needs_system {
         player.shows(player.last(0).unwrap() + 4);
         let after = until_some("the next publish is in the playlist", PLAYER, || {
             let list = list();
-            (discontinuities(&list) > discontinuities(&before)).then_some(list)
+            (newest_epoch(&list) > newest_epoch(&before)).then_some(list)
         });
+        assert_eq!(discontinuities(&after), discontinuities(&before));
         let number = |list: &str| {
             let numbers = list
                 .lines()

@@ -40,6 +40,7 @@ macro_rules! rows {
 rows! {
     an_encoder_ends_stalls_loses_a_track_or_is_slow: encoders,
     an_srt_publisher_loses_packets_is_far_away_is_lost_or_sends_mpeg_2: srt::publishers,
+    a_backup_or_a_fallback_is_on_air_or_the_file_of_a_fallback_is_missing: sources,
     a_push_is_refused_stalls_or_is_slow: jobs::pushes,
     a_pull_ends_stalls_is_slow_or_loses_its_video: jobs::pulls,
     the_ffmpeg_that_converts_the_audio_of_a_pull_cannot_run: jobs::audio,
@@ -124,4 +125,26 @@ fn encoders(timeouts: Timeouts) {
     old.terminate();
     scene.all_end();
     scene.api.until("/problems", |it| it["status"] == "ok");
+}
+
+fn sources(timeouts: Timeouts) {
+    let rules = "[[fallback]]\nstreams = 'live/b'\nstream = 'live/a'\n";
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(rules));
+    let edge = scene.site.public(0);
+    let cameras = ["a", "b"].map(|name| Camera::start(edge, name));
+    let _backup = Camera::start(edge, "a?priority=2");
+    scene
+        .api
+        .until("/streams/live/b", |it| it["seconds"].as_u64() >= Some(3));
+
+    scene.fail();
+    cameras.iter().for_each(|it| it.set(State::Silent));
+    scene.api.must(r#"POST /jobs {"kind": "fallback", "name": "slate", "streams": "live/a", "file": "vod/none"}"#);
+    scene.begins("on_backup stream live/a", "priority 2");
+    scene.begins("fallback_on_air stream live/b", "no encoder sends");
+    scene.begins("job_failed job slate", "the file vod/none cannot be used");
+
+    cameras.iter().for_each(|it| it.set(State::Healthy));
+    scene.api.must("DELETE /jobs/slate");
+    scene.all_end();
 }

@@ -62,9 +62,11 @@ impl Witness {
             Wanted::Page(page) => gate.sessions().page(id, page),
             Wanted::Close(client) if client.after_edge == id => {
                 let kicked = gate.kick_session(client.after);
-                // No shard reviews the grant of a pull.
-                if let Some(pull) = kicked.as_ref().filter(|it| it.protocol == api::live::PULL) {
-                    self.status.ingests.kick(&pull.stream);
+                // No shard reviews the grant of a job.
+                let is_job =
+                    |protocol: &str| [api::live::PULL, api::live::FALLBACK].contains(&protocol);
+                if let Some(job) = kicked.as_ref().filter(|it| is_job(&it.protocol)) {
+                    self.status.ingests.kick(&job.stream);
                 }
                 let ended = async {
                     while gate.sessions().has(client.after) {

@@ -178,6 +178,7 @@ fn control(
             began,
             follows,
             record,
+            is_fallback,
             phase,
         } => {
             let traceparent = phase.traceparent();
@@ -196,6 +197,7 @@ fn control(
                 follows: follows.map_or_else(String::new, |place| place.text()),
                 completes: completes.unwrap_or_default().0,
                 requested: fabric::convert::record(record).into(),
+                is_fallback,
             })
         }
         Command::Unpublish { id, how } => {

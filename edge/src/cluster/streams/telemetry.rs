@@ -31,6 +31,7 @@ pub(super) fn traced(command: Command<Spans>, origin: &OriginId) -> link::Comman
             span,
             follows,
             record,
+            is_fallback,
         } => {
             debug!(stream = %key, %origin, "asking an origin to carry a publish");
             link::Command::Publish {
@@ -41,6 +42,7 @@ pub(super) fn traced(command: Command<Spans>, origin: &OriginId) -> link::Comman
                 began,
                 follows,
                 record,
+                is_fallback,
                 phase: request("fabric.publish", &key, span, follows),
                 key,
             }

@@ -208,6 +208,11 @@ impl<'a> Driver<'a> {
         let is_rtmp = job.rule.endpoints[main.url].scheme.is_rtmp();
         let options = ingest::Options {
             is_retimed: !is_rtmp,
+            priority: job
+                .rule
+                .definition
+                .priority
+                .map(relay::Priority::of_encoder),
             ..ingest::Options::default()
         };
         let ingest = ingests.open(grant, options).await?;

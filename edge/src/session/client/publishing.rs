@@ -17,7 +17,7 @@ use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
 use crate::ingest::{self, Ingest, Options};
 use crate::observe::trace::Fault;
-use crate::session::neutral::{Denial, Parting, Publication, publisher_token};
+use crate::session::neutral::{Denial, Parting, Publication, publisher_priority, publisher_token};
 use crate::transport::Transport;
 
 /// A publish of a message stream.
@@ -47,6 +47,7 @@ impl State {
         let options = Options {
             token,
             record,
+            priority: publisher_priority(&query),
             ..Options::default()
         };
         let publication = match own.open_publication(grant, options, now) {

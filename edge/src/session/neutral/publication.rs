@@ -8,7 +8,7 @@ use model::Frame;
 use node::moderation;
 use problems::End;
 use relay::publisher::Cause;
-use relay::{PublicationId, Reason, Recording};
+use relay::{Priority, PublicationId, Reason, Recording};
 use tracing::{debug, info};
 
 use super::{Adapter, Client};
@@ -198,4 +198,10 @@ pub(crate) fn publisher_token(query: &str) -> Bytes {
     // A truncated token could be another publisher's.
     let is_usable = value.len() <= ledger::limits::TOKEN_BYTES_MAX;
     Bytes::copy_from_slice(if is_usable { value.as_bytes() } else { &[] })
+}
+
+/// `priority` in the query of a stream's name. A value that is no number is meant for a webhook or a script.
+pub(crate) fn publisher_priority(query: &str) -> Option<Priority> {
+    let number = model::url::values(query, "priority").next()?.parse().ok()?;
+    Some(Priority::of_encoder(number))
 }

@@ -13,7 +13,9 @@ use super::state::{Client, State};
 use crate::access::{Grant, Publish};
 use crate::ingest::Options;
 use crate::observe::trace::Fault;
-use crate::session::neutral::{Adapter as _, Parting, Publication, publisher_token};
+use crate::session::neutral::{
+    Adapter as _, Parting, Publication, publisher_priority, publisher_token,
+};
 
 /// The way from a connection's payloads to the ingest.
 pub(super) struct Inflow {
@@ -82,6 +84,7 @@ impl State {
     ) {
         let options = Options {
             token: publisher_token(query),
+            priority: publisher_priority(query),
             is_retimed: true,
             ..Options::default()
         };

@@ -210,7 +210,7 @@ impl Session {
             shares_payloads: self.is_direct,
         };
         let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
-        let record = convert::record_mode(requested);
+        let (record, is_fallback) = (convert::record_mode(requested), publish.is_fallback);
         match self.hub.publish(self.on_link(id), key, claimed) {
             Ok((stream, grant)) => {
                 span.in_scope(|| tracing::info!(next = grant.next, "granted"));
@@ -218,7 +218,10 @@ impl Session {
                 self.grant(id, stream.clone(), (grant, completes), &phase);
                 let (epoch, by) = (frame_epoch, self.on_link(id));
                 let publish = (stream.key(), epoch, Epoch(publish.began));
-                self.recorder.begin_publish(&self.hub, publish, by, record);
+                match is_fallback {
+                    true => self.recorder.leave_out(&self.hub, stream.key(), epoch),
+                    false => self.recorder.begin_publish(&self.hub, publish, by, record),
+                }
             }
             Err(Refusal { reason, text }) => {
                 span.in_scope(|| tracing::info!(reason = reason.as_str_name(), "refused"));

@@ -12,7 +12,15 @@ impl Scheduler {
     /// What an edge is told.
     #[must_use]
     pub fn plan(&self, edge: &str, cluster: u64) -> Plan {
-        let rules = self.catalog.rules.iter();
+        let knows_fallbacks = self
+            .edges
+            .get(edge)
+            .is_some_and(|it| it.report.knows_fallbacks);
+        let rules = self
+            .catalog
+            .rules
+            .iter()
+            .filter(|it| knows_fallbacks || it.kind != Kind::Fallback);
         Plan {
             rules: rules
                 .filter(|it| it.kind != Kind::Exchange)
@@ -47,6 +55,7 @@ impl Scheduler {
                 via: job.via.clone(),
                 is_for_viewers: job.is_for_viewers,
                 is_trial: job.trial.is_some(),
+                memo: self.memo(id),
             })
         });
         let demand = known.iter().flat_map(|it| it.report.demand.keys());

@@ -9,6 +9,7 @@ mod bounds;
 mod continuity;
 mod destinations;
 mod exchanges;
+mod fallback;
 mod machines;
 mod pulls;
 mod pushes;

@@ -154,7 +154,14 @@ impl Cluster {
             },
         );
         self.published.insert(name.clone(), claim);
-        self.record(edge, &Happening::StreamBegan { name, epoch });
+        self.record(
+            edge,
+            &Happening::StreamBegan {
+                name,
+                epoch,
+                source: None,
+            },
+        );
     }
 
     fn unpublish(&mut self, edge: usize, reason: End) {

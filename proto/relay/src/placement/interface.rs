@@ -10,7 +10,7 @@ use ledger::Replica;
 use model::{Epoch, OriginId, RecordMode, StreamKey};
 
 use crate::link::{LinkId, Parting, Recording};
-use crate::publication::{PublicationId, ToPublisher};
+use crate::publication::{Priority, PublicationId, ToPublisher};
 use crate::stream::Stream;
 use crate::telemetry::Traces;
 
@@ -54,6 +54,8 @@ pub struct Request<T: Traces> {
     pub span: Option<T::Span>,
     /// Whether the client wants a recording.
     pub record: Option<RecordMode>,
+    /// A source with a priority stands by while another one has the name, whatever their tokens are.
+    pub priority: Option<Priority>,
 }
 
 /// How long things are kept and waited for.
@@ -94,6 +96,8 @@ pub enum Command<T: Traces> {
         follows: Option<T::Span>,
         /// Whether the client wants a recording.
         record: Option<RecordMode>,
+        /// Whether the publish is a fallback, which is never recorded.
+        is_fallback: bool,
     },
     /// Ends a publish at this origin.
     Unpublish {

@@ -21,9 +21,10 @@ use ledger::replica::ClaimOutcome;
 use model::{Epoch, RecordMode, StreamKey};
 
 use super::recordings::Recorded;
+use super::turns::Turn;
 use super::{Action, Command, Notice, Placement, Request, ToLog};
 use crate::link::{LinkId, OnLink, Parting, Reason};
-use crate::publication::{Challenger, PublicationId, ToPlacement, ToPublisher};
+use crate::publication::{Challenger, Priority, PublicationId, ToPlacement, ToPublisher};
 use crate::telemetry::Traces;
 
 /// One publish of one client.
@@ -34,6 +35,7 @@ pub(super) struct Publication<T: Traces> {
     span: Option<T::Span>,
     record: Option<RecordMode>,
     pub(super) recorded: Recorded,
+    pub(super) turn: Turn,
     /// Span context of the origin that carries it, or did.
     owner: Option<T::Span>,
     claim: Claim,
@@ -92,16 +94,10 @@ impl<T: Traces> Placement<T> {
             client,
             span,
             record,
+            priority,
         } = request;
-        // A log that was lost with all its origins counts epochs from 1 again. Viewers here would
-        // refuse what it grants, unless it is greater than what they have seen.
-        let above = self.newest_epoch(&key);
-        self.actions.push_back(Action::ToLog(ToLog::Claim {
-            publication,
-            key: key.clone(),
-            token,
-            above,
-        }));
+        // Only a job publishes a rendition, so a rendition has no other sources.
+        let turn = Turn::new(priority, token, !key.is_rendition());
         self.publications.insert(
             publication,
             Publication {
@@ -110,6 +106,7 @@ impl<T: Traces> Placement<T> {
                 span,
                 record,
                 recorded: Recorded::default(),
+                turn,
                 owner: None,
                 claim: Claim::Open,
                 began: None,
@@ -121,6 +118,37 @@ impl<T: Traces> Placement<T> {
                 position: None,
             },
         );
+        self.begin_turn(publication);
+    }
+
+    /// Asks the log for the name.
+    pub(super) fn claim_name(&mut self, publication: PublicationId) {
+        let Some(entry) = self.publications.get(&publication) else {
+            return;
+        };
+        // A log that was lost with all its origins counts epochs from 1 again. Viewers here would
+        // refuse what it grants, unless it is greater than what they have seen.
+        let above = self.newest_epoch(&entry.key);
+        self.actions.push_back(Action::ToLog(ToLog::Claim {
+            publication,
+            key: entry.key.clone(),
+            token: entry.turn.token.clone(),
+            above,
+        }));
+    }
+
+    /// Accepts the client if it was not accepted before, and keeps its frames from viewers.
+    pub(super) fn stand_by(&mut self, publication: PublicationId) {
+        let Some(entry) = self.publications.get_mut(&publication) else {
+            return;
+        };
+        entry.claim = Claim::Open;
+        entry.is_begun = true;
+        // A publisher that lost its name may still be at an origin, which it leaves itself.
+        entry.granted = None;
+        let asked = entry.asked.take();
+        self.withdraw(asked, Parting::Lost);
+        self.notify(publication, ToPublisher::Standby);
     }
 
     /// The publisher reports.
@@ -163,6 +191,7 @@ impl<T: Traces> Placement<T> {
                 self.withdraw(asked, Parting::Moved);
                 self.place(publication, now);
             }
+            ToPlacement::Health(health) => self.handle_health(publication, health, now),
             ToPlacement::Affirm => {
                 let affirm = ToLog::Affirm(publication);
                 self.actions.push_back(Action::ToLog(affirm));
@@ -174,6 +203,7 @@ impl<T: Traces> Placement<T> {
                     self.withdraw(entry.asked, Parting::Lost);
                     let release = ToLog::Release(publication);
                     self.actions.push_back(Action::ToLog(release));
+                    self.end_turn(publication, entry.turn);
                 }
             }
         }
@@ -188,7 +218,9 @@ impl<T: Traces> Placement<T> {
         outcome: ClaimOutcome,
         now: Instant,
     ) {
-        let Some(entry) = self.publications.get_mut(&publication) else {
+        self.handle_mark(publication, &outcome, now);
+        let entry = self.publications.get_mut(&publication);
+        let Some(entry) = entry.filter(|entry| entry.turn.has_claim()) else {
             // It was released meanwhile.
             return;
         };
@@ -198,7 +230,9 @@ impl<T: Traces> Placement<T> {
                 self.end(publication, Reason::Superseded);
             }
             ClaimOutcome::Granted { epoch, takeover } => {
+                let takeover = takeover || entry.is_begun && entry.claim == Claim::Open;
                 entry.claim = Claim::Held(epoch);
+                entry.turn.handle_granted();
                 // The publisher before may have taken over from another, too, so viewers continue
                 // from any epoch.
                 let first = if takeover { Epoch::default() } else { epoch };
@@ -224,32 +258,32 @@ impl<T: Traces> Placement<T> {
                     self.place(publication, now);
                 }
             }
-            ClaimOutcome::Standby => {
-                entry.claim = Claim::Open;
-                entry.is_begun = true;
-                // A publisher that lost its name may still be at an origin, which it leaves itself.
-                entry.granted = None;
-                let asked = entry.asked.take();
-                self.withdraw(asked, Parting::Lost);
-                self.notify(publication, ToPublisher::Standby);
-            }
+            ClaimOutcome::Standby => self.handle_queued(publication),
             ClaimOutcome::Lost => {
                 entry.claim = Claim::Lost;
                 let notice = Notice::ClaimLost(entry.key.clone());
                 self.actions.push_back(Action::Notice(notice));
             }
-            ClaimOutcome::Refused => self.forget(publication, Reason::InUse),
-            ClaimOutcome::Ended { .. } => self.forget(publication, Reason::Superseded),
+            ClaimOutcome::Refused => self.lose_claim(publication, Reason::InUse, now),
+            ClaimOutcome::Ended { .. } => self.lose_claim(publication, Reason::Superseded, now),
         }
+        self.take_turn(publication, now);
     }
 
     /// Another client wants the name of a publish.
     pub fn handle_challenge(&mut self, publication: PublicationId) {
+        // Sources of equal priority wait in line for a mark, and need no answer.
+        if self.turns.has_mark(publication) {
+            return;
+        }
         let Some(entry) = self.publications.get(&publication) else {
             let release = ToLog::Release(publication);
             self.actions.push_back(Action::ToLog(release));
             return;
         };
+        if !entry.turn.has_claim() {
+            return;
+        }
         let is_same = |other: &Publication<T>| {
             other.claim == Claim::Open && other.client == entry.client && other.key == entry.key
         };
@@ -411,6 +445,7 @@ impl<T: Traces> Placement<T> {
             span: entry.span,
             follows: entry.owner,
             record: entry.record,
+            is_fallback: entry.turn.priority == Priority::FALLBACK,
         };
         self.send(link, command);
     }
@@ -426,6 +461,9 @@ impl<T: Traces> Placement<T> {
 
     /// An origin reports that a publish is superseded. It is not placed until the log has answered.
     fn doubt(&mut self, publication: PublicationId) {
+        if self.finish_yielding(publication) {
+            return;
+        }
         if let Some(entry) = self.publications.get_mut(&publication)
             && let Claim::Held(epoch) = entry.claim
         {
@@ -442,8 +480,10 @@ impl<T: Traces> Placement<T> {
         self.forget(publication, reason);
     }
 
-    fn forget(&mut self, publication: PublicationId, reason: Reason) {
-        self.publications.remove(&publication);
+    pub(super) fn forget(&mut self, publication: PublicationId, reason: Reason) {
+        if let Some(entry) = self.publications.remove(&publication) {
+            self.end_turn(publication, entry.turn);
+        }
         self.notify(publication, ToPublisher::Ended { reason });
     }
 
@@ -456,6 +496,19 @@ impl<T: Traces> Placement<T> {
 }
 
 impl<T: Traces> Publication<T> {
+    /// The epoch under which it holds the name, unless that is in doubt.
+    pub(super) const fn held(&self) -> Option<Epoch> {
+        match self.claim {
+            Claim::Held(epoch) => Some(epoch),
+            Claim::Open | Claim::Doubted(_) | Claim::Lost => None,
+        }
+    }
+
+    /// Whether the client is accepted, and its frames are kept from viewers.
+    pub(super) fn is_standing_by(&self) -> bool {
+        self.is_begun && self.claim == Claim::Open
+    }
+
     /// Whether the log has granted the name, so that another origin may carry the publish.
     pub(super) const fn may_move(&self) -> bool {
         matches!(self.claim, Claim::Held(_))

@@ -141,9 +141,8 @@ impl<T: Traces> Placement<T> {
         let id = SubscriptionId(self.last_subscription);
         let (key, reach) = wanted.clone();
         // The log reports the state of a followed stream once, and then its changes.
-        let other = self.entries(&key).next();
-        let state = other.and_then(|other| self.subscriptions.get(&other)?.state.clone());
-        if other.is_none() {
+        let state = self.known_state(&key).cloned();
+        if !self.is_followed(&key) {
             let follow = ToLog::Follow(key.clone());
             self.actions.push_back(Action::ToLog(follow));
         }
@@ -187,6 +186,19 @@ impl<T: Traces> Placement<T> {
             .filter_map(|wanted| self.by_key.get(&wanted).copied())
     }
 
+    /// Whether the log reports the state of a stream, for a subscription or for a source.
+    pub(super) fn is_followed(&self, key: &StreamKey) -> bool {
+        self.entries(key).next().is_some() || self.turns.follows(key)
+    }
+
+    /// The newest state of a stream that is followed.
+    pub(super) fn known_state(&self, key: &StreamKey) -> Option<&StreamState> {
+        let subscribed = self
+            .entries(key)
+            .find_map(|it| self.subscriptions.get(&it)?.state.as_ref());
+        subscribed.or_else(|| self.turns.state(key))
+    }
+
     /// The greatest epoch of the stream that has arrived at this edge.
     pub(super) fn newest_epoch(&self, key: &StreamKey) -> Epoch {
         let entries = self
@@ -203,6 +215,7 @@ impl<T: Traces> Placement<T> {
         for id in self.entries(key).collect::<Vec<_>>() {
             self.handle_state(id, state.clone(), now);
         }
+        self.handle_turn_state(key, state, now);
     }
 
     fn handle_state(&mut self, id: SubscriptionId, state: StreamState, now: Instant) {
@@ -301,6 +314,9 @@ impl<T: Traces> Placement<T> {
         match how {
             Vacancy::Unpublished | Vacancy::Lost => {
                 let wait = self.settings.wait_after(how, epoch, state);
+                if how == Vacancy::Unpublished {
+                    entry.stream.note_orderly_end(epoch);
+                }
                 if entry.stream.end(epoch) {
                     entry.wait_ends = Some(now + wait);
                     self.actions.push_back(Action::Notice(Notice::Awaiting {
@@ -452,7 +468,7 @@ impl<T: Traces> Placement<T> {
                 }
                 let key = entry.stream.key().clone();
                 self.by_key.remove(&(key.clone(), entry.stream.reach()));
-                if self.entries(&key).next().is_none() {
+                if !self.is_followed(&key) {
                     self.actions.push_back(Action::ToLog(ToLog::Unfollow(key)));
                 }
             }

@@ -175,13 +175,24 @@ impl Edge {
             client: client.into(),
             span: None,
             record: None,
+            priority: None,
         };
         self.placement.publish(PublicationId(publication), request);
     }
 
     fn claim(&mut self, publication: u64, outcome: ClaimOutcome) {
+        let is_refused = outcome == ClaimOutcome::Refused;
         self.placement
             .handle_claim(PublicationId(publication), outcome, self.now);
+        if is_refused {
+            // The log reports that no backup and no fallback is on air.
+            let mark = self.next(|action| match action {
+                Action::ToLog(ToLog::Follow(key)) => Some(key),
+                _ => None,
+            });
+            self.placement
+                .handle_stream_state(&mark, StreamState::default(), self.now);
+        }
     }
 
     /// A publish that an origin carries in epoch 1.

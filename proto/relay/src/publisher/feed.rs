@@ -280,7 +280,7 @@ impl<U: Uplink> Feed<U> {
 
     // ----- epochs
 
-    /// Another publisher with the same token has taken the name. Frames are kept for a takeover.
+    /// Another source of the stream has the turn. Frames are kept for a takeover.
     pub(super) fn stand_by(&mut self) {
         if self.next.epoch != Epoch::default() {
             self.end(Parting::Lost);
@@ -421,6 +421,29 @@ impl<U: Uplink> Feed<U> {
         self.unsent = self.replay.bytes() as u64;
         self.ingest_micros = 0;
         self.detached_since = Some(now);
+    }
+
+    /// Numbers the frames of an epoch that no origin has had yet again, each after its stamps.
+    pub(super) fn restamp(&mut self, mut stamps: impl FnMut(&mut Frame, u64) -> Vec<Frame>) {
+        let old = std::mem::replace(&mut self.replay, replay());
+        let newest = old.newest().map_or(0, |item| item.frame.time.0);
+        let (epoch, mut cursor) = (self.next.epoch, Cursor::from_tail());
+        (self.next.seq, self.samples) = (0, Marks::new());
+        loop {
+            let mut frame = match old.read(&mut cursor) {
+                Read::InForce { frame, time, .. } => Frame {
+                    time,
+                    ..frame.clone()
+                },
+                Read::Frame(item) => item.frame.clone(),
+                Read::Skipped { .. } => continue,
+                Read::Pending => break,
+            };
+            let age_ms = newest.saturating_sub(frame.time.0).min(BOUNDARY_WAIT_MS);
+            for frame in stamps(&mut frame, age_ms).into_iter().chain([frame]) {
+                self.next.seq = self.replay.append(epoch, frame).seq + 1;
+            }
+        }
     }
 
     // ----- state

@@ -7,7 +7,11 @@ use model::{Class, FourCc, Kind, MediaTime, Slot};
 use super::*;
 use crate::limits::SOUND_WAIT;
 
+/// When a publisher without frames counts as stalled.
+const FIRST_CHECK: Duration = Duration::from_millis(2_300);
+
 const SETTINGS: Settings = Settings {
+    return_after: Duration::from_secs(10),
     wait: Duration::from_secs(5),
     keep: Duration::from_secs(30),
     timeout: Duration::from_secs(2),
@@ -110,7 +114,15 @@ fn pass(publisher: &mut Publisher<Link>, input: Input, from: Instant) -> Vec<(u1
     while let Some(at) = publisher.deadline() {
         publisher.handle_timeout(input, at);
         let at = (at - from).as_millis();
-        all.extend(actions(publisher).into_iter().map(|action| (at, action)));
+        // The simulator checks the reports of health.
+        let is_health =
+            |action: &Action| matches!(action, Action::ToPlacement(ToPlacement::Health(_)));
+        all.extend(
+            actions(publisher)
+                .into_iter()
+                .filter(|it| !is_health(it))
+                .map(|action| (at, action)),
+        );
         if all.len() > 1 {
             break;
         }
@@ -237,6 +249,8 @@ fn a_publisher_whose_standby_has_taken_over_stands_by_without_a_deadline() {
     let (mut publisher, link, now) = accepted();
     push(&mut publisher, &[Class::Config, Class::Key]);
     publisher.handle_placement(ToPublisher::Fenced { link: link.link() }, now);
+    publisher.handle_timeout(Input::Read, now + FIRST_CHECK);
+    publisher.handle_timeout(Input::Read, now + 4 * FIRST_CHECK);
     assert_eq!(publisher.deadline(), Some(now + SETTINGS.keep));
     publisher.handle_placement(ToPublisher::Standby, now);
     assert_eq!(publisher.push(frame(Class::Key, 80), 0), None);
@@ -277,7 +291,7 @@ fn sound_leaves_with_the_next_picture_but_waits_no_longer_than_it_should() {
     publisher.push(frame(Class::Delta, 43), 0);
     publisher.send(at(43));
     assert_eq!(link.take(), ["Audio 2", "Delta 3"]);
-    assert_eq!(publisher.deadline(), None);
+    assert_eq!(publisher.deadline(), Some(begin + FIRST_CHECK));
     // The next picture is late.
     publisher.push(sound(46), 0);
     publisher.send(at(46));
@@ -323,7 +337,7 @@ fn with_a_coalescing_time_all_frames_wait_unless_they_are_many() {
         publisher.send(at(132));
         assert_eq!(link.take(), sent);
     }
-    assert_eq!(publisher.deadline(), None);
+    assert_eq!(publisher.deadline(), Some(begin + FIRST_CHECK));
 }
 
 #[test]
@@ -472,7 +486,7 @@ fn only_what_arrives_after_the_question_is_a_sign_of_life() {
     publisher.handle_traffic(asked);
     publisher.handle_traffic(asked);
     assert_eq!(actions(&mut publisher), [Action::Ping, AFFIRM]);
-    assert_eq!(publisher.deadline(), None);
+    assert_eq!(publisher.deadline(), Some(now + FIRST_CHECK));
 }
 
 #[test]

@@ -47,7 +47,8 @@ const PICTURE: &[u8] = &[0x17, 1];
 
 /// The key frame with the parameter sets of the configuration before its first slice; `None` if
 /// either is damaged or not H.264 in the classic FLV format.
-fn with_parameter_sets(config: &[u8], key: &[u8]) -> Option<Bytes> {
+#[must_use]
+pub fn with_parameter_sets(config: &[u8], key: &[u8]) -> Option<Bytes> {
     if !config.starts_with(CONFIG) || !key.starts_with(PICTURE) {
         return None;
     }

@@ -3,6 +3,7 @@
 use media::{Configs, Limits};
 use model::{Class, Frame, Kind};
 
+use crate::format::Signature;
 use crate::limits::{ANNOUNCED_WAIT_MS, UNANNOUNCED_WAIT_MS};
 use crate::mapping::{Both, Medium, is_media};
 use crate::silence;
@@ -26,6 +27,7 @@ struct Main {
     is_running: bool,
     /// `None` if HLS cannot carry it.
     description: Option<Track>,
+    signature: Signature,
     fingerprint: Option<u64>,
     /// The description may be out of date.
     is_stale: bool,
@@ -99,6 +101,44 @@ impl Tracks {
 
     pub(super) fn audio(&self) -> Option<&Track> {
         self.main[Medium::Audio].description.as_ref()
+    }
+
+    /// The sequence header of a stream's only video track.
+    pub(super) fn video_config(&self) -> Option<&Frame> {
+        self.configs
+            .frames()
+            .iter()
+            .find(|it| it.kind == Kind::Video && it.slot.0 == 0)
+    }
+
+    /// The formats of the tracks that have sent frames.
+    pub(super) fn running_formats(&self) -> Both<Signature> {
+        Both(self.main.0.each_ref().map(|it| {
+            if it.is_listed() {
+                it.signature
+            } else {
+                Signature::UNKNOWN
+            }
+        }))
+    }
+
+    /// The same, with what configurations and metadata say of the others. `is_settled` says that no track is awaited.
+    pub(super) fn formats(&self, is_settled: bool) -> Both<Signature> {
+        Both(Medium::BOTH.map(|medium| {
+            let main = &self.main[medium];
+            if main.is_listed() {
+                return main.signature;
+            }
+            if is_settled || main.is_running || self.has_metadata && !main.is_announced {
+                return Signature::ABSENT;
+            }
+            let configured = Track::of(
+                self.configs.frames(),
+                (medium.kind(), main.id.unwrap_or_default()),
+                None,
+            );
+            configured.map_or(Signature::UNKNOWN, |track| Signature::of(medium, &track))
+        }))
     }
 
     pub(super) fn has_mp3(&self) -> bool {
@@ -180,6 +220,9 @@ impl Main {
             self.is_changed |= self.description.is_some() && self.description != description;
             // A later frame may say more.
             self.is_stale = description.is_none();
+            self.signature = description
+                .as_ref()
+                .map_or(Signature::UNKNOWN, |it| Signature::of(medium, it));
             self.description = description;
         }
     }

@@ -6,6 +6,7 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod continuity;
 mod corpus;
 mod faults;
 mod packing;

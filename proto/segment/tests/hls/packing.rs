@@ -215,7 +215,7 @@ fn the_last_segment_is_finished_when_the_next_publish_begins() {
         packager.push(at, &frame);
     }
     let back = packager.playlist(Latency::Low, "").unwrap();
-    let next = format!("1-1766000005-{last}.m4s\n#EXT-X-DISCONTINUITY\n#EXT-X-PROGRAM-DATE-TIME:");
+    let next = format!("1-1766000005-{last}.m4s\n#EXT-X-PROGRAM-DATE-TIME:");
     assert!(back.contains(&next), "{back}");
 }
 
@@ -226,7 +226,8 @@ fn numbers_and_old_segments_survive_the_next_publish() {
     sent.extend(publish(&mut cutter, 2, 251, 50));
     let packager = reader(&sent, 0);
     let list = packager.playlist(Latency::Usual, "").unwrap();
-    assert_eq!(list.matches("#EXT-X-DISCONTINUITY\n").count(), 1, "{list}");
+    // One cutter has one timeline. `continuity.rs` has the publishes that begin with a discontinuity.
+    assert!(!list.contains("#EXT-X-DISCONTINUITY\n"), "{list}");
     assert!(list.contains("#EXT-X-DISCONTINUITY-SEQUENCE:0\n"));
     let names: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let numbers: Vec<u64> = names

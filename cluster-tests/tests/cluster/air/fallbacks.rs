@@ -1,0 +1,217 @@
+//! Files, images and other streams as fallbacks.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::feed::video_frames;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::{PLAYER, Process, Viewer, tier, until};
+use serde_json::json;
+
+use super::{longest_pause, publish, until_more, until_on_air, until_stream};
+use crate::jobs::stage::{encoder, with_ffmpeg};
+use crate::product::serve::Server;
+use crate::product::site::{Plan, Site, len};
+
+/// A cluster whose VOD file `vod/break` is this file.
+pub(super) fn with_file(folder: &Path, file: &Path, plan: Plan) -> Site {
+    std::fs::copy(file, folder.join("break.flv")).unwrap();
+    Plan {
+        origin_keys: format!("vod.folder = {folder:?}\n"),
+        ..plan
+    }
+    .start()
+}
+
+fn until_ended(viewer: &Viewer) {
+    until("the broadcast ends", PLAYER, || {
+        viewer.was_told("NetStream.Play.UnpublishNotify")
+    });
+}
+
+#[test]
+fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = with_file(
+        folder.path(),
+        &Fixture::H264.path(),
+        Plan::of(1, 1).with("[jobs]\nffmpeg = '/missing/ffmpeg'\n"),
+    );
+    for rule in [
+        "live/file --file vod/break --duration 8s",
+        "live/relay --stream live/other --always",
+        "live/ended --file vod/break",
+        "live/after --file vod/break --after-end",
+    ] {
+        site.cli(&format!("fallback add {rule}")).well(rule);
+    }
+    let _other = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "other"));
+    let names = ["file", "relay", "ended", "after"];
+    let mut encoders = names.map(|name| publish(&site.cluster.url(0, "live", name)));
+    let viewers = names.map(|name| Viewer::play(site.public(0), "live", name));
+    for name in names {
+        until_on_air(&site.edges[0], &format!("live/{name}"), "main");
+    }
+    encoders[..2].iter_mut().for_each(Process::kill);
+    encoders[2..].iter_mut().for_each(Process::terminate);
+
+    let [file, relay, ended, after] = &viewers;
+    let last = video_frames(&std::fs::read(Fixture::H264.path()).unwrap()).swap_remove(60);
+    let has_fallback =
+        |viewer: &Viewer| viewer.look(|seen| seen.media.iter().any(|(_, it)| it.body == last));
+    until_ended(file);
+    until_ended(ended);
+    assert_eq!([file, ended].map(has_fallback), [true, false]);
+    for (name, viewer) in [("relay", relay), ("after", after)] {
+        until("the fallback arrives", PLAYER, || has_fallback(viewer));
+        let stream = until_on_air(&site.edges[0], &format!("live/{name}"), "fallback");
+        let ban = json!({"client": stream["publisher"]["id"], "seconds": 60});
+        assert_eq!(site.edges[0].ask(&format!("POST /kicks {ban}")).0, 409);
+        site.cli(&format!("kick live/{name}")).well("kick");
+        until_ended(viewer);
+    }
+}
+
+#[test]
+fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
+    let folder = tempfile::tempdir().unwrap();
+    let image = folder.path().join("brb.png");
+    encoder(
+        Ffmpeg::Legacy,
+        &format!(
+            "-f lavfi -i testsrc=size=301x333 -frames:v 1 {}",
+            image.display()
+        ),
+    )
+    .wait(PLAYER)
+    .well("ffmpeg");
+    let mut site = Site::start_with(
+        1,
+        2,
+        &format!("{}images = {:?}\n", with_ffmpeg(), folder.path()),
+    );
+    site.cli("fallback add live/a --image brb.png --name slate")
+        .well("fallback add");
+    let mut first = publish(&site.cluster.url(0, "live", "a"));
+    until_on_air(&site.edges[0], "live/a", "main");
+    let worker =
+        usize::from(site.until_job("slate", |it| it["state"] == "idle")["edge"] == "edge-1");
+    let other = 1 - worker;
+    first.kill();
+    until_on_air(&site.edges[other], "live/a", "fallback");
+    let (viewer, began) = (
+        Viewer::play(site.public(other), "live", "a"),
+        Instant::now(),
+    );
+    let _encoder = publish(&site.cluster.url(worker, "live", "a"));
+    until_on_air(&site.edges[other], "live/a", "main");
+
+    site.cluster.edges[worker].process.kill();
+    let stream = until_on_air(&site.edges[other], "live/a", "fallback");
+    assert_eq!(
+        stream["video"],
+        json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000})
+    );
+    until("no FFmpeg runs", PLAYER, || site.children().is_empty());
+    assert_eq!(
+        site.until_job("slate", |it| it["state"] == "running")["error"],
+        json!(null)
+    );
+    let audio = viewer.look(|seen| {
+        seen.media
+            .iter()
+            .rfind(|(_, it)| it.body.starts_with(b"\xaf\0"))
+            .unwrap()
+            .1
+            .body
+            .clone()
+    });
+    assert_eq!(audio[2..4], [0x12, 0x10], "AAC LC with 44.1 kHz in stereo");
+    let shown = peer::decode(Ffmpeg::Legacy, &site.cluster.url(other, "live", "a"), 3);
+    assert!(shown.video.len() >= 70 && shown.audio.len() >= 120);
+
+    let _returned = publish(&site.cluster.url(other, "live", "a"));
+    until_stream(&site.edges[other], "live/a", |it| {
+        it["source"] == "main" && len(&it["standby"]) == 0
+    });
+    until_more(&viewer);
+    longest_pause(&viewer, began);
+}
+
+#[test]
+fn the_fallback_stays_on_air_without_a_majority() {
+    let mut site = Site::start_with(
+        3,
+        1,
+        &format!("{}[[fallback]]\nstreams = 'live/*'\n", with_ffmpeg()),
+    );
+    let viewer = Viewer::play(site.public(0), "live", "a");
+    let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    until_on_air(&site.edges[0], "live/a", "main");
+    encoder.kill();
+    let carrier = until_on_air(&site.edges[0], "live/a", "fallback")["origin"].clone();
+    for origin in site
+        .cluster
+        .origins
+        .iter_mut()
+        .filter(|it| carrier != it.id)
+    {
+        origin.process.kill();
+    }
+    (0..8).for_each(|_| until_more(&viewer));
+}
+
+/// Returns the longest pause of a viewer when the encoder stalls, and when it is killed.
+fn one_server_covers_a_stream_with_a_push() -> [Duration; 2] {
+    let (folder, destination) = (tempfile::tempdir().unwrap(), Site::start(1, 1));
+    let push = format!(
+        "[[push]]\nstreams = 'live/pushed'\nurl = '{}'\n",
+        destination.cluster.url(0, "live", "b")
+    );
+    std::fs::write(
+        folder.path().join("selvage.toml"),
+        format!("access.trust_loopback = true\n{}{push}", with_ffmpeg()),
+    )
+    .unwrap();
+    let server = Server::start(folder.path());
+    let [mut pushed, mut other] =
+        ["pushed", "other"].map(|name| publish(&format!("rtmp://{}/live/{name}", server.rtmp)));
+    let viewer = Viewer::play(destination.public(0), "live", "b");
+    until_stream(&server.api, "live/pushed", |it| {
+        it["seconds"].as_u64() >= Some(6)
+    });
+    assert_eq!(len(&server.api.must("GET /jobs")["rules"]), 1);
+
+    other.kill();
+    let pauses = [Process::freeze, Process::kill].map(|fail| {
+        pushed.thaw();
+        until_on_air(&server.api, "live/pushed", "main");
+        let failed = Instant::now();
+        fail(&mut pushed);
+        assert_eq!(
+            until_on_air(&server.api, "live/pushed", "fallback")["recording"],
+            false
+        );
+        until_more(&viewer);
+        longest_pause(&viewer, failed)
+    });
+    assert_eq!(server.api.ask("GET /streams/live/other").0, 404);
+    pauses
+}
+
+#[test]
+fn one_server_has_a_neutral_image_for_streams_with_a_push() {
+    one_server_covers_a_stream_with_a_push();
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn the_fallback_is_on_air_within_2_s() {
+        let [stall, loss] = one_server_covers_a_stream_with_a_push();
+        tier::within("the pause after a stall", Duration::from_secs(2), stall);
+        tier::within("the pause after a loss", Duration::from_secs(2), loss);
+    }
+}

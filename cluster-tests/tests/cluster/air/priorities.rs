@@ -1,0 +1,104 @@
+//! Main and backup encoders.
+
+use std::time::Instant;
+
+use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::camera::{Camera, State};
+use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::{Process, Viewer};
+
+use super::{longest_pause, publish, until_more, until_stream};
+use crate::product::site::{Plan, len};
+
+fn plan(edges: usize) -> Plan {
+    Plan {
+        edge_keys: "publish.return_after = '2s'\n".to_owned(),
+        ..Plan::of(1, edges)
+    }
+}
+
+#[test]
+fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
+    let mut site = plan(2).with("[jobs]\nhosts = ['*']\n").start();
+    let (srt, rtmfp, api) = (
+        site.cluster.srt(1),
+        site.cluster.rtmfp(0),
+        site.origins[0].clone(),
+    );
+    let (viewer, began) = (Viewer::play(site.public(1), "live", "a"), Instant::now());
+    let on_air = |priority: u64, protocol: &str| {
+        let stream = until_stream(&api, "live/a", |it| it["publisher"]["priority"] == priority);
+        assert_eq!(stream["publisher"]["protocol"], protocol);
+        assert_eq!(
+            stream["source"],
+            if priority == 1 { "main" } else { "backup" }
+        );
+        until_more(&viewer);
+    };
+    let _far = publish(&site.cluster.url(1, "live", "far"));
+    let pull = format!(
+        "pull add live/a {} --priority 4",
+        site.cluster.url(1, "live", "far")
+    );
+    site.cli(&pull).well("pull add");
+    on_air(4, "pull");
+
+    // A publisher without a priority is the main encoder, and a second one is refused as before.
+    let mut main = publish(&site.cluster.url(0, "live", "a"));
+    let mut second = crate::srt::publish(
+        Fixture::H264,
+        &[],
+        &format!("srt://{srt}?connect_timeout=30000&streamid=publish:live/a?priority=2"),
+    );
+    let (file, url) = (
+        Fixture::H264.path(),
+        format!("rtmfp://{rtmfp}/live/a?priority=3"),
+    );
+    let mut third = Process::selvage(
+        "publish",
+        ["publish", "--loop", file.to_str().unwrap(), &url],
+    );
+    until_stream(&api, "live/a", |it| {
+        it["source"] == "main" && len(&it["standby"]) == 3
+    });
+    let mut stranger = Raw::connect(site.public(1), "live").unwrap();
+    let stream = stranger.create_stream().unwrap();
+    assert_eq!(
+        stranger.publish(stream, "a").unwrap(),
+        "NetStream.Publish.BadName"
+    );
+
+    main.freeze();
+    on_air(2, "srt");
+    second.kill();
+    on_air(3, "rtmfp");
+    third.freeze();
+    on_air(4, "pull");
+    main.thaw();
+    on_air(1, "rtmp");
+    longest_pause(&viewer, began);
+}
+
+#[test]
+fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
+    let site = plan(2).start();
+    let edge_on_air = |edge: &str| {
+        until_stream(&site.origins[0], "live/a", |it| {
+            it["edge"] == edge
+                && len(&it["standby"]) == 1
+                && it["publisher"]["seconds"].as_u64() >= Some(2)
+        })
+    };
+    let first = Camera::start(site.public(0), "a?publisher=venue");
+    let second = Camera::start(site.public(1), "a?publisher=venue");
+    edge_on_air("edge-0");
+    first.set(State::Silent);
+    let seconds = edge_on_air("edge-1")["seconds"].as_u64().unwrap();
+    first.set(State::Healthy);
+    let later = until_stream(&site.origins[0], "live/a", |it| {
+        it["standby"][0]["seconds"].as_u64() > Some(seconds + 5)
+    });
+    assert_eq!(later["edge"], "edge-1");
+    drop(second);
+    until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-0");
+}

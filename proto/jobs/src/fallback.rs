@@ -1,0 +1,204 @@
+//! The fallback: the last source of a stream, which is on air while no encoder is.
+//!
+//! ```text
+//!  the stream ─▶ Watch ─▶ Format ─▶ FFmpeg, once ─▶ Clip ─▶ Loop ─▶ an ingest with the worst priority
+//!                  └──────────────── Phase ───────────────────┘
+//! ```
+//!
+//! The job only offers its frames. Whether they go on air is decided as for any source of a stream.
+
+mod clip;
+mod format;
+mod watch;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::clip::{CLIP_BYTES_MAX, Clip, Collector, Loop};
+pub use self::format::{Audio, Format, Video};
+pub use self::watch::{Memo, Phase, Watch};
+use crate::{About, Catalog, Definition, Invalid, Kind, Rule, Streams};
+
+/// The name of the rule that gives every stream with a push a neutral image, unless another rule applies.
+pub const DEFAULT_RULE: &str = "default-fallback";
+/// How long a fallback stays on air unless its rule says otherwise.
+const DURATION: Duration = Duration::from_mins(10);
+/// The beginning of the [`About::target`] of a fallback that is another stream.
+const STREAM: &str = "stream ";
+
+/// What a rule says about its fallback. With none of the first four, the fallback is a neutral image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// The name of a VOD file or a recording, such as `vod/break`.
+    pub file: String,
+    /// The name of an image in the workers' `jobs.images`.
+    pub image: String,
+    /// The path of an image. Only a configuration sets it.
+    pub image_path: Option<PathBuf>,
+    /// Another live stream.
+    pub stream: String,
+    /// How long it stays on air, if that is not the default.
+    pub seconds: Option<u64>,
+    /// It stays on air until an encoder returns.
+    pub always: bool,
+    /// It also follows an encoder that has ended the stream on purpose.
+    pub after_end: bool,
+}
+
+impl Settings {
+    /// Whether the rule says nothing about a fallback.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether the fallback is an image of the operator.
+    #[must_use]
+    pub const fn has_image(&self) -> bool {
+        !self.image.is_empty() || self.image_path.is_some()
+    }
+
+    pub(crate) const fn needs_ffmpeg(&self) -> bool {
+        self.file.is_empty() && self.stream.is_empty()
+    }
+
+    fn duration(&self) -> Option<Duration> {
+        (!self.always).then(|| self.seconds.map_or(DURATION, Duration::from_secs))
+    }
+
+    /// See [`About::target`].
+    pub(crate) fn target(&self) -> String {
+        match (only(&self.file), only(&self.stream)) {
+            (Some(file), _) => format!("file {file}"),
+            (_, Some(stream)) => format!("{STREAM}{stream}"),
+            _ if self.has_image() => "image".to_owned(),
+            _ => "neutral image".to_owned(),
+        }
+    }
+
+    pub(crate) fn check(&self, kind: Kind, streams: &Streams) -> Result<(), Invalid> {
+        let given = [
+            !self.file.is_empty(),
+            self.has_image(),
+            !self.stream.is_empty(),
+        ];
+        let is_plain = |name: &str| {
+            name.len() <= 255
+                && !name.starts_with('.')
+                && !name.contains(|it: char| it.is_control() || "/\\".contains(it))
+        };
+        let rules = [
+            (
+                kind == Kind::Fallback || self.is_empty(),
+                "kind",
+                "fallback, with file, image, stream, seconds, always or after_end",
+            ),
+            (
+                given.iter().filter(|it| **it).count() <= 1,
+                "file",
+                "only one of file, image and stream",
+            ),
+            (
+                self.file.is_empty() || only(&self.file).is_some(),
+                "file",
+                "the name of a VOD file or a recording, such as vod/break",
+            ),
+            (
+                is_plain(&self.image),
+                "image",
+                "the name of a file in jobs.images, without a folder",
+            ),
+            (
+                self.stream.is_empty()
+                    || only(&self.stream).is_some_and(|it| Some(it.as_str()) != streams.only()),
+                "stream",
+                "another stream, such as live/b",
+            ),
+            (
+                !self.always || self.seconds.is_none(),
+                "always",
+                "either it or a duration",
+            ),
+            (
+                self.seconds
+                    .is_none_or(|it| (1..=u32::MAX.into()).contains(&it)),
+                "duration",
+                "at least 1 s",
+            ),
+        ];
+        let broken = rules.into_iter().find(|(holds, ..)| !holds);
+        broken.map_or(Ok(()), |(_, field, expected)| {
+            Err(Invalid { field, expected })
+        })
+    }
+}
+
+/// The canonical path, if the text names one stream.
+#[must_use]
+pub fn only(text: &str) -> Option<String> {
+    let streams = Streams::try_from(text.to_owned())
+        .ok()
+        .filter(|_| !text.contains(['?', ':']))?;
+    streams.only().map(str::to_owned)
+}
+
+/// The rule with the name [`DEFAULT_RULE`]; `None` for a duration of 0.
+#[must_use]
+pub fn default_rule(duration: Duration) -> Option<Rule> {
+    let mut rule = Rule::new(Definition {
+        name: DEFAULT_RULE.to_owned(),
+        kind: Kind::Fallback,
+        streams: "*".to_owned(),
+        slate: Settings {
+            seconds: Some(duration.as_secs()),
+            ..Settings::default()
+        },
+        ..Definition::default()
+    })
+    .ok()?;
+    // Nobody has asked for it, so a worker without FFmpeg is no problem.
+    rule.about.needs_ffmpeg = false;
+    Some(rule)
+}
+
+impl Catalog {
+    /// The rule for the fallback of a stream. A stream that is pulled on demand has none: it would keep the pull from starting.
+    #[must_use]
+    pub fn fallback_of(&self, path: &str) -> Option<&About> {
+        let rules = |kind| {
+            self.rules
+                .iter()
+                .filter(move |it| it.kind == kind && it.streams.has(path))
+        };
+        let is_pushed = rules(Kind::Push).next().is_some();
+        let applies =
+            |it: &&About| (is_pushed || it.name != DEFAULT_RULE) && other_stream(it) != Some(path);
+        let rank = |it: &&About| {
+            (
+                it.name != DEFAULT_RULE,
+                it.streams.only().is_some(),
+                it.streams.as_str().len(),
+            )
+        };
+        rules(Kind::Fallback)
+            .filter(applies)
+            .max_by_key(rank)
+            .filter(|_| !self.is_on_demand(path))
+    }
+
+    /// Whether the fallbacks of a stream lead back to it. Two such streams would pass their last frames to each other for ever.
+    #[must_use]
+    pub fn has_fallback_loop(&self, path: &str) -> bool {
+        let next = |path: &str| self.fallback_of(path).and_then(other_stream);
+        std::iter::successors(next(path), |it| next(it))
+            .take(self.rules.len())
+            .any(|it| it == path)
+    }
+}
+
+fn other_stream(rule: &About) -> Option<&str> {
+    rule.target.strip_prefix(STREAM)
+}

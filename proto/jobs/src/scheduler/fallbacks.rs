@@ -1,0 +1,52 @@
+//! Keeps the job of a fallback while its stream has no publisher, also from one worker or one rule to the next.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::Scheduler;
+use crate::Kind;
+use crate::fallback::Memo;
+use crate::wire::JobId;
+
+/// How long a memo outlasts its last report. Nobody knows after that whether the broadcast has ended meanwhile.
+const KEPT: Duration = Duration::from_secs(30);
+
+/// The newest memo of each stream, and when it was last reported.
+pub(super) type Memos = BTreeMap<String, (Memo, Instant)>;
+
+impl Scheduler {
+    pub(super) fn keep_memos(&mut self, now: Instant) {
+        let mut memos = std::mem::take(&mut self.memos);
+        memos.retain(|stream, (_, at)| {
+            now < *at + KEPT && self.catalog.fallback_of(stream).is_some()
+        });
+        for (id, (edge, status)) in self.reported() {
+            if !edge.is_silent && self.is_fallback(id) {
+                match status.memo {
+                    Some(memo) => memos.insert(id.stream.clone(), (memo, now)),
+                    None => memos.remove(&id.stream),
+                };
+            }
+        }
+        self.memos = memos;
+    }
+
+    pub(super) fn wants_fallback(&self, id: &JobId, is_live: bool) -> bool {
+        (is_live || self.memos.contains_key(&id.stream)) && self.is_fallback(id)
+    }
+
+    pub(super) fn memo(&self, id: &JobId) -> Option<Memo> {
+        let (memo, _) = self.memos.get(&id.stream)?;
+        self.is_fallback(id).then_some(*memo)
+    }
+
+    /// Whether the job's rule is the one that applies to its stream.
+    fn is_fallback(&self, id: &JobId) -> bool {
+        self.about(&id.rule)
+            .is_some_and(|it| it.kind == Kind::Fallback)
+            && self
+                .catalog
+                .fallback_of(&id.stream)
+                .is_some_and(|it| it.name == id.rule)
+    }
+}
