@@ -45,6 +45,8 @@ pub use self::variant::is_name as is_variant_name;
 pub struct RequestId {
     is_audio: bool,
     is_playlist: bool,
+    /// The number of variants that were given up before the request. [`Source::poll`] sets it.
+    variant: usize,
 }
 
 /// A GET request. Each one gets exactly one [`Source::handle`].
@@ -102,8 +104,9 @@ pub enum Action {
 
 /// See the [module](self). One connection of a pull.
 pub struct Source {
-    /// The variants that are tried if the playlist of the present one cannot be read. The next one is last.
+    /// The variants that are tried if the present one gives no frame. The next one is last.
     spares: Vec<Choice>,
+    given_up: usize,
     /// What earlier connections have published.
     published: Cursor,
     main: Lane,
@@ -169,6 +172,7 @@ impl Source {
     ) -> Result<Self, Fault> {
         let mut source = Self {
             spares: Vec::new(),
+            given_up: 0,
             published,
             main: Lane::new(first.url.clone(), Role::Whole, published, now),
             audio: None,
@@ -207,6 +211,9 @@ impl Source {
 
     /// A request has ended.
     pub fn handle(&mut self, id: RequestId, result: Result<Response, Fault>, now: Instant) {
+        if id.variant != self.given_up {
+            return;
+        }
         let lane = match id.is_audio {
             true => self.audio.as_mut(),
             false => Some(&mut self.main),
@@ -222,7 +229,10 @@ impl Source {
     pub fn poll(&mut self, now: Instant) -> Action {
         loop {
             self.advance(now);
-            if let Some(action) = self.actions.pop_front() {
+            if let Some(mut action) = self.actions.pop_front() {
+                if let Action::Fetch(request) = &mut action {
+                    request.id.variant = self.given_up;
+                }
                 return action;
             }
             if let Some(action) = self.next_frame(now) {
@@ -244,11 +254,14 @@ impl Source {
     fn advance(&mut self, now: Instant) {
         self.main.advance(now, &mut self.actions);
         if let Some(fault) = self.main.failure(now) {
-            if fault.is_final || self.main.joined().is_some() || self.spares.is_empty() {
+            let is_unreadable = self.main.joined().is_none() || self.main.has_only_skipped();
+            if fault.is_final || !is_unreadable || self.spares.is_empty() {
                 return self.actions.push_back(Action::End(Err(fault)));
             }
             let notice = format!("the next variant is tried: {}", fault.text);
             self.actions.push_back(Action::Notice(notice));
+            self.actions.retain(|it| !matches!(it, Action::Fetch(_)));
+            self.given_up += 1;
             self.take_spare(now);
             return self.main.advance(now, &mut self.actions);
         }

@@ -168,6 +168,11 @@ impl Lane {
         (self.join, self.video_ms) = (Some(join), video_ms);
     }
 
+    /// Whether segments were requested, and none of them could be read.
+    pub(super) const fn has_only_skipped(&self) -> bool {
+        self.skipped.is_some() && self.demuxer.container.is_none()
+    }
+
     pub(super) fn has_joined_live(&self) -> bool {
         self.role == Role::Audio && self.join != Some(Join::Vod)
     }
@@ -389,6 +394,7 @@ impl Lane {
         RequestId {
             is_audio: matches!(self.role, Role::Audio),
             is_playlist,
+            variant: 0,
         }
     }
 

@@ -305,6 +305,20 @@ fn only_the_best_or_the_named_variant_is_requested() {
 }
 
 #[test]
+fn a_variant_without_readable_segments_gives_way_to_the_next() {
+    let variants = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=2\nbest.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n";
+    let run = Pull::new().run(9_000, |path: &str, ms| match path {
+        "/index.m3u8" => Ok(variants.into()),
+        "/best.m3u8" => Ok(window("gone", 100 + ms / 1_000).into()),
+        "/low.m3u8" => Ok(window("", 100 + ms / 1_000).into()),
+        _ if path.starts_with("/gone") => Err(Fault::of_status(404)),
+        _ => Ok(segment(path)),
+    });
+    assert_eq!((run.skips.len(), &run.end), (3, &None));
+    assert_eq!(run.seconds()[..4], [100, 101, 102, 103]);
+}
+
+#[test]
 fn a_file_is_read_in_real_time_whatever_single_timestamps_say() {
     let mut bytes = flv::file::Writer::header(true, false).to_vec();
     for index in 0..40 {
