@@ -214,6 +214,18 @@ pub fn decode(ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Decoded {
     decode_with(player(ffmpeg, url, &[]), ffmpeg, url, seconds)
 }
 
+/// As [`decode`], but the checksums of AAC are those of its packets. A decoder of AAC that begins in the middle of a stream
+/// makes other noise.
+///
+/// # Panics
+/// The player fails or reports anything.
+#[track_caller]
+pub fn decode_video(ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Decoded {
+    let mut command = player(ffmpeg, url, &[]);
+    command.args(["-c:a", "copy", "-bsf:a", "aac_adtstoasc"]);
+    decode_with(command, ffmpeg, url, seconds)
+}
+
 /// Plays and decodes a whole recording. Over RTMP the player announces a buffer of an hour, so that
 /// the edge does not send in real time.
 ///

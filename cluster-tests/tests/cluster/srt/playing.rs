@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use netlab::Impairment;
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{self, decode, decode_file};
+use selvage_cluster_tests::lab::peer::{self, decode_video};
 use selvage_cluster_tests::lab::weather::Weather;
 use selvage_cluster_tests::lab::{PLAYER, until, until_some};
 
 use super::caller::Caller;
-use super::publishing::is_part_of;
+use super::publishing::{frames_of, is_part_of};
 use super::{FFMPEG, url};
 use crate::product::site::Site;
 
@@ -32,8 +32,8 @@ fn ffmpeg_plays_h264_and_hevc_through_loss() {
                 site.edges[1].until(&format!("/streams/live/{name}"), |it| {
                     it["seconds"].as_u64() >= Some(2)
                 });
-                let played = decode(FFMPEG, &url(edge, "", id), 4);
-                is_part_of(&decode_file(FFMPEG, &fixture.path()), &played);
+                let played = decode_video(FFMPEG, &url(edge, "", id), 4);
+                is_part_of(&frames_of(fixture), &played);
             });
         }
     });

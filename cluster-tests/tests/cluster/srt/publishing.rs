@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use netlab::Impairment;
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{Decoded, Ffmpeg, decode, decode_file};
+use selvage_cluster_tests::lab::peer::{Decoded, Ffmpeg, decode, decode_video};
 use selvage_cluster_tests::lab::weather::Weather;
 use selvage_cluster_tests::lab::{PLAYER, Viewer, http, until};
 
@@ -23,7 +23,7 @@ fn lossy() -> Impairment {
 /// Checks pictures and sound of `live/NAME` by RTMP and by HLS.
 fn has_the_frames_of(fixture: Fixture, edge: SocketAddr, name: &str) {
     let (ffmpeg, playlist) = (fixture.ffmpeg(), format!("/live/{name}/live.m3u8"));
-    let source = decode_file(ffmpeg, &fixture.path());
+    let source = frames_of(fixture);
     until("the playlist exists", PLAYER, || {
         http::get(edge, &playlist).unwrap().0 == 200
     });
@@ -33,15 +33,23 @@ fn has_the_frames_of(fixture: Fixture, edge: SocketAddr, name: &str) {
             format!("http://{edge}{playlist}"),
         ] {
             let source = &source;
-            scope.spawn(move || is_part_of(source, &decode(ffmpeg, &url, 4)));
+            scope.spawn(move || is_part_of(source, &decode_video(ffmpeg, &url, 4)));
         }
     });
 }
 
-/// A decoder of AAC that begins in the middle makes other noise, so audio is only counted.
+pub(super) fn frames_of(fixture: Fixture) -> Decoded {
+    let file = fixture.path().display().to_string();
+    decode_video(fixture.ffmpeg(), &file, 3600)
+}
+
 #[track_caller]
 pub(super) fn is_part_of(source: &Decoded, played: &Decoded) {
     played.shows(source);
+    let repeated = [&source.audio[..]; 2].concat();
+    let follows = |pair| repeated.windows(2).any(|it| it == pair);
+    let gap = played.audio.windows(2).position(|pair| !follows(pair));
+    assert_eq!(gap, None, "the packets of audio differ from the source's");
     assert!(
         played.video.len() >= 50 && played.audio.len() >= 80,
         "{played:?}"
@@ -103,7 +111,7 @@ fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
     let before = api.until("/streams/live/a", |it| {
         it["video"].is_object() && it["origin"].is_string()
     });
-    let source = decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
+    let source = frames_of(Fixture::H264);
     until("the playlist exists", PLAYER, || {
         http::get(other, "/live/a/live.m3u8").unwrap().0 == 200
     });
@@ -113,7 +121,7 @@ fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
             format!("http://{other}/live/a/live.m3u8"),
         ] {
             let source = &source;
-            scope.spawn(move || is_part_of(source, &decode(Ffmpeg::Legacy, &url, 12)));
+            scope.spawn(move || is_part_of(source, &decode_video(Ffmpeg::Legacy, &url, 12)));
         }
         api.until("/streams/live/a", |it| {
             it["viewers_by_protocol"]["rtmp"] == 1
