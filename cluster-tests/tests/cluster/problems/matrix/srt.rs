@@ -32,14 +32,15 @@ pub(super) fn publishers(timeouts: Timeouts) {
         ..Impairment::delay(Duration::from_millis(400))
     });
     lost.kill();
-    let sources =
-        "-re -f lavfi -i color=s=64x48:r=25 -re -f lavfi -i sine=r=16000 -c:v mpeg2video -c:a mp2";
-    let mut old = encoder(FFMPEG, &format!("{sources} -f mpegts {}", url(edge, "old")));
-    let mut blind = publish(
-        Fixture::H264,
-        &["-bsf:v", "h264_mp4toannexb,filter_units=remove_types=7|8"],
-        &url(edge, "blind"),
-    );
+    let encode = |codecs: &str, name| {
+        let sources = "-re -f lavfi -i color=s=64x48:r=25 -re -f lavfi -i sine=r=16000";
+        let output = url(edge, name);
+        encoder(FFMPEG, &format!("{sources} {codecs} -f mpegts {output}"))
+    };
+    let mut old = encode("-c:v mpeg2video -c:a mp2", "old");
+    // With a copied stream, FFmpeg's muxer would put the parameter sets back.
+    let without_sets = "-c:v libx264 -g 25 -bsf:v filter_units=remove_types=7|8 -c:a aac";
+    let mut blind = encode(without_sets, "blind");
     scene.begins("track_skipped stream live/old", "MPEG-2 video");
     scene.begins("frames_dropped stream live/far", "frames are dropped");
     scene.begins("not_in_hls stream live/old", "MP2");
