@@ -56,7 +56,13 @@ pub fn count_datagram() {
 /// Whether the calling thread passes on so many frames that it rests.
 #[must_use]
 pub fn is_busy() -> bool {
-    LOAD.with(|load| !load.rest.get().is_zero())
+    !present_rest().is_zero()
+}
+
+/// The least time between two wake-ups of the calling thread: zero, or from [`REST`] to [`REST_MAX`].
+#[must_use]
+pub fn present_rest() -> Duration {
+    LOAD.with(|load| load.rest.get())
 }
 
 /// The calling thread has taken a part of a message, and the other parts follow at once. It rests before it

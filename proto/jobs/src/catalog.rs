@@ -32,6 +32,14 @@ impl Catalog {
         matching.max_by_key(|it| (it.streams.only().is_some(), it.streams.as_str().len()))
     }
 
+    /// [`Self::rule_for`] of every stream that a rule names without a pattern, in one pass over the rules.
+    #[must_use]
+    pub fn named_streams(&self) -> BTreeMap<(Kind, &str), &About> {
+        let rules = self.rules.iter();
+        let named = rules.filter_map(|it| Some(((it.kind, it.streams.only()?), it)));
+        named.collect()
+    }
+
     /// Whether viewers of a stream start a pull. A pattern does not pull a name that the source could read as another
     /// one, because the viewer was not authorized for that other name.
     #[must_use]

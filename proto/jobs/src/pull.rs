@@ -18,6 +18,7 @@
 mod audio;
 mod connection;
 mod matroska;
+mod pauses;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use model::{Frame, Kind};
 
 pub use self::audio::{Audio, AudioAction, Treatment};
 use self::connection::{Connection, PATIENCE_MAX};
+pub use self::pauses::Pauses;
 use crate::endpoint::Endpoint;
 use crate::limits::STALL;
 use crate::memory::NO_MEMORY;

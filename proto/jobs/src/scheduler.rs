@@ -404,6 +404,7 @@ impl Scheduler {
             };
             self.jobs.contains_key(id) || reported.get(id).is_some_and(is_adopted)
         };
+        let named = self.catalog.named_streams();
         for about in &self.catalog.rules {
             if self.is_paused(&about.name) {
                 continue;
@@ -435,8 +436,8 @@ impl Scheduler {
                 }
             }
             let is_own = |path: &str| {
-                self.catalog
-                    .rule_for(about.kind, path)
+                let rule = named.get(&(about.kind, path)).copied();
+                rule.or_else(|| self.catalog.rule_for(about.kind, path))
                     .is_some_and(|it| it.name == about.name)
             };
             let mut own: Vec<(JobId, Job)> = Vec::new();

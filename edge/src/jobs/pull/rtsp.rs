@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::STALL;
-use jobs::pull::Treatment;
+use jobs::pull::{Pauses, Treatment};
 use jobs::wire::Failure;
 use model::{Frame, Kind};
 use node::moderation;
@@ -37,15 +37,6 @@ const REFUSED_MAX: u32 = 32;
 
 /// After this many connections that have ended so, FFmpeg reads the camera.
 const DISORDERS_MAX: u64 = 2;
-
-/// A busy thread leaves a camera's packets in the socket for this long, because a wake-up costs more than a frame.
-const PAUSE: Duration = Duration::from_millis(50);
-
-/// There is no pause after this many bytes were read at once, so that TCP's window stays open.
-const PAUSE_BYTES_MAX: usize = 64 * 1024;
-
-/// There is no pause at first, because the arrival of the first packets may decide how audio and video are aligned.
-const PAUSE_AFTER: Duration = Duration::from_secs(3);
 
 /// Why a source is not read with the library.
 enum Obstacle {
@@ -73,8 +64,7 @@ struct Reader<'a> {
     permit: BufferPermit,
     began: Instant,
     refused: u32,
-    /// Bytes since the socket was last empty.
-    burst: usize,
+    pauses: Pauses,
 }
 
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
@@ -235,7 +225,7 @@ async fn play<'a>(
         permit: job.buffer_permit(),
         began: Instant::now(),
         refused: 0,
-        burst: 0,
+        pauses: Pauses::default(),
     });
     let frames = stream::try_unfold(
         reader,
@@ -284,14 +274,14 @@ impl Reader<'_> {
     }
 
     async fn read(&mut self) -> Option<Result<PacketItem, retina::Error>> {
-        if moderation::is_busy() {
+        let rest = moderation::present_rest();
+        if !rest.is_zero() {
             // This poll leaves no waker behind, so packets do not wake the task during the pause.
             if let Some(item) = self.session.next().now_or_never() {
                 return item;
             }
-            let burst = std::mem::take(&mut self.burst);
-            if burst <= PAUSE_BYTES_MAX && self.began.elapsed() > PAUSE_AFTER {
-                sleep(PAUSE).await;
+            if let Some(pause) = self.pauses.next(rest, self.began.elapsed()) {
+                sleep(pause).await;
             }
         }
         self.session.next().await
@@ -304,7 +294,7 @@ impl Reader<'_> {
         };
         if let PacketItem::Rtp(packet) = item {
             let (index, header) = (packet.stream_id(), packet.header());
-            self.burst = self.burst.saturating_add(packet.payload().len());
+            self.pauses.count(packet.payload().len());
             if Some(index) == self.video.or(self.audio) {
                 self.refused = 0;
             }
