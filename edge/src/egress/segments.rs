@@ -215,6 +215,9 @@ async fn forget(lives: &Lives, (key, live): &Named) {
         let idle = if has_segments { IDLE } else { IDLE_ABSENT };
         tokio::time::sleep_until(asked + idle).await;
         let Some(live) = live.upgrade() else { return };
+        if !has_segments && live.has_segments() {
+            continue;
+        }
         let mut by_key = lock(&lives.by_key);
         let is_listed = by_key.get(key).is_some_and(|it| Arc::ptr_eq(it, &live));
         if !is_listed {
