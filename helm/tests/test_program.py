@@ -47,7 +47,8 @@ def running(role, container, text, folder, extra=None):
         "edge": {"SELVAGE_LISTEN__RTMP": "127.0.0.1:0", "SELVAGE_LISTEN__HTTP": "127.0.0.1:0"},
         "origin": {"SELVAGE_LISTEN": "127.0.0.1:0", "SELVAGE_HTTP": "127.0.0.1:0", "SELVAGE_DATA": str(folder / "data")},
     }[role]
-    listeners = len(re.findall(r"listen\.(?!proxy_protocol)", text)) + 1 if role == "edge" else 2
+    # RTMFP and SRT listen without a key of their own.
+    listeners = len(re.findall(r"listen\.(?!proxy_protocol)", text)) + 2 if role == "edge" else 2
     if any(each["name"] == "SELVAGE_ADMIN__LISTEN" for each in container["env"]):
         replaced["SELVAGE_ADMIN__LISTEN"] = "127.0.0.1:0"
         listeners += 1
