@@ -78,7 +78,7 @@ def test_pods_are_unprivileged_and_publishers_need_a_key(release: Release, clien
     publish("two", release.selvage("key", "new", "studio").stdout.strip())
     until("the old key is no longer valid", lambda: first.poll() is not None)
     publish("three", "another")
-    srt = f"srt://{release.address('edge-udp')}?latency=2000000&streamid=live/four?key=another"
+    srt = f"srt://{release.address('edge-udp')}:1935?latency=2000000&streamid=live/four?key=another"
     source = ["-re", "-stream_loop", -1, "-i", clients.file()]
     clients.start("srt", "ffmpeg", "-nostdin", *source, "-c", "copy", "-f", "mpegts", srt)
     clients.play(f"rtmp://{edge}/live/four").until_more()
