@@ -1,5 +1,6 @@
 //! Samples the folders of an origin. Each has a task of its own, because a disk may hang.
 
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use node::problems::{LastError, Problems};
 use node::task::{boxed, spawn_blocking};
 use problems::Code;
 use problems::disk::{FolderId, Room, Sample, Watch};
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -120,7 +123,7 @@ impl Disk {
             let look = move || {
                 let id = folder_id(&folder);
                 match is_needed || folder.exists() {
-                    true => (check::writable(&folder).map_err(|why| why.to_string()), id),
+                    true => (probe(&folder).map_err(|why| why.to_string()), id),
                     false => (Ok(u64::MAX), id),
                 }
             };
@@ -137,6 +140,17 @@ impl Disk {
             });
             tokio::time::sleep(problems.settings().report_every()).await;
         }
+    }
+}
+
+/// As [`check::writable`], and creates a file without a name. A frozen or aborted file system shows only to a writer.
+fn probe(folder: &Path) -> io::Result<u64> {
+    let free = check::writable(folder)?;
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    match rustix::fs::open(folder, flags, Mode::WUSR) {
+        Err(why @ (Errno::ROFS | Errno::IO | Errno::UCLEAN)) => Err(why.into()),
+        // The folder may not exist yet, the disk may be full, or it may not support such files.
+        Ok(_) | Err(_) => Ok(free),
     }
 }
 

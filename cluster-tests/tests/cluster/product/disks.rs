@@ -400,6 +400,8 @@ mod needs_system {
         };
         delivers();
         let _frozen = disk.freeze();
+        // Nothing needs the Raft log yet.
+        server.until_problem("disk_stalled", "does not answer");
         server.refuses_publish(&later);
         valve.set(Flow::Closed);
         until("the push connects again", SOON, || valve.connections() > 1);
