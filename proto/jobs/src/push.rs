@@ -28,6 +28,8 @@ pub struct Feed {
     video: Option<u64>,
     audio: Option<u64>,
     ready: VecDeque<Frame>,
+    /// See [`Self::with_audio_first`].
+    awaits_audio: bool,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +66,9 @@ const PAUSE_REAL_MS: u64 = 500;
 /// The wait for audio that has no configuration, such as MP3. MediaMTX ignores tracks that begin after 2 s.
 const FIRST_AUDIO_MS: u64 = 500;
 
+/// The frames that wait for the first audio, at most. The clock of the video may stand still.
+const WAITING_MAX: usize = 256;
+
 /// Silence ends this much before the time at which the stream's audio could return.
 const MARGIN_MS: u64 = 100;
 
@@ -83,6 +88,14 @@ impl Feed {
             filler: adds_silence.then(Filler::default),
             ..Self::default()
         }
+    }
+
+    /// Holds video back until the stream's audio or the silence begins. Receivers of MPEG-TS ignore tracks that the first table
+    /// does not list.
+    #[must_use]
+    pub const fn with_audio_first(mut self) -> Self {
+        self.awaits_audio = self.filler.is_some();
+        self
     }
 
     /// Takes the next frame of track 0, with its time for the destination. `now_ms` is from any monotonic clock.
@@ -128,6 +141,20 @@ impl Feed {
 
     /// The next frame for the destination.
     pub fn poll(&mut self) -> Option<Frame> {
+        if self.awaits_audio {
+            let first = self.ready.iter().position(|it| it.kind == Kind::Audio);
+            self.awaits_audio = first.is_none() && self.ready.len() < WAITING_MAX;
+            if self.awaits_audio {
+                return None;
+            }
+            if let Some(audio) = first.and_then(|it| self.ready.remove(it)) {
+                let configs = self
+                    .ready
+                    .iter()
+                    .take_while(|it| it.kind != Kind::Audio && it.class == Class::Config);
+                self.ready.insert(configs.count(), audio);
+            }
+        }
         self.ready.pop_front()
     }
 

@@ -43,6 +43,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
     // Nothing is known of a stream that has ended before this reader joined.
     let mut ends = Some(began + PUSH_LINGER);
     let mut frames = Frames::new(job);
+    frames.feed = frames.feed.with_audio_first();
     let mut ignore = |_: srt::Received<'_>| {};
     loop {
         let next = tokio::select! {

@@ -148,3 +148,20 @@ fn another_connection_begins_with_the_configurations_and_a_key_frame() {
         .unwrap();
     assert_eq!((first.class, first.time.0), (Class::Key, 2_000));
 }
+
+#[test]
+fn absent_or_late_audio_is_declared_before_the_first_picture_of_mpeg_ts() {
+    let late = [vec![sent(Kind::Audio, 300, MONO)], audio(300..2_000)].concat();
+    for (audio, config) in [(Vec::new(), &b"\xaf\0\x11\x90"[..]), (late, MONO)] {
+        let passed = push(
+            &mut Feed::new(true).with_audio_first(),
+            &[video(0..2_000), audio],
+        );
+        let first: Vec<_> = passed.iter().take(2).map(|it| &it.payload[..]).collect();
+        assert_eq!(first, [VIDEO_CONFIG, config]);
+        assert_eq!(
+            passed.iter().filter(|it| it.kind == Kind::Video).count(),
+            51
+        );
+    }
+}
