@@ -133,6 +133,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 traced: Vec::new(),
             };
             let end = session.run().await;
+            let end = end.map_err(|it| jobs::ffmpeg::with_remedy(it, &session.source));
             for rendition in session.renditions {
                 match end {
                     Ok(End::Over) => rendition.close().await,

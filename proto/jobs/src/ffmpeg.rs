@@ -1,13 +1,15 @@
 //! The arguments of FFmpeg, for releases from 5.1 on. None of them has a URL or the name of a stream, because every user
 //! of a machine can read arguments.
 
-use model::StreamKey;
+use model::{Kind, StreamKey};
+use segment::inventory::Inventory;
 use segment::{Colours, Look};
 
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
 use crate::memory::Size;
 use crate::pull::Treatment;
+use crate::wire::Failure;
 
 /// One video output of a transcoder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,6 +235,16 @@ pub fn check(printed: &str, encoder: &[String]) -> Result<(), String> {
         Some(name) => Err(format!("it lacks the encoder {name}")),
         None => Ok(()),
     }
+}
+
+/// Adds the likely remedy to the failure of a transcoder whose source needs enhanced FLV, which FFmpeg 5.1 does not read.
+#[must_use]
+pub fn with_remedy(mut failure: Failure, source: &Inventory) -> Failure {
+    let codec = source.main(Kind::Video).map(|it| it.codec.0);
+    if failure.code == "ffmpeg" && matches!(codec.as_ref(), Some(b"hvc1" | b"av01" | b"vp09")) {
+        failure.message += " (HEVC, AV1 and VP9 need FFmpeg 6.1 or later)";
+    }
+    failure
 }
 
 fn words(text: &str) -> Vec<String> {

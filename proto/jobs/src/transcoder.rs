@@ -80,8 +80,9 @@ struct Rendition {
 struct Pending {
     /// Its decoding time.
     time: u64,
-    /// Its presentation time, if it is a key frame.
-    key: Option<i64>,
+    /// Its presentation time.
+    shown: i64,
+    is_key: bool,
     /// Its [orientation](segment::sei::orientation), which encoders do not pass on.
     orientation: Option<[u8; 11]>,
 }
@@ -298,7 +299,8 @@ impl Transcoder {
             let is_key = frame.class == Class::Key;
             let pending = Pending {
                 time: time.0,
-                key: is_key.then(|| shown(&frame)),
+                shown: shown(&frame),
+                is_key,
                 orientation: is_key.then(|| segment::sei::orientation(&frame)).flatten(),
             };
             for rendition in &mut self.renditions[..self.outputs.rungs.len()] {
@@ -479,12 +481,19 @@ impl Rendition {
     fn retime(&mut self, frame: Frame) -> Frame {
         let shown = shown(&frame);
         self.done = self.done.max(Some(shown));
-        let is_reached = |it: &Pending| it.key.is_some_and(|key| key.abs_diff(shown) <= 1);
+        let is_reached = |it: &Pending| it.is_key && it.shown.abs_diff(shown) <= 1;
         let reached = (frame.class == Class::Key).then(|| self.pending.iter().position(is_reached));
         self.pending.drain(..reached.flatten().unwrap_or(0));
-        let next = self
-            .pending
-            .pop_front_if(|it| it.key.is_none_or(|key| key <= shown + 1));
+        let is_due = |it: &Pending| !it.is_key || it.shown <= shown + 1;
+        // In an open group of pictures, frames follow their key frame and are shown before it. The encoder has them first.
+        if let [key, leading, ..] = self.pending.make_contiguous()
+            && !is_due(key)
+            && leading.shown < key.shown
+        {
+            std::mem::swap(&mut key.time, &mut leading.time);
+            std::mem::swap(key, leading);
+        }
+        let next = self.pending.pop_front_if(|it| is_due(it));
         // Only H.264 in its classic form is rewritten; other encoders keep their own times.
         let Some(Pending {
             time, orientation, ..
@@ -511,4 +520,39 @@ impl Rendition {
 
 fn shown(frame: &Frame) -> i64 {
     frame.time.0.cast_signed() + composition(frame)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decoding_times_increase_across_an_open_group_of_pictures() {
+        let source = [(0, 80), (40, 200), (80, 120), (120, 160), (160, 240)];
+        let pending = source.map(|(time, shown)| Pending {
+            time,
+            shown,
+            is_key: shown == 200,
+            orientation: None,
+        });
+        let mut rendition = Rendition {
+            aligner: Aligner::new(Selection::default(), true),
+            pending: pending.into(),
+            done: None,
+        };
+        let times = [80, 120, 160, 200, 240].map(|time| {
+            let payload: &[u8] = if time == 200 {
+                b"\x17\x01\0\0\0key"
+            } else {
+                b"\x27\x01\0\0\0delta"
+            };
+            let frame = flv::frame(Kind::Video, MediaTime(time), payload.into());
+            let frame = rendition.retime(frame.unwrap().unwrap());
+            (frame.time.0, shown(&frame))
+        });
+        assert_eq!(
+            times,
+            [(0, 80), (40, 120), (80, 160), (120, 200), (160, 240)]
+        );
+    }
 }
