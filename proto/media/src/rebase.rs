@@ -73,6 +73,15 @@ impl Rebase {
         mapped
     }
 
+    /// The player's time of a configuration. One that precedes the media of a later publish does not decide the shift, because
+    /// sources stamp it with 0 whatever their clock says.
+    pub fn map_config(&mut self, epoch: Epoch, time: MediaTime) -> MediaTime {
+        match self.epoch {
+            Some(current) if current != epoch => self.sent,
+            Some(_) | None => self.map(epoch, time),
+        }
+    }
+
     /// There was no frame for `ms` milliseconds. If a new publish with a clock of its own follows, its
     /// times are shifted by as much: a player whose clock runs in real time would drop all frames as
     /// late otherwise.
@@ -156,6 +165,15 @@ mod tests {
         let [first, second] = [0, 40].map(|it| rebase.map(Epoch(2), MediaTime(it)).wire());
         assert_eq!(first, 101_u32.wrapping_sub(1_000_000));
         assert_eq!(second - first, 40);
+    }
+
+    #[test]
+    fn a_configuration_with_the_time_0_does_not_make_the_next_publish_leap() {
+        let mut rebase = Rebase::default();
+        rebase.map(Epoch(1), MediaTime(70_000));
+        rebase.pause(2_000);
+        assert_eq!(rebase.map_config(Epoch(2), MediaTime(0)), MediaTime(70_000));
+        assert_eq!(rebase.map(Epoch(2), MediaTime(70_040)), MediaTime(70_040));
     }
 
     #[test]

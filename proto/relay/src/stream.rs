@@ -14,11 +14,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
-use model::{Epoch, Frame, Kind, Position, Sequenced, StreamKey};
+use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey};
 use segment::Ending;
 
 use self::parameter_sets::ParameterSets;
-pub use self::parameter_sets::with_parameter_sets;
 use crate::limits::{PAST_BYTES, PAST_MS};
 use crate::telemetry::Traces;
 
@@ -559,7 +558,10 @@ impl<T: Traces> State<T> {
                 }
                 let published = frame.time;
                 if self.reach == Reach::Live {
-                    frame.time = self.rebase.map(at.epoch, frame.time);
+                    frame.time = match frame.class == Class::Config {
+                        true => self.rebase.map_config(at.epoch, frame.time),
+                        false => self.rebase.map(at.epoch, frame.time),
+                    };
                 }
                 self.complete(&mut frame);
                 match self.backlog.push(at, frame) {
