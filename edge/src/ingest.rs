@@ -231,10 +231,11 @@ impl Ingest {
     pub(crate) fn end(mut self, reason: End, word: &'static str) {
         self.report_figures();
         self.events.end(reason);
-        self.publisher.end(match reason == End::Unpublished {
-            true => Parting::Ended,
-            false => Parting::Lost,
-        });
+        self.publisher
+            .end(match matches!(reason, End::Unpublished | End::Expired) {
+                true => Parting::Ended,
+                false => Parting::Lost,
+            });
         while let Some(action) = self.publisher.poll_output() {
             if let Action::ToPlacement(message) = action {
                 self.streams.tell(self.id, message);
@@ -253,7 +254,7 @@ impl Ingest {
                 "drained",
                 "the edge has shut down, and has disconnected the publisher",
             )),
-            End::Unpublished | End::Closed | End::NoOrigin | End::EdgeLost => None,
+            End::Unpublished | End::Expired | End::Closed | End::NoOrigin | End::EdgeLost => None,
         };
         self.end_span(word, fault);
     }
@@ -530,7 +531,7 @@ fn stamp(cutter: &mut Cutter, frame: &mut Frame, now_ms: u64) -> Vec<Frame> {
     let stamps = cutter.note(frame, now_ms);
     if frame.class == Class::Key
         && let Some(config) = cutter.unannounced_config()
-        && let Some(whole) = relay::stream::with_parameter_sets(&config.payload, &frame.payload)
+        && let Some(whole) = segment::with_parameter_sets(&config.payload, &frame.payload)
     {
         frame.payload = whole;
     }

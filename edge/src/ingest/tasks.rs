@@ -39,7 +39,7 @@ struct Open {
 
 /// The sending end of an ingest. If it is dropped, viewers wait for another publisher as for one that was lost.
 pub(crate) struct Source {
-    frames: mpsc::Sender<Option<Frame>>,
+    frames: mpsc::Sender<Result<Frame, End>>,
     state: watch::Receiver<State>,
 }
 
@@ -171,15 +171,20 @@ impl Source {
     /// # Errors
     /// The publish is over.
     pub(crate) async fn push(&mut self, frame: Frame) -> Result<(), Over> {
-        match self.frames.send(Some(frame)).await {
+        match self.frames.send(Ok(frame)).await {
             Ok(()) => Ok(()),
             Err(_) => Err(self.ended().await),
         }
     }
 
     /// Ends the stream after the frames that were pushed.
-    pub(crate) async fn close(mut self) {
-        if self.frames.send(None).await.is_ok() {
+    pub(crate) async fn close(self) {
+        self.close_with(End::Unpublished).await;
+    }
+
+    /// The same, with the reason for the event `stream.ended`.
+    pub(crate) async fn close_with(mut self, reason: End) {
+        if self.frames.send(Err(reason)).await.is_ok() {
             self.ended().await;
         }
     }
@@ -213,12 +218,12 @@ impl Source {
     }
 }
 
-/// Drives an ingest until its source or the cluster ends it. A frame `None` is the end of the stream.
+/// Drives an ingest until its source or the cluster ends it. An `Err` among the frames is the end of the stream.
 async fn run(
     ingests: Arc<Inner>,
     mut ingest: Ingest,
     mut inbox: mpsc::UnboundedReceiver<ToTask>,
-    mut frames: mpsc::Receiver<Option<Frame>>,
+    mut frames: mpsc::Receiver<Result<Frame, End>>,
     state: watch::Sender<State>,
 ) {
     let (id, stream) = (ingest.id(), ingest.stream().clone());
@@ -249,8 +254,9 @@ async fn run(
                     break ("its source is gone".to_owned(), Some(End::Closed));
                 }
                 for frame in batch.drain(..) {
-                    let Some(frame) = frame else {
-                        break 'publish ("its source ended it".to_owned(), Some(End::Unpublished));
+                    let frame = match frame {
+                        Ok(frame) => frame,
+                        Err(reason) => break 'publish ("its source ended it".to_owned(), Some(reason)),
                     };
                     ingests.frames.inc();
                     if let Err(why) = ingest.push(frame, || 0) {
@@ -265,7 +271,7 @@ async fn run(
         }
     };
     match parting {
-        Some(how @ End::Unpublished) => ingest.end(how, "unpublished"),
+        Some(how @ (End::Unpublished | End::Expired)) => ingest.end(how, "unpublished"),
         Some(how) => ingest.end(how, "disconnected"),
         None => {}
     }

@@ -9,18 +9,20 @@ use std::time::{Duration, Instant};
 
 use jobs::fallback::{self, Format, Loop, Phase, Watch};
 use jobs::wire::{Failure, State};
-use media::{Cursor, Read};
+use media::{Cursor, Pulse, Read};
 use model::{Epoch, Frame, StreamKey, VhostName};
+use problems::End;
+use relay::limits::STALL;
 use relay::stream::Item;
 use relay::{Event, Output, Priority, SubscriptionId};
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
 pub(crate) use self::clips::Clips;
 use self::clips::Ready;
 use super::job::Job;
 use crate::access::{Grant, Play};
-use crate::egress::Next;
+use crate::egress::{Next, Reader};
 use crate::ingest::{Options, Over, Source};
 use crate::observe::trace::Spans;
 
@@ -32,8 +34,8 @@ const SEND_EVERY: Duration = Duration::from_millis(40);
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// The pause after the cluster has refused or ended the publish.
 const PUBLISH_AGAIN: Duration = Duration::from_secs(1);
-/// How long another stream may take to deliver a frame before the job reports it as absent.
-const ABSENT_AFTER: Duration = Duration::from_secs(3);
+/// How long another stream may take to deliver a frame before the neutral image stands in.
+const ABSENT_AFTER: Duration = Duration::from_millis(600);
 
 /// Receives the stream. It keeps no frames, and wakes no task.
 struct Watcher {
@@ -127,7 +129,9 @@ impl Fallback<'_> {
                 () = async { drop(phase.wait_for(|it| *it != Phase::Covering).await) } => None,
             };
             let is_over = *phase.borrow() == Phase::Off;
+            let has_expired = self.watcher.watch().has_expired();
             match source {
+                Some(source) if is_over && has_expired => source.close_with(End::Expired).await,
                 Some(source) if is_over => source.close().await,
                 Some(source) => source.abandon().await,
                 None => {}
@@ -148,9 +152,29 @@ impl Fallback<'_> {
     }
 
     async fn play(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
-        if let Some(other) = other_stream(self.job).map_err(Stop::Failed)? {
-            return self.forward(&other, source).await;
+        let Some(other) = other_stream(self.job).map_err(Stop::Failed)? else {
+            return self.repeat(clip, source).await;
+        };
+        loop {
+            let mut reader = self.job.context.readers.join(&other).on_timeline();
+            if timeout(ABSENT_AFTER, reader.begin()).await.is_ok() {
+                self.forward(&mut reader, source).await?;
+            }
+            let why = format!(
+                "the fallback stream {} sends nothing",
+                other.stream().path()
+            );
+            self.job.fail(Failure::new("absent", &why));
+            leave(source).await;
+            tokio::select! {
+                Err(stop) = self.repeat(clip, source) => return Err(stop),
+                () = async { while !matches!(reader.next().await, Next::Frame { .. }) {} } => {}
+            }
+            leave(source).await;
         }
+    }
+
+    async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
         let mut clips = clip.subscribe();
         let mut clip = loop {
             let first = clips.borrow_and_update().as_ref().map(|it| it.clip.clone());
@@ -179,25 +203,21 @@ impl Fallback<'_> {
         }
     }
 
-    async fn forward(
-        &self,
-        other: &Grant<Play>,
-        source: &mut Option<Source>,
-    ) -> Result<Infallible, Stop> {
-        let mut reader = self.job.context.readers.join(other).on_timeline();
-        if timeout(ABSENT_AFTER, reader.begin()).await.is_err() {
-            let why = format!("nobody publishes {}", other.stream().path());
-            self.job.fail(Failure::new("absent", &why));
-            reader.begin().await;
-        }
+    /// Passes on another stream until it stalls or ends.
+    async fn forward(&self, reader: &mut Reader, source: &mut Option<Source>) -> Result<(), Stop> {
         let earlier = self.watcher.own_epoch();
         let source = source.insert(self.open().await?);
+        let mut pulse = Pulse::new(Instant::now());
         loop {
             tokio::select! {
+                biased;
                 next = reader.next() => if let Next::Frame { frame, time } = next {
+                    pulse.note(&frame);
                     self.push(source, Frame { time, ..frame }, earlier).await?;
+                    pulse.update(Instant::now());
                 },
                 over = source.ended() => return Err(over.into()),
+                () = sleep_until((pulse.overdue_from() + STALL).into()) => return Ok(()),
             }
         }
     }
@@ -222,6 +242,13 @@ impl Fallback<'_> {
             self.job.count(frame.payload.len());
         }
         source.push(frame).await
+    }
+}
+
+/// Frees the name. Viewers wait for the next publish.
+async fn leave(source: &mut Option<Source>) {
+    if let Some(source) = source.take() {
+        source.abandon().await;
     }
 }
 
@@ -272,14 +299,18 @@ impl Watcher {
 impl Output<Spans> for Watcher {
     fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
         match event {
-            Event::Attached { backlog, .. } if backlog.is_joinable() => {
+            Event::Attached { backlog, .. } => {
                 let (mut cursor, epoch) = (Cursor::from_tail(), backlog.epoch());
                 let frames = std::iter::from_fn(|| match backlog.read(&mut cursor) {
                     Read::InForce { frame, .. } => Some((epoch, frame)),
                     Read::Frame(item) => Some((epoch, &item.frame)),
                     Read::Skipped { .. } | Read::Pending => None,
                 });
-                self.watch().handle_frames(frames, Instant::now());
+                // Another output may have subscribed first, and have the configurations of a frame that is still to come.
+                let primed = backlog.primed().into_iter();
+                let primed = primed.flat_map(|(at, all)| all.iter().map(move |it| (at.epoch, it)));
+                self.watch()
+                    .handle_frames(frames.chain(primed), Instant::now());
             }
             Event::Media { items, arrived, .. } => {
                 let frames = items.iter().map(|item| match item {
@@ -289,11 +320,8 @@ impl Output<Spans> for Watcher {
                 self.watch().handle_frames(frames, arrived);
             }
             Event::Concluded => self.watch().handle_left(Instant::now()),
-            Event::Attached { .. }
-            | Event::Published
-            | Event::Unpublished
-            | Event::Behind { .. }
-            | Event::Traced { .. } => {}
+            Event::Published | Event::Unpublished | Event::Behind { .. } | Event::Traced { .. } => {
+            }
         }
     }
 

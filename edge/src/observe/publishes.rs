@@ -16,6 +16,8 @@ struct Watch {
     encoder: encoder::Watch,
     link: link::Watch,
     losses: losses::Watch,
+    /// Set while the publish is on standby.
+    standby: Option<encoder::Standby>,
 }
 
 impl Publishes {
@@ -32,7 +34,14 @@ impl Publishes {
         for (number, session) in all {
             let path = || session.stream().path();
             if session.is_standing_by() {
-                self.0.remove(&number);
+                let before = self.0.remove(&number).and_then(|it| it.standby);
+                if let Some(priority) = session.priority().filter(|it| *it != Priority::FALLBACK) {
+                    let standby = &mut self.0.entry(number).or_default().standby;
+                    let standby = standby.insert(before.unwrap_or_default());
+                    session.with_progress(|progress, _, _| {
+                        standby.inspect(progress, priority.get(), &path, inspection);
+                    });
+                }
             } else if is_cut_off || session.is_held() {
                 // The edge does not read from the encoder then, so the encoder is not to blame for its silence.
                 self.0.remove(&number);
@@ -48,6 +57,7 @@ impl Publishes {
                     inspection.find(code, Subject::stream(&path()), &cause);
                 }
                 let watch = self.0.entry(number).or_default();
+                watch.standby = None;
                 session.with_progress(|progress, format, losses| {
                     watch.losses.inspect(losses, progress, &path, inspection);
                     watch.encoder.inspect(progress, format, &path, inspection);

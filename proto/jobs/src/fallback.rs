@@ -141,7 +141,7 @@ impl Settings {
 pub fn only(text: &str) -> Option<String> {
     let streams = Streams::try_from(text.to_owned())
         .ok()
-        .filter(|_| !text.contains(['?', ':']))?;
+        .filter(|_| !text.contains(['?', ':', '{']))?;
     streams.only().map(str::to_owned)
 }
 

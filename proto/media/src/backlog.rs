@@ -320,6 +320,12 @@ impl Backlog {
         self.base.frames()
     }
 
+    /// The configurations that [`Self::prime_at`] has supplied for a frame that is still to come, and the position of that frame.
+    #[must_use]
+    pub fn primed(&self) -> Option<(Position, &[Frame])> {
+        Some((self.primed_for?, &self.primed))
+    }
+
     /// The greatest epoch seen; smaller ones are refused.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {

@@ -14,6 +14,10 @@ const FIRST_FRAME: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 
+/// A delay of up to this length after which no frame is missing is a hiccup of the network. Hiccups are remembered for a minute.
+const LONGEST_HICCUP: Duration = Duration::from_millis(2_500);
+const HICCUP_KEPT: Duration = Duration::from_mins(1);
+
 /// Follows the arrival of video and audio. Frames whose timestamps stand still do not count.
 ///
 /// Slides, and publishers that send whole segments at once, pause by nature. They may pause for twice as long as they have before.
@@ -27,6 +31,10 @@ pub struct Pulse {
     /// The newest timestamps of video and audio.
     times: [Option<MediaTime>; 2],
     has_advanced: bool,
+    /// Whether timestamps have jumped since the last update.
+    has_gap: bool,
+    /// The longest recent hiccup, and when the last one ended.
+    hiccup: Option<(Duration, Instant)>,
 }
 
 impl Pulse {
@@ -40,6 +48,8 @@ impl Pulse {
             is_continuous: false,
             times: [None; 2],
             has_advanced: false,
+            has_gap: false,
+            hiccup: None,
         }
     }
 
@@ -47,7 +57,10 @@ impl Pulse {
     pub fn note(&mut self, frame: &Frame) {
         if matches!(frame.class, Class::Key | Class::Delta | Class::Audio) {
             let time = &mut self.times[usize::from(frame.kind == Kind::Audio)];
-            self.has_advanced |= time.replace(frame.time) != Some(frame.time);
+            let before = time.replace(frame.time);
+            let step = before.map(|it| Duration::from_millis(it.0.abs_diff(frame.time.0)));
+            self.has_advanced |= step != Some(Duration::ZERO);
+            self.has_gap |= step >= Some(PAUSE);
         }
     }
 
@@ -57,6 +70,11 @@ impl Pulse {
             return false;
         }
         let pause = now.saturating_duration_since(std::mem::replace(&mut self.last, now));
+        let is_whole = !std::mem::take(&mut self.has_gap);
+        self.hiccup.take_if(|(_, at)| now >= *at + HICCUP_KEPT);
+        if is_whole && self.is_continuous && (PAUSE..=LONGEST_HICCUP).contains(&pause) {
+            self.hiccup = Some((pause.max(self.hiccup.map_or(pause, |it| it.0)), now));
+        }
         match self.run_since {
             Some(since) if pause < PAUSE => self.is_continuous |= now >= since + RUN,
             Some(_) => {
@@ -73,6 +91,13 @@ impl Pulse {
         self.last = now;
     }
 
+    /// The silence that the source will probably make up for, as it has lately. Zero without hiccups.
+    #[must_use]
+    pub fn expected_hiccup(&self) -> Duration {
+        self.hiccup
+            .map_or(Duration::ZERO, |(longest, _)| longest + PAUSE / 2)
+    }
+
     /// The time from which on the source is overdue.
     #[must_use]
     pub fn overdue_from(&self) -> Instant {
@@ -83,5 +108,42 @@ impl Pulse {
                 (_, Some(longest)) => LONGEST_PAUSE.min(2 * longest),
                 (_, None) => FIRST_PAUSE,
             }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use model::{FourCc, Slot};
+
+    use super::*;
+
+    #[test]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a test needs one instant to begin with"
+    )]
+    fn only_a_short_delay_without_a_loss_is_expected_again_and_only_for_a_minute() {
+        let zero = Instant::now();
+        let mut pulse = Pulse::new(zero);
+        let mut send = |times: std::ops::Range<u64>, delay: u64| {
+            for time in times.step_by(40) {
+                pulse.note(&Frame {
+                    kind: Kind::Video,
+                    class: Class::Delta,
+                    codec: FourCc(*b"avc1"),
+                    slot: Slot(0),
+                    time: MediaTime(time),
+                    payload: Bytes::new(),
+                });
+                pulse.update(zero + Duration::from_millis(time + delay));
+            }
+            pulse.expected_hiccup().as_millis()
+        };
+        assert_eq!(send(0..2_000, 0), 0);
+        assert_eq!(send(4_000..6_000, 0), 0, "frames are missing");
+        assert_eq!(send(6_000..8_000, 5_000), 0, "it was a stall");
+        assert_eq!(send(8_000..10_000, 6_760), 2_050);
+        assert_eq!(send(10_000..70_000, 6_760), 0);
     }
 }

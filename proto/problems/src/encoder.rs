@@ -323,6 +323,46 @@ impl Watch {
     }
 }
 
+/// Follows one publish while it is on standby.
+#[derive(Debug, Default)]
+pub struct Standby(Counted);
+
+impl Standby {
+    /// `path` is as in [`Watch::inspect`].
+    pub fn inspect(
+        &mut self,
+        progress: &Progress,
+        priority: u8,
+        path: &dyn Fn() -> String,
+        inspection: &mut Inspection,
+    ) {
+        let (tracks, settings) = ([&progress.video, &progress.audio], inspection.settings);
+        let silent = self.0.still_for(
+            progress.messages + tracks[0].frames + tracks[1].frames,
+            inspection,
+        );
+        let timeout = match tracks
+            .iter()
+            .filter_map(|it| it.timeout(settings.stall))
+            .min()
+        {
+            Some(timeout) => timeout,
+            None if tracks.iter().all(|it| it.frames == 0) && progress.messages == 0 => {
+                settings.stall
+            }
+            None => settings.long_stall(),
+        };
+        if silent >= timeout {
+            let cause = format!(
+                "The source with priority {priority} is connected, but sends nothing, so it cannot go on air."
+            );
+            let mut subject = Subject::stream(&path());
+            subject.part = Some(format!("priority {priority}"));
+            inspection.find(Code::StandbySilent, subject, &cause).lasted = silent;
+        }
+    }
+}
+
 impl<'a> Format<'a> {
     /// What should be changed in the encoder's settings: the code, the codec if that is the part, and the cause.
     #[must_use]

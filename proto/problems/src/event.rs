@@ -114,6 +114,8 @@ pub enum End {
     NoOrigin,
     /// The publisher's edge no longer answers.
     EdgeLost,
+    /// The time of the fallback is over, and no encoder has returned.
+    Expired,
     /// The server has ended the publish: a kick, a limit, another publisher, or the end of a job.
     #[serde(other)]
     Closed,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::code::Code;
-use crate::event::{Cursor, End, Event, Happening, SOURCES_MAX, Tracing};
+use crate::event::{Cursor, End, Event, Happening, OnAir, SOURCES_MAX, Tracing};
 use crate::problem::{Problem, Subject};
 
 /// Events that a node keeps in memory, about 10 MB at most.
@@ -29,7 +29,7 @@ pub(crate) struct Journal {
     pub(crate) streams: BTreeMap<(String, u64), Opened>,
     /// The streams whose publisher is gone without having ended them.
     pub(crate) lost: BTreeMap<String, Lost>,
-    /// The streams whose last publishes were all short and lost.
+    /// The streams whose last publishes were all short, and were lost or needed the fallback.
     pub(crate) unsteady: BTreeMap<String, Unsteady>,
     /// The jobs that have begun and not ended, by rule, stream and source, each with its kind.
     pub(crate) jobs: BTreeMap<(String, String, u32), (String, Opened)>,
@@ -44,6 +44,7 @@ pub(crate) struct Opened {
     pub(crate) source: u32,
     pub(crate) tracing: Tracing,
     at_ms: u64,
+    is_fallback: bool,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +52,8 @@ pub(crate) struct Unsteady {
     pub(crate) losses: u32,
     /// When the last one was lost.
     pub(crate) at_ms: u64,
+    /// The last loss was a broken connection, so the fallback that covers it does not count again.
+    is_counted: bool,
 }
 
 /// A publish that is lost within this time has not brought its stream on the air.
@@ -60,7 +63,7 @@ pub(crate) const SHORT_MS: u64 = 10_000;
 pub(crate) struct Lost {
     pub(crate) reason: End,
     pub(crate) at_ms: u64,
-    /// The stream had the problem `no_media` when it was lost.
+    /// The encoder was missed before: the stream had the problem `no_media`, or was on its fallback.
     pub(crate) was_off_air: bool,
     epoch: u64,
     tracing: Tracing,
@@ -98,15 +101,27 @@ impl Journal {
             source: event.source,
             at_ms: event.at_ms,
             tracing: event.tracing.clone(),
+            is_fallback: false,
         };
         let key = |it: &Problem| {
             let node = if it.is_cluster_wide { "" } else { &it.node };
             (it.code.clone(), it.subject.clone(), node.to_owned())
         };
         match event.happening() {
-            Some(Happening::StreamBegan { name, epoch, .. }) => {
+            Some(Happening::StreamBegan {
+                name,
+                epoch,
+                source,
+            }) => {
                 self.forget_loss(&name, epoch);
-                self.streams.insert((name, epoch), opened());
+                let is_fallback = source == Some(OnAir::Fallback);
+                self.streams.insert(
+                    (name, epoch),
+                    Opened {
+                        is_fallback,
+                        ..opened()
+                    },
+                );
             }
             Some(Happening::StreamEnded {
                 name,
@@ -115,18 +130,10 @@ impl Journal {
             }) => {
                 self.forget_loss(&name, epoch);
                 let began = self.streams.remove(&(name.clone(), epoch));
-                let is_short =
-                    began.is_some_and(|it| event.at_ms.saturating_sub(it.at_ms) < SHORT_MS);
-                if is_short && reason == End::Lost && self.unsteady.len() < EVENTS_MAX {
-                    let unsteady = self.unsteady.entry(name.clone()).or_default();
-                    (unsteady.losses, unsteady.at_ms) =
-                        (unsteady.losses.saturating_add(1), event.at_ms);
-                } else {
-                    self.unsteady.remove(&name);
-                }
+                self.count_loss(&name, began, reason, event.at_ms);
                 let subject = Subject::stream(&name);
                 let silence = (Code::NoMedia.name().to_owned(), subject, event.node.clone());
-                let was_off_air = self.problems.contains_key(&silence);
+                let was_off_air = reason == End::Expired || self.problems.contains_key(&silence);
                 let is_lost = !matches!(reason, End::Unpublished | End::Closed);
                 let has_successor = self.newest_publish(&name).is_some_and(|it| it.0 > epoch);
                 if is_lost && !has_successor && self.lost.len() < EVENTS_MAX {
@@ -165,6 +172,26 @@ impl Journal {
                 | Happening::OriginStarted,
             )
             | None => {}
+        }
+    }
+
+    /// Takes the end of a publish. A stall shows only in the short publish of the fallback that covers it.
+    fn count_loss(&mut self, name: &str, began: Option<Opened>, reason: End, at_ms: u64) {
+        let short = began.filter(|it| at_ms.saturating_sub(it.at_ms) < SHORT_MS);
+        let is_broken = match (short.map(|it| it.is_fallback), reason) {
+            (Some(false), End::Lost) => true,
+            (Some(true), End::Closed) => false,
+            (Some(false), End::Closed) => return,
+            _ => {
+                self.unsteady.remove(name);
+                return;
+            }
+        };
+        if self.unsteady.len() < EVENTS_MAX {
+            let unsteady = self.unsteady.entry(name.to_owned()).or_default();
+            let was_counted = std::mem::replace(&mut unsteady.is_counted, is_broken);
+            let more = u32::from(is_broken || !was_counted);
+            (unsteady.losses, unsteady.at_ms) = (unsteady.losses.saturating_add(more), at_ms);
         }
     }
 

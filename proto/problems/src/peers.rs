@@ -335,6 +335,7 @@ fn find_lost(lead: &Lead, journal: &mut Journal, inspection: &mut Inspection) {
         let what = match lost.reason {
             End::Drained => "The publisher's edge has shut down",
             End::NoOrigin => "No origin has carried the stream",
+            End::Expired => "The time of the fallback is over",
             End::EdgeLost => {
                 away += EDGE_LEASE;
                 "The publisher's edge is lost"
@@ -349,7 +350,7 @@ fn find_lost(lead: &Lead, journal: &mut Journal, inspection: &mut Inspection) {
         }
     }
     for (name, _) in journal.unsteady.iter().filter(|(_, it)| it.losses >= 3) {
-        let cause = "The publisher loses its connection again and again, within seconds.";
+        let cause = "The publisher stalls or loses its connection again and again, within seconds.";
         inspection.find(Code::PublisherLost, Subject::stream(name), cause);
     }
 }

@@ -63,6 +63,10 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     until_ended(file);
     until_ended(ended);
     assert_eq!([file, ended].map(has_fallback), [true, false]);
+    site.edges[0].until("/problems", |it| {
+        let mut all = it["problems"].as_array().unwrap().iter();
+        all.any(|it| it["code"] == "publisher_lost" && it["subject"]["name"] == "live/file")
+    });
     for (name, viewer) in [("relay", relay), ("after", after)] {
         until("the fallback arrives", PLAYER, || has_fallback(viewer));
         let stream = until_on_air(&site.edges[0], &format!("live/{name}"), "fallback");
@@ -136,6 +140,29 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
         it["source"] == "main" && len(&it["standby"]) == 0
     });
     until_more(&viewer);
+    longest_pause(&viewer, began);
+}
+
+#[test]
+fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
+    let rule = "[[fallback]]\nstreams = 'live/a'\nstream = 'live/other'\n";
+    let site = Site::start_with(1, 1, &format!("{}{rule}", with_ffmpeg()));
+    let (viewer, began) = (Viewer::play(site.public(0), "live", "a"), Instant::now());
+    let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    until_on_air(&site.edges[0], "live/a", "main");
+    let until_fallback = |is_neutral: bool| {
+        until_stream(&site.edges[0], "live/a", |it| {
+            let width = it["video"]["width"].as_u64();
+            it["source"] == "fallback" && width.is_some_and(|it| (it == 160) == is_neutral)
+        });
+        until_more(&viewer);
+    };
+    encoder.kill();
+    until_fallback(true);
+    let mut other = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "other"));
+    until_fallback(false);
+    other.freeze();
+    until_fallback(true);
     longest_pause(&viewer, began);
 }
 

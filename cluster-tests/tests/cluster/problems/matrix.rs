@@ -141,6 +141,7 @@ fn sources(timeouts: Timeouts) {
     cameras.iter().for_each(|it| it.set(State::Silent));
     scene.api.must(r#"POST /jobs {"kind": "fallback", "name": "slate", "streams": "live/a", "file": "vod/none"}"#);
     scene.begins("on_backup stream live/a", "priority 2");
+    scene.begins("standby_silent stream live/a", "priority 1");
     scene.begins("fallback_on_air stream live/b", "no encoder sends");
     scene.begins("job_failed job slate", "the file vod/none cannot be used");
 

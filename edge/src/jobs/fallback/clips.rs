@@ -99,10 +99,8 @@ async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
 
 async fn prepare(job: &Job, format: Format, ready: &Ready) -> Result<(), Failure> {
     let (settings, clips) = (&job.rule.definition.slate, &job.context.clips);
-    if super::other_stream(job)?.is_some() {
-        return Ok(());
-    }
-    // The neutral image is made in a moment. It stands in until the operator's clip is ready, or if that fails.
+    let is_stream = super::other_stream(job)?.is_some();
+    // The neutral image is made in a moment. It stands in until the operator's fallback is ready, or if that fails.
     let neutral = match ffmpeg::is_installed(&job.context.settings) {
         true => {
             clips
@@ -118,6 +116,9 @@ async fn prepare(job: &Job, format: Format, ready: &Ready) -> Result<(), Failure
     };
     if let Ok(neutral) = &neutral {
         ready.send_replace(Some(neutral.clone()));
+    }
+    if is_stream {
+        return Ok(());
     }
     let clip = if settings.has_image() {
         clips
@@ -198,8 +199,10 @@ async fn of_file(
     no_encoder: Option<Failure>,
 ) -> Result<Prepared, Failure> {
     let file = load(job).await?;
+    let is_suitable = file.clip.format().suits(&format);
     match no_encoder {
-        _ if file.clip.format().suits(&format) => Ok(file),
+        Some(_) if is_suitable => Ok(file),
+        None if is_suitable && file.clip.is_like_live() => Ok(file),
         Some(Failure { code, message }) => {
             let why = format!(
                 "the file differs from the encoder in codec, size, frame rate or audio, and is played as it is: {message}"

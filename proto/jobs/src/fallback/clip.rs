@@ -19,6 +19,11 @@ const PERIOD_MIN_MS: u64 = 200;
 /// Audio that goes on for this many milliseconds after the video belongs to the clip. Less is the encoder's padding.
 const OUTLASTS_MS: u64 = 200;
 
+/// Key frames further apart, in milliseconds, make HLS segments longer than those of an encoder.
+const KEY_FRAMES_APART_MS: u64 = 4_000;
+/// Video frames further apart look like a stall to destinations.
+const FRAMES_APART_MS: u64 = 1_000;
+
 /// Collects the first video track and the first audio track of a file.
 #[derive(Debug, Default)]
 pub struct Collector {
@@ -44,7 +49,11 @@ pub struct Loop {
     clip: Arc<Clip>,
     /// Replaces the clip at the end of the round.
     successor: Option<Arc<Clip>>,
+    /// The configurations that are due, and all that are in force once those are sent.
     configs: VecDeque<Frame>,
+    announced: Vec<Frame>,
+    /// The H.264 configuration of the clip, if it travels in the key frames instead.
+    inline: Option<Bytes>,
     next: usize,
     round_ms: u64,
     /// When the next audio frame is due. A round is no whole number of audio frames, and players hear gaps and overlaps.
@@ -195,6 +204,18 @@ impl Clip {
         self.format
     }
 
+    /// Whether its video, if it has any, has frames and key frames as often as a live stream should, also from one round to the next.
+    #[must_use]
+    pub fn is_like_live(&self) -> bool {
+        let is_even = |is_meant: fn(&Frame) -> bool, apart_ms| {
+            let frames = self.frames.iter().filter(|it| is_meant(it));
+            let times: Vec<_> = frames.map(|it| it.time.0).chain([self.period_ms]).collect();
+            times.windows(2).all(|it| it[1] - it[0] <= apart_ms)
+        };
+        is_even(|it| it.class == Class::Key, KEY_FRAMES_APART_MS)
+            && is_even(|it| it.kind == Kind::Video, FRAMES_APART_MS)
+    }
+
     pub(crate) const fn period_ms(&self) -> u64 {
         self.period_ms
     }
@@ -218,6 +239,8 @@ impl Loop {
     pub fn new(clip: Arc<Clip>) -> Self {
         Self {
             configs: clip.configs.iter().cloned().collect(),
+            announced: clip.configs.clone(),
+            inline: None,
             clip,
             successor: None,
             next: 0,
@@ -262,8 +285,11 @@ impl Loop {
                 time = (self.audio_us + 500) / 1_000;
                 self.audio_us += step;
             }
+            let sets = self.inline.as_ref().filter(|_| frame.class == Class::Key);
+            let whole = sets.and_then(|it| segment::with_parameter_sets(it, &frame.payload));
             return Some(Frame {
                 time: MediaTime(time),
+                payload: whole.unwrap_or_else(|| frame.payload.clone()),
                 ..frame.clone()
             });
         }
@@ -272,15 +298,30 @@ impl Loop {
 
     fn begin_round(&mut self) {
         (self.next, self.round_ms) = (0, self.round_ms + self.clip.period_ms);
-        if let Some(clip) = self.successor.take() {
-            let is_new = |config: &&Frame| {
-                self.clip
-                    .configs
-                    .iter()
-                    .all(|it| it.payload != config.payload)
-            };
-            self.configs = clip.configs.iter().filter(is_new).cloned().collect();
-            self.clip = clip;
+        let Some(clip) = self.successor.take() else {
+            return;
+        };
+        // A new configuration within a publish is a discontinuity in HLS, at which VLC 3 stops.
+        let is_same_format = clip.format.suits(&self.clip.format);
+        self.inline = None;
+        for config in &clip.configs {
+            let is_same_track = |it: &Frame| (it.kind, it.slot) == (config.kind, config.slot);
+            let known = self.announced.iter().find(|it| is_same_track(it));
+            match (known.map(|it| &it.payload[..]), &config.payload[..]) {
+                (Some(known), new) if known == new => {}
+                (Some([0x17, 0, ..]), [0x17, 0, ..]) if is_same_format => {
+                    self.inline = Some(config.payload.clone());
+                }
+                // Further bytes of an AAC configuration only say that it has no extensions.
+                (Some(known), new @ [0xaf, 0, _, _, ..])
+                    if is_same_format && known.get(..4) == new.get(..4) => {}
+                _ => {
+                    self.announced.retain(|it| !is_same_track(it));
+                    self.announced.push(config.clone());
+                    self.configs.push_back(config.clone());
+                }
+            }
         }
+        self.clip = clip;
     }
 }

@@ -36,6 +36,8 @@ pub struct Memo {
     pub covering_since_ms: Option<u64>,
     /// The newest epoch in which the fallback was on air.
     pub own_epoch: u64,
+    /// The last encoder has ended the stream on purpose.
+    pub is_ended: bool,
 }
 
 /// Follows the frames of a stream.
@@ -52,6 +54,7 @@ pub struct Watch {
     left_at: Option<Instant>,
     /// When the fallback's time is over.
     until: Option<Instant>,
+    has_expired: bool,
 }
 
 impl Watch {
@@ -72,6 +75,7 @@ impl Watch {
             pulse: Pulse::new(now),
             left_at: memo.and_then(|it| it.covering_since_ms).map(|_| now),
             until: None,
+            has_expired: false,
         }
     }
 
@@ -89,7 +93,7 @@ impl Watch {
         let own = self.memo.own_epoch;
         for (epoch, frame) in frames.filter(|(epoch, _)| epoch.0 > own) {
             if std::mem::replace(&mut self.epoch, epoch) != epoch {
-                self.meter = Meter::default();
+                (self.meter, self.memo.is_ended) = (Meter::default(), false);
             }
             self.meter.note(frame);
             self.pulse.note(frame);
@@ -106,14 +110,23 @@ impl Watch {
 
     /// The publisher of this epoch has ended the stream on purpose.
     pub fn handle_orderly_end(&mut self, epoch: Epoch) {
-        if epoch.0 > self.memo.own_epoch && !self.after_end {
-            self.dismiss();
+        if epoch.0 > self.memo.own_epoch {
+            self.memo.is_ended = true;
+            if !self.after_end {
+                self.dismiss();
+            }
         }
     }
 
     /// Ends the broadcast. The next encoder begins another one.
     pub const fn dismiss(&mut self) {
-        self.phase = Phase::Off;
+        (self.phase, self.has_expired) = (Phase::Off, false);
+    }
+
+    /// Whether the last broadcast has ended because the fallback's time was over, while its encoder was still missed.
+    #[must_use]
+    pub const fn has_expired(&self) -> bool {
+        self.has_expired
     }
 
     /// Call it several times a second. `wall_ms` is the time since 1970.
@@ -141,7 +154,7 @@ impl Watch {
             self.memo.format = known.or(measured);
         }
         if self.phase == Phase::Covering && self.until.is_some_and(|until| now >= until) {
-            self.dismiss();
+            (self.phase, self.has_expired) = (Phase::Off, !self.memo.is_ended);
         }
         self.phase
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use model::{Class, Epoch, Frame, Kind as Medium, MediaTime, Secret};
 use proptest::prelude::*;
 use selvage_jobs::fallback::{
-    Collector, DEFAULT_RULE, Loop, Memo, Phase, Settings, Watch, default_rule,
+    Clip, Collector, DEFAULT_RULE, Loop, Memo, Phase, Settings, Watch, default_rule,
 };
 use selvage_jobs::wire::{JobId, Report, Status};
 use selvage_jobs::{Catalog, Definition, Kind, Rule, Scheduler};
@@ -109,6 +109,7 @@ fn a_fallback_covers_a_stall_and_a_loss_for_its_time_and_no_orderly_end() {
         [Phase::Covering, Phase::Covering, Phase::Off],
         "the next worker goes on"
     );
+    assert!(next.has_expired());
 
     send(&mut watch, 3, 20_000, &at);
     watch.handle_left(at(23_010));
@@ -141,6 +142,66 @@ fn a_fallback_covers_a_stall_and_a_loss_for_its_time_and_no_orderly_end() {
 }
 
 #[test]
+fn the_end_of_a_fallback_after_an_orderly_end_is_no_loss() {
+    let settings = Settings {
+        seconds: Some(5),
+        after_end: true,
+        ..Settings::default()
+    };
+    let at = clock();
+    let mut watch = Watch::new(&settings, None, at(0));
+    send(&mut watch, 1, 0, &at);
+    watch.handle_orderly_end(Epoch(1));
+    let phases = [5_000, 11_000].map(|ms| watch.poll(at(ms), ms));
+    assert_eq!(
+        (phases, watch.has_expired()),
+        ([Phase::Covering, Phase::Off], false)
+    );
+}
+
+/// A clip of so many seconds. Its configurations end with `variant`.
+fn clip(seconds: u64, variant: u8) -> Arc<Clip> {
+    let sets = [
+        b"\x17\0\0\0\0\x01\x42\xc0\x14\xff\xe1\0\x02\x67\x42\x01\0\x02\x68",
+        &[variant][..],
+    ]
+    .concat();
+    let mut collector = Collector::default();
+    collector.push(
+        &flv::frame(Medium::Video, MediaTime(0), sets.into())
+            .unwrap()
+            .unwrap(),
+    );
+    for time in (0..seconds * 1_000).step_by(40) {
+        collector.push(&video(time, time == 0));
+    }
+    Arc::new(collector.finish().unwrap())
+}
+
+#[test]
+fn a_clip_of_the_same_format_follows_without_a_new_configuration() {
+    let mut rounds = Loop::new(clip(2, 1));
+    rounds.replace(clip(2, 2));
+    let all: Vec<_> = std::iter::from_fn(|| rounds.poll(5_000))
+        .filter(|it| it.kind == Medium::Video)
+        .collect();
+    assert_eq!(all.iter().filter(|it| it.class == Class::Config).count(), 1);
+    let keys = all.iter().filter(|it| it.class == Class::Key);
+    let has_sets: Vec<_> = keys
+        .map(|it| it.payload.windows(2).any(|it| it == [0x68, 2]))
+        .collect();
+    assert_eq!(has_sets, [false, true, true]);
+}
+
+#[test]
+fn a_file_with_rare_key_frames_is_not_like_a_live_stream() {
+    assert_eq!(
+        [2, 10].map(|seconds| clip(seconds, 1).is_like_live()),
+        [true, false]
+    );
+}
+
+#[test]
 fn slides_are_no_stall() {
     let at = clock();
     let mut watch = Watch::new(&Settings::default(), None, at(0));
@@ -163,9 +224,15 @@ fn the_most_specific_rule_applies_and_the_default_only_to_streams_with_a_push() 
         image: "../a.png".to_owned(),
         ..Settings::default()
     };
-    let refused = [both, path, of_stream("live/a"), of_stream("live/*")]
-        .map(|it| rule("live/a", it).unwrap_err());
-    assert_eq!(refused, ["file", "image", "stream", "stream"]);
+    let refused = [
+        both,
+        path,
+        of_stream("live/a"),
+        of_stream("live/*"),
+        of_stream("other/{name}"),
+    ]
+    .map(|it| rule("live/a", it).unwrap_err());
+    assert_eq!(refused, ["file", "image", "stream", "stream", "stream"]);
 
     let other = |kind, streams: &str, on_demand| {
         let urls = vec![Secret::new("rtmp://example.com/live/{name}")];

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use selvage_problems::{
-    Code, Cursor, EVENTS_MAX, End, Happening, Identity, Lead, Node, Now, Published, Receipt,
+    Code, Cursor, EVENTS_MAX, End, Happening, Identity, Lead, Node, Now, OnAir, Published, Receipt,
     Report, Settings, Subject, Tracing,
 };
 
@@ -146,6 +146,10 @@ impl Cluster {
     }
 
     fn publish(&mut self, edge: usize, epoch: u64) {
+        self.publish_as(edge, epoch, OnAir::Main);
+    }
+
+    fn publish_as(&mut self, edge: usize, epoch: u64, source: OnAir) {
         let (name, claim) = (
             "live/a".to_owned(),
             Published {
@@ -159,7 +163,7 @@ impl Cluster {
             &Happening::StreamBegan {
                 name,
                 epoch,
-                source: None,
+                source: Some(source),
             },
         );
     }
@@ -303,6 +307,33 @@ fn an_encoder_that_keeps_losing_its_connection_is_one_problem() {
             "problem.ended publisher_lost"
         ]
     );
+}
+
+#[test]
+fn a_fallback_hides_neither_an_unsteady_encoder_nor_one_that_never_returns() {
+    for reason in [End::Lost, End::Closed] {
+        let mut cluster = Cluster::start();
+        for round in 1..=4 {
+            assert_eq!(
+                cluster.problems().len(),
+                usize::from(round > 3),
+                "{reason:?}"
+            );
+            cluster.publish(3, 2 * round);
+            cluster.run(1);
+            cluster.unpublish(3, reason);
+            cluster.publish_as(3, 2 * round + 1, OnAir::Fallback);
+            cluster.run(1);
+            cluster.unpublish(3, End::Closed);
+            cluster.run(4);
+        }
+        cluster.publish_as(3, 20, OnAir::Fallback);
+        cluster.run(60);
+        assert!(cluster.problems().is_empty());
+        cluster.unpublish(3, End::Expired);
+        cluster.run(5);
+        assert_eq!(cluster.problems(), ["publisher_lost live/a"]);
+    }
 }
 
 #[test]

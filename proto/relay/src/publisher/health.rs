@@ -59,7 +59,11 @@ impl Monitor {
 
     /// Returns the health if it has changed.
     pub(super) fn judge(&mut self, situation: Situation, now: Instant) -> Option<Health> {
-        let timeout = if situation.is_on_air { STALL } else { LAPSE };
+        // A change of source loses the frames that a jittery uplink would deliver a moment later.
+        let timeout = match situation.is_on_air {
+            true => STALL.max(self.pulse.expected_hiccup()),
+            false => LAPSE,
+        };
         if situation.is_held {
             self.pulse.excuse(now);
         }
