@@ -149,7 +149,9 @@ impl Turn {
     fn wanted_marks(&self) -> Vec<Mark> {
         let (priority, health) = (self.priority, self.health);
         let is_waiting = matches!(self.stage, Stage::Waiting | Stage::Queued);
-        let is_encoder = is_waiting && priority != Priority::FALLBACK;
+        // Until the log has granted the claim, worse sources would take the name for free, and claim it, too.
+        let is_encoder =
+            (is_waiting || self.stage == Stage::Claiming) && priority != Priority::FALLBACK;
         // The mark of the priority comes first: a holder yields as soon as it sees one of the others.
         let all = [
             (Mark::Ready(priority), is_encoder && health >= Health::Ready),
