@@ -135,7 +135,7 @@ pub(super) const GUARANTEES: &[Guarantee] = &[
     },
     Guarantee {
         sentence: "A recording has every frame once and in order.",
-        checks: &[check(Phase::Finished, disks_have_room, every_frame_recorded)],
+        checks: &[check(Phase::Finished, always, every_frame_recorded)],
     },
     Guarantee {
         sentence: "The Raft log orders the sessions of a recording, not wall clocks.",
@@ -165,7 +165,7 @@ pub(super) const GUARANTEES: &[Guarantee] = &[
         checks: &[
             check(Phase::Fault, a_disk_is_full, streams_flow),
             check(Phase::Fault, a_disk_is_full, writes_are_answered),
-            check(Phase::Fault, a_disk_is_full, publishers_are_told),
+            check(Phase::Fault, a_disk_is_full, other_origins_record),
         ],
     },
     Guarantee {
@@ -241,10 +241,6 @@ fn a_link_is_cut(fault: Fault) -> bool {
 
 fn a_disk_is_full(fault: Fault) -> bool {
     matches!(fault, Fault::FullDisk(_))
-}
-
-fn disks_have_room(fault: Fault) -> bool {
-    !a_disk_is_full(fault)
 }
 
 impl Evidence {
@@ -537,12 +533,13 @@ fn deleted_stays_deleted(it: &Evidence) -> Checked {
     })
 }
 
-fn publishers_are_told(it: &Evidence) -> Checked {
+/// Only one disk is full, so no publisher has a reason to get the error.
+fn other_origins_record(it: &Evidence) -> Checked {
     let code = "NetStream.Record.DiskQuotaExceeded";
-    let streams = it.workload.streams.iter();
-    let told = streams.filter(|it| it.newest().was_told(code)).count();
-    ensure(told == 2, || {
-        format!("{told} publishers got {code}; the origin carries two")
+    each(&it.workload.streams, |stream| {
+        ensure(!stream.newest().was_told(code), || {
+            format!("the publisher of {} got {code}", stream.name())
+        })
     })
 }
 
