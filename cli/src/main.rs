@@ -119,6 +119,8 @@ enum Command {
     Bench(bench::Command),
     #[command(hide = true)]
     Scale(scale::Flags),
+    #[command(hide = true)]
+    FillSecret(scale::secret::Flags),
     Completions(pages::Completions),
     Man(pages::Man),
 }
@@ -169,6 +171,7 @@ fn main() -> ExitCode {
         Command::So(command) => so::main(&command),
         Command::Bench(command) => bench::main(&command),
         Command::Scale(flags) => scale::main(&flags),
+        Command::FillSecret(flags) => scale::secret::main(&flags),
         Command::Completions(flags) => pages::completions(&flags, Arguments::command()),
         Command::Man(flags) => pages::man(&flags, Arguments::command()),
     }
@@ -192,8 +195,7 @@ mod tests {
     use super::*;
 
     /// Commands that administer no Selvage cluster: servers, clients of streams and objects, and tools.
-    const OTHERS: &str =
-        "serve init dev origin edge publish play call peer group so bench scale completions man";
+    const OTHERS: &str = "serve init dev origin edge publish play call peer group so bench scale fill-secret completions man";
 
     /// The commands below `command` that lack `--json`.
     fn without_json(command: &clap::Command) -> Vec<String> {

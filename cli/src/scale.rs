@@ -4,6 +4,7 @@
 //! would fail with a conflict. So the chart's Deployments have no `replicas`, and this command sets them.
 
 mod api;
+pub(crate) mod secret;
 
 use std::process::ExitCode;
 
@@ -36,11 +37,12 @@ struct Event {
     minimum: u64,
 }
 
+fn is_name(name: &str) -> bool {
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
+    name.starts_with(char::is_alphanumeric) && name.bytes().all(fits)
+}
+
 fn count(text: &str) -> Result<(String, u64), String> {
-    let is_name = |name: &str| {
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
-        name.starts_with(char::is_alphanumeric) && name.bytes().all(fits)
-    };
     let parts = text.split_once('=').filter(|(name, _)| is_name(name));
     let parsed = parts.and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
     parsed.ok_or_else(|| "expected a name and a number, such as media-edge=2".to_owned())
@@ -90,7 +92,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 async fn scale(api: &Api, name: &str, wanted: impl Fn(u64) -> u64) -> Result<(), Failure> {
     // Zero is left out.
     let replicas = |scale: &Value| scale["spec"]["replicas"].as_u64().unwrap_or(0);
-    let path = api.path("apps/v1", &format!("deployments/{name}/scale"));
+    let path = api.path("apis/apps/v1", &format!("deployments/{name}/scale"));
     let change = |scale: &Value| {
         let count = wanted(replicas(scale));
         (count != replicas(scale)).then(|| json!({"spec": {"replicas": count}}))
@@ -101,7 +103,7 @@ async fn scale(api: &Api, name: &str, wanted: impl Fn(u64) -> u64) -> Result<(),
 
 async fn set_minimum(api: &Api, name: &str, count: u64) -> Result<(), Failure> {
     let path = api.path(
-        "autoscaling/v2",
+        "apis/autoscaling/v2",
         &format!("horizontalpodautoscalers/{name}"),
     );
     let change = |scaler: &Value| {

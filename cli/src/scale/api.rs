@@ -66,7 +66,7 @@ impl Api {
 
     /// The path of an object in the namespace of the pod.
     pub(super) fn path(&self, group: &str, object: &str) -> String {
-        format!("/apis/{group}/namespaces/{}/{object}", self.namespace)
+        format!("/{group}/namespaces/{}/{object}", self.namespace)
     }
 
     /// Applies the merge patch that `change` makes of an object, unless another client has changed the object meanwhile:
