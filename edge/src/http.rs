@@ -22,6 +22,7 @@ mod tracks;
 mod visits;
 
 use model::StreamKey;
+use std::collections::HashMap;
 
 pub(crate) use self::admin::admin_routes;
 pub(crate) use self::console::Console;
@@ -37,6 +38,7 @@ use crate::access::Gate;
 use crate::egress::Readers;
 use crate::egress::Recordings;
 use crate::egress::segments::Lives;
+use crate::observe::metrics::Share;
 use crate::transport::tunnel::Tunnels;
 
 /// What HTTP clients find, whichever port they use. Clones are the same.
@@ -73,9 +75,20 @@ impl Web {
     }
 
     /// How many HTTP clients each stream has.
-    pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
-        let mut audience = self.readers.audience();
-        audience.extend(self.visits.audience());
+    pub(crate) fn audience(&self) -> Vec<(StreamKey, Share)> {
+        let readers = self.readers.audience().into_iter();
+        let readers = readers.map(|(key, count)| (key, Share::whole(count)));
+        readers.chain(self.hls_audience()).collect()
+    }
+
+    /// This edge's share of the HLS viewers of each stream. Visits count only where no segment was loaded, as behind a cache.
+    pub(crate) fn hls_audience(&self) -> HashMap<StreamKey, Share> {
+        let visits = self.visits.audience().into_iter();
+        let mut audience: HashMap<_, _> = visits
+            .map(|(key, count)| (key, Share::whole(count)))
+            .collect();
+        audience.extend(self.segments.audience());
+        audience.retain(|_, share| share.0 > 0);
         audience
     }
 }

@@ -33,7 +33,7 @@ TARGET = {"namespace", "service", "pod"}
 def declared():
     """The metrics that the sources declare: name -> (kind, labels)."""
     call = re.compile(
-        r'\.\s*(counters?|gauges?|histograms?)\(\s*"(selvage_\w+)",\s*"(?:[^"\\]|\\.)*",?\s*(?:&\[([^\]]*)\])?',
+        r'\.\s*(?:fractional_)?(counters?|gauges?|histograms?)\(\s*"(selvage_\w+)",\s*"(?:[^"\\]|\\.)*",?\s*(?:&\[([^\]]*)\])?',
         re.S,
     )
     single = re.compile(r'name: "(selvage_\w+)",\s*help: "(?:[^"\\]|\\.)*",\s*grows: (true|false)')

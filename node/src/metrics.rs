@@ -38,6 +38,8 @@ pub type Counter = prometheus::IntCounter;
 pub type Counters = prometheus::IntCounterVec;
 /// A current value.
 pub type Gauge = prometheus::IntGauge;
+/// A current value that need not be a whole number.
+pub type FractionalGauge = prometheus::Gauge;
 /// Current values with labels.
 pub type Gauges = prometheus::IntGaugeVec;
 /// A distribution of durations in seconds.
@@ -126,6 +128,12 @@ impl Metrics {
     #[must_use]
     pub fn gauge(&self, name: &'static str, help: &'static str) -> Gauge {
         self.made(Gauge::new(name, help))
+    }
+
+    /// A new current value that need not be a whole number.
+    #[must_use]
+    pub fn fractional_gauge(&self, name: &'static str, help: &'static str) -> FractionalGauge {
+        self.made(FractionalGauge::new(name, help))
     }
 
     /// New current values with `labels`.

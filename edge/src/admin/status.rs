@@ -30,7 +30,7 @@ use crate::ingest::Ingests;
 use crate::jobs::exchange::Exchanges;
 use crate::jobs::worker::Running;
 use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
-use crate::observe::metrics::{EdgeMetrics, Totals};
+use crate::observe::metrics::{EdgeMetrics, Share, Totals};
 use crate::observe::trace::Request;
 use crate::runtime::mailbox::Shards;
 use crate::session::shard::Query;
@@ -109,21 +109,21 @@ impl Status {
     }
 
     /// The totals, and how many clients play each stream.
-    async fn totals(&self) -> (Totals, HashMap<StreamKey, usize>) {
+    async fn totals(&self) -> (Totals, HashMap<StreamKey, Share>) {
         let mut totals = Totals {
             published: self.ingests.count(),
             ..Totals::default()
         };
         // Several shards may watch the same stream.
-        let mut watched = HashMap::new();
+        let mut watched = HashMap::<_, Share>::new();
         for reply in self.ask(Query::Report) {
             let report = reply.await.unwrap_or_default();
             totals.published += report.published;
             totals.backlog += report.backlog;
             totals.handshakes += report.handshakes;
             for (key, viewers) in report.audience {
-                totals.viewers += viewers;
-                *watched.entry(key).or_default() += viewers;
+                totals.viewers += Share::whole(viewers);
+                *watched.entry(key).or_default() += Share::whole(viewers);
             }
         }
         for (key, viewers) in self.web.audience() {
@@ -138,7 +138,7 @@ impl Status {
         let (totals, watched) = self.totals().await;
         Load {
             connections: self.permits.held() as u64,
-            viewers: totals.viewers as u64,
+            viewers: totals.viewers.rounded(),
             published: totals.published as u64,
             watched: totals.watched as u64,
             audience: audience(watched),
@@ -194,7 +194,7 @@ impl Status {
                         instance: key.at.instance.to_string(),
                         stream: key.name.to_string(),
                     };
-                    present.insert(named, [viewers as u64]);
+                    present.insert(named, [viewers.rounded()]);
                 }
                 streams.show(&present);
             }
@@ -203,14 +203,14 @@ impl Status {
 }
 
 /// The streams with the most viewers, the first [`AUDIENCE_MAX`] of them.
-fn audience(watched: HashMap<StreamKey, usize>) -> Vec<Audience> {
+fn audience(watched: HashMap<StreamKey, Share>) -> Vec<Audience> {
     let mut watched: Vec<_> = watched.into_iter().collect();
     // The same order every time, so that a load that stays the same is not reported again.
     watched.sort_by(|(a, most), (b, more)| more.cmp(most).then_with(|| a.cmp(b)));
     watched.truncate(AUDIENCE_MAX);
     let audience = watched.iter().map(|(key, viewers)| Audience {
         key: Some(key.into()),
-        viewers: *viewers as u64,
+        viewers: viewers.rounded(),
     });
     audience.collect()
 }

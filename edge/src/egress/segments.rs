@@ -15,7 +15,7 @@ use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::aligner::Selection;
 use segment::multivariant::PartId;
-use segment::{Packager, Popular};
+use segment::{Audience, Packager, Popular};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -26,6 +26,7 @@ use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::limits::ABSENT_STREAMS_MAX;
+use crate::observe::metrics::Share;
 use crate::observe::trace::{Fault, Spans};
 
 /// All of them. Clones are the same.
@@ -48,6 +49,8 @@ pub(crate) struct Live {
     asked: Mutex<Instant>,
     /// A popular file stays in slices if the process cannot afford its copy.
     popular: Mutex<Popular<Option<Arc<Whole>>>>,
+    /// The stream that its players watch, which is the source of a rendition, and their loads.
+    audience: Mutex<Option<(StreamKey, Audience)>>,
     subscription: Subscription,
 }
 
@@ -125,6 +128,20 @@ impl Lives {
         self.streams.jobs()
     }
 
+    /// This edge's share of the viewers of each stream whose segments were loaded, over all variants.
+    pub(crate) fn audience(&self) -> HashMap<StreamKey, Share> {
+        let all: Vec<_> = lock(&self.by_key).values().cloned().collect();
+        let mut shares = HashMap::<_, Share>::new();
+        for live in all {
+            if let Some((stream, audience)) = &*lock(&live.audience)
+                && let Some(viewers) = live.look(|packager| audience.viewers(packager))
+            {
+                *shares.entry(stream.clone()).or_default() += Share::of(viewers);
+            }
+        }
+        shares
+    }
+
     /// Whether the stream is received with these tracks.
     pub(crate) fn has(&self, stream: &StreamKey, selection: Selection) -> bool {
         lock(&self.by_key).contains_key(&(stream.clone(), selection))
@@ -159,6 +176,7 @@ impl Lives {
             packed,
             asked: Mutex::new(Instant::now()),
             popular: Mutex::default(),
+            audience: Mutex::default(),
         });
         by_key.insert(key.clone(), live.clone());
         let named = (key.clone(), Arc::downgrade(&live));
@@ -260,6 +278,13 @@ impl Live {
         let account = self.packed.charge.account().of(Payer::Viewers);
         let kept = lock(&self.popular).ask(name, || Whole::keep(slices, &account))?;
         (*kept).clone()
+    }
+
+    /// A viewer of `stream` has got a file of this variant.
+    pub(crate) fn count(&self, stream: &StreamKey, file: &str) {
+        let mut audience = lock(&self.audience);
+        let (_, audience) = audience.get_or_insert_with(|| (stream.clone(), Audience::default()));
+        audience.note(&lock(&self.packed.packager), file);
     }
 
     /// A segment or a part that many players ask for.

@@ -12,7 +12,8 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use jobs::ladder::Folder;
-use model::{StreamKey, VhostName};
+use model::{Kind, StreamKey, VhostName};
+use segment::aligner::Take;
 use segment::{Packager, QUERY, Refusal, Request};
 
 use super::charge::Price;
@@ -120,12 +121,24 @@ pub(super) async fn serve(
         Ok(response) => {
             if response.status() == StatusCode::OK {
                 guest.keep_live();
+                if matches!(wanted, Wanted::Segment(_))
+                    && !sender.is_head
+                    && !is_extra_audio(folder, &live)
+                {
+                    live.count(guest.grant.stream(), file);
+                }
             }
             guest.report(&response, file, || live.publish());
             share(response, &guest.grant, sender)
         }
         Err(refusal) => sender.deny("play", &refusal),
     }
+}
+
+/// Whether a variant is audio that its players load beside a variant with video.
+fn is_extra_audio(folder: &Folder, live: &Live) -> bool {
+    folder.selection.video == Take::Nothing
+        && live.look(|it| it.inventory().main(Kind::Video).is_some())
 }
 
 /// The stream of a folder, or the response that says why there is none.

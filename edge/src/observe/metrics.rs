@@ -118,11 +118,45 @@ impl std::ops::AddAssign for Handshakes {
     }
 }
 
+/// A number of viewers, in thousandths: an HLS viewer may load only some of its segments from this edge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Share(pub(crate) u64);
+
+impl Share {
+    pub(crate) const fn whole(viewers: usize) -> Self {
+        Self(viewers as u64 * 1_000)
+    }
+
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the cast saturates"
+    )]
+    pub(crate) fn of(viewers: f64) -> Self {
+        Self((viewers * 1_000.0).round() as u64)
+    }
+
+    pub(crate) const fn rounded(self) -> u64 {
+        (self.0 + 500) / 1_000
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "no audience is that large")]
+    fn exact(self) -> f64 {
+        self.0 as f64 / 1_000.0
+    }
+}
+
+impl std::ops::AddAssign for Share {
+    fn add_assign(&mut self, other: Self) {
+        self.0 += other.0;
+    }
+}
+
 /// The totals of all shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     /// Plays of clients.
-    pub(crate) viewers: usize,
+    pub(crate) viewers: Share,
     /// Publishes requested or granted.
     pub(crate) published: usize,
     /// Streams watched, each counted once.
@@ -148,7 +182,7 @@ struct Instruments {
     frames: Counter,
     skips: Counter,
     requests: Histogram,
-    viewers: Gauge,
+    viewers: node::metrics::FractionalGauge,
     streams: Gauges,
     backlog: Gauge,
     origins: Gauge,
@@ -241,7 +275,7 @@ impl EdgeMetrics {
                 "Time from a client's request about a shared object to the response.",
                 SECONDS,
             ),
-            viewers: metrics.gauge("selvage_viewers", "Streams being played by clients."),
+            viewers: metrics.fractional_gauge("selvage_viewers", "Streams being played by clients. An HLS viewer of several edges counts at each in part."),
             streams: metrics.gauges(
                 "selvage_streams",
                 "Streams published and streams watched by clients of this edge.",
@@ -350,7 +384,7 @@ impl EdgeMetrics {
     /// Shows what the shards reported.
     pub(crate) fn set_totals(&self, totals: &Totals) {
         let instruments = &self.0;
-        instruments.viewers.set(level(totals.viewers));
+        instruments.viewers.set(totals.viewers.exact());
         instruments.backlog.set(level(totals.backlog));
         for (role, count) in [("published", totals.published), ("watched", totals.watched)] {
             let gauge = instruments.streams.with_label_values(&[role]);

@@ -20,6 +20,10 @@ use remux::Notice;
 use remux::limits::NOTICES_MAX;
 use tracing::info;
 
+use super::metrics::Share;
+
+const HLS: &str = "hls";
+
 /// The sessions that have begun, by number. Clones are the same.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sessions(Arc<Mutex<Listed>>);
@@ -128,15 +132,15 @@ impl Sessions {
         lock(&self.0).all.contains_key(&number)
     }
 
-    /// All publishers, and the viewers of live streams in numbers.
-    pub(crate) fn summary(&self) -> SessionAnswer {
+    /// All publishers, and the viewers of live streams in numbers. `hls` replaces the sessions of HLS, which are addresses.
+    pub(crate) fn summary(&self, hls: HashMap<StreamKey, Share>) -> SessionAnswer {
         let all: Vec<_> = lock(&self.0).all.values().cloned().collect();
         let (mut answer, mut counts) = (SessionAnswer::default(), HashMap::new());
         for session in &all {
             let about = &session.about;
             if about.is_publish {
                 answer.sessions.extend(session.describe());
-            } else if !session.is_recorded.load(Relaxed) {
+            } else if !session.is_recorded.load(Relaxed) && about.protocol != HLS {
                 *counts.entry((&about.stream, about.protocol)).or_default() += 1;
             }
         }
@@ -146,8 +150,15 @@ impl Sessions {
                 stream: stream.path(),
                 protocol: protocol.to_owned(),
                 count,
+                thousandths: None,
             });
-        answer.viewers = viewers.collect();
+        let shares = hls.into_iter().map(|(stream, share)| Viewers {
+            stream: stream.path(),
+            protocol: HLS.to_owned(),
+            count: share.rounded(),
+            thousandths: Some(share.0),
+        });
+        answer.viewers = viewers.chain(shares).collect();
         answer
     }
 

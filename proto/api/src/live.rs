@@ -78,6 +78,8 @@ struct Stream<'a> {
     standby: Vec<(&'a str, &'a Session)>,
     /// Edge, protocol and number.
     viewers: Vec<(&'a str, &'a str, u64)>,
+    /// The sum of the edges' shares of the HLS viewers.
+    thousandths: u64,
     problems: Vec<&'a Problem>,
 }
 
@@ -97,6 +99,7 @@ impl<'a> Live<'a> {
                 publisher: None,
                 standby: Vec::new(),
                 viewers: Vec::new(),
+                thousandths: 0,
                 problems: problems.remove(path.as_str()).unwrap_or_default(),
             };
             (path, stream)
@@ -121,9 +124,7 @@ impl<'a> Live<'a> {
             }
             for viewers in &answer.viewers {
                 if let Some(stream) = streams.get_mut(&viewers.stream) {
-                    stream
-                        .viewers
-                        .push((edge, &viewers.protocol, viewers.count));
+                    stream.add_viewers(edge, viewers);
                 }
             }
         }
@@ -254,7 +255,20 @@ impl<'a> Live<'a> {
     }
 }
 
-impl Stream<'_> {
+impl<'a> Stream<'a> {
+    /// Shares are rounded so that they add up to their rounded sum.
+    fn add_viewers(&mut self, edge: &'a str, viewers: &'a fabric::v1::Viewers) {
+        let rounded = |thousandths: u64| thousandths.saturating_add(500) / 1_000;
+        let before = self.thousandths;
+        self.thousandths = before.saturating_add(viewers.thousandths.unwrap_or(0));
+        let count = match viewers.thousandths {
+            Some(_) => rounded(self.thousandths) - rounded(before),
+            None => viewers.count,
+        };
+        self.viewers
+            .extend((count > 0).then_some((edge, viewers.protocol.as_str(), count)));
+    }
+
     fn edge(&self) -> Option<&str> {
         self.state.holder.as_ref().map(|it| it.edge.as_str())
     }

@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 pub mod aligner;
+mod audience;
 mod configured;
 mod cue;
 mod cut;
@@ -53,6 +54,7 @@ mod track;
 mod tracks;
 pub mod transport;
 
+pub use audience::Audience;
 pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
 pub use ending::Ending;

@@ -316,6 +316,11 @@ impl Packager {
         }
     }
 
+    /// The finished segments that it keeps, oldest first.
+    pub(crate) fn finished(&self) -> impl DoubleEndedIterator<Item = &Segment> {
+        self.segments.iter()
+    }
+
     /// The finished segments of a playlist, oldest first, and the one that is being made.
     pub(crate) fn listed(&self) -> (impl Iterator<Item = &Segment>, Option<&Segment>) {
         let is_listed = |segment: &Segment| segment.listed != Listed::No;

@@ -185,6 +185,18 @@ mod needs_system {
         edges[3].start_again();
         until("the edge is ready", SOON, || edges[3].is_ready());
         played(2);
+        // All players have one address, and each of them uses all edges.
+        until("the edges count 200 viewers together", PLAYER, || {
+            let share = |edge: &Node| -> f64 {
+                let (_, page) = http::get(edge.http, "/metrics").unwrap();
+                let value = page
+                    .lines()
+                    .find_map(|it| it.strip_prefix("selvage_viewers "));
+                value.unwrap().parse().unwrap()
+            };
+            let sum: f64 = [0, 2, 3].map(|index| share(&edges[index])).iter().sum();
+            (190.0..=210.0).contains(&sum)
+        });
         audience.is_over.store(true, Ordering::Relaxed);
         for player in players {
             player.join().unwrap();

@@ -6,6 +6,7 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod audience;
 mod continuity;
 mod corpus;
 mod faults;
