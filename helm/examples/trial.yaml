@@ -4,6 +4,8 @@ origin:
   persistence: {size: 1Gi}
   config:
     limits: {backlog_total: 128MiB}
+    # The default would keep the whole volume free.
+    record: {keep_free: 256MiB}
   resources:
     requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 512Mi}

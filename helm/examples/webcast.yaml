@@ -1,6 +1,7 @@
 # An event with many viewers: the number of edges follows the load, and edges are removed one at a time.
 # Viewers may stay on a terminating edge for an hour. Five origins on five nodes.
-# Encoders use the Service of the ingest pool. The autoscaler needs metrics-server and prometheus-adapter.
+# Encoders use the Service of the ingest pool. The autoscaler needs metrics-server, prometheus-adapter,
+# and a Prometheus in the namespace monitoring; with Prometheus Operator, set monitoring.serviceMonitor.enabled.
 origin:
   replicas: 5
   founders: 5
@@ -37,3 +38,5 @@ tracing:
   enabled: true
   endpoint: http://collector.observability:4317
   sample: 0.01
+networkPolicy:
+  monitoringFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

@@ -49,7 +49,7 @@ origin:
   # Port for health and metrics.
   httpPort: 9351
   # Further keys of the origin's configuration, as in origin.toml: {publish_grace: 5s, limits:
-  # {streams: 2000}}. Keys that the chart sets itself are refused.
+  # {streams: 2000}}. A key that the chart sets is refused, with the value to use instead.
   config: {}
   # Seconds that a terminating origin waits for its publishes to move to others. The pod's grace
   # period is 20 seconds longer.
@@ -102,6 +102,14 @@ origin:
   podLabels: {}
   # Further environment variables of the container.
   extraEnv: []
+  # Affinities, as in a pod. They are added to those of antiAffinity.
+  affinity: {}
+  # Secrets and ConfigMaps with further variables, as in a container.
+  envFrom: []
+  # Further volumes, as in a pod.
+  extraVolumes: []
+  # Their mounts, as in a container.
+  extraVolumeMounts: []
 
 # Edges serve the clients. They have no volumes.
 edge:
@@ -134,6 +142,16 @@ edge:
     tolerations: []
     # Annotations of the pods. Default: those of the other edges.
     podAnnotations: {}
+    # Keys that are merged over edge.config. The pool does not get the keys for viewers from there; see "Configuration".
+    config: {}
+    # Affinities, as in a pod. They are added to those of antiAffinity. Default: those of the other edges.
+    affinity: {}
+    # Secrets and ConfigMaps with further variables, as in a container. Default: those of the other edges.
+    envFrom: []
+    # Further volumes, as in a pod. Default: those of the other edges.
+    extraVolumes: []
+    # Their mounts, as in a container. Default: those of the other edges.
+    extraVolumeMounts: []
   # Ports of the pods. Services map the well-known ports to them, so edges need no privilege to bind
   # ports below 1024.
   ports:
@@ -144,7 +162,7 @@ edge:
     # Health and metrics.
     http: 8080
   # Further keys of the edge's configuration, as in edge.toml: {play: {coalesce: 40ms, join_age: 4s,
-  # republish_wait: 10s}}. Keys that the chart sets itself are refused.
+  # republish_wait: 10s}}. A key that the chart sets is refused, with the value to use instead.
   config: {}
   rtmfp:
     # Whether edges accept RTMFP (UDP).
@@ -278,6 +296,16 @@ edge:
   podLabels: {}
   # Further environment variables of the container.
   extraEnv: []
+  # Affinities, as in a pod. They are added to those of antiAffinity.
+  affinity: {}
+  # Secrets and ConfigMaps with further variables, as in a container.
+  envFrom: []
+  # Further volumes, as in a pod.
+  extraVolumes: []
+  # Their mounts, as in a container.
+  extraVolumeMounts: []
+  # Seconds for which the edges of all pools stay on a node that Kubernetes has found lost, before others replace them.
+  lostNodeSeconds: 15
 
 # A pool of edges that runs all jobs: pushes, pulls and transcodes. It is not autoscaled and gets no
 # viewers. Values that it does not have are those of the other edges. See "Workers".
@@ -300,6 +328,8 @@ workers:
   pull: []
   # Entries of [[renditions]]: [{streams: live/a, transcode: true}].
   renditions: []
+  # Entries of [[fallback]]: [{streams: live/a, file: vod/break}].
+  fallback: []
   # Hosts that jobs from the admin API may connect to, such as ["*.example.com"]. Default: those of
   # the server's jobs.hosts.
   hosts: null
@@ -331,6 +361,73 @@ workers:
   priorityClassName: ""
   # Annotations of the pods. Default: those of the other edges.
   podAnnotations: {}
+  # Keys that are merged over edge.config, such as {jobs: {default_fallback: 10m}}.
+  config: {}
+  # Affinities, as in a pod. They are added to those of antiAffinity. Default: those of the other edges.
+  affinity: {}
+  # Secrets and ConfigMaps with further variables, as in a container. Default: those of the other edges.
+  envFrom: []
+  # Further volumes, as in a pod. Default: those of the other edges.
+  extraVolumes: []
+  # Their mounts, as in a container. Default: those of the other edges.
+  extraVolumeMounts: []
+
+# Player pages and HLS through an HTTP proxy of the cluster; see "Ingress and Gateway".
+web:
+  # Host name that viewers use.
+  host: ""
+  # Whether they use HTTPS there.
+  https: true
+  # Networks of the proxy's pods. Edges believe what these say about a client's address.
+  trustedProxies: []
+  ingress:
+    # Whether the chart creates an Ingress.
+    enabled: false
+    # Its class. Default: that of the cluster.
+    className: ""
+    # Secret with the certificate for the host.
+    tlsSecret: ""
+    # Annotations, which are merged over the timeouts for ingress-nginx.
+    annotations: {}
+  httpRoute:
+    # Whether the chart creates an HTTPRoute of the Gateway API.
+    enabled: false
+    # Its Gateways: [{name: public, namespace: gateways}].
+    parentRefs: []
+
+# Scheduled backups, and a restore into a new release; see "Backups".
+backup:
+  # When a backup is made, as in a CronJob: "0 3 * * *". It needs admin.existingSecret. Default: never.
+  schedule: ""
+  # Time zone of the schedule.
+  timeZone: Etc/UTC
+  # Folder for the backups: s3://BUCKET/PREFIX/, or /backup/ with existingClaim.
+  to: ""
+  # Further arguments of `selvage backup`, such as [--no-media].
+  extraArgs: []
+  # Backup, or folder of backups, that `helm install` restores before the origins start. Upgrades ignore it.
+  restoreFrom: ""
+  # Further arguments of `selvage restore`, such as [--partial].
+  restoreArgs: []
+  # Volume claim that both commands have at /backup.
+  existingClaim: ""
+  # Secrets with the AWS_ variables of the bucket: [{secretRef: {name: aws}}].
+  envFrom: []
+  # What both can reach with networkPolicy.restrictEgress, as in `egress` of a NetworkPolicy.
+  egress: [{ports: [{protocol: TCP, port: 443}]}]
+  # Resource requests and limits.
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
+
+# The pods of hooks, CronJobs and `helm test`.
+tools:
+  # Whether a hook checks new configurations before an upgrade changes anything.
+  checkConfig: true
+  # Annotations, such as {sidecar.istio.io/inject: "false"}.
+  podAnnotations: {}
+  # Labels, besides commonLabels.
+  podLabels: {}
 
 # Who may publish streams and write shared objects; everybody may play and read. Rules in
 # edge.config.access replace this one.
@@ -392,6 +489,12 @@ admin:
   existingSecret: ""
   # Key of the Secret.
   secretKey: token
+  service:
+    # Whether the Service for the console exists; see "Operating".
+    enabled: true
+    # Sources in the cluster that can reach it, as in `from` of a NetworkPolicy. They need existingSecret.
+    # Default: only `kubectl port-forward`.
+    from: []
 
 tracing:
   # Whether traces are exported by OTLP over gRPC.
@@ -460,11 +563,13 @@ networkPolicy:
   # Sources that can reach health and metrics, as in `from` of a NetworkPolicy. The kubelet always
   # can.
   monitoringFrom: []
-  # Whether edges and origins can reach only each other, DNS and the trace collector.
+  # Whether edges and origins can reach only each other, DNS and the trace collector, and tools only what they need.
   # Edges and scripts that are members of groups need UDP to the other members: use extraEgress.
   restrictEgress: false
   # Further destinations with restrictEgress, as in `egress` of a NetworkPolicy.
   extraEgress: []
+  # With restrictEgress: the Kubernetes API, for the Jobs that use it.
+  apiServerEgress: [{ports: [{protocol: TCP, port: 443}, {protocol: TCP, port: 6443}]}]
 
 serviceAccount:
   # Whether to create a ServiceAccount. It has no rights and no token, because edges and origins

@@ -1,9 +1,12 @@
 """Renders the chart with the Helm engine."""
 
+import atexit
 import functools
 import json
 import pathlib
 import re
+import shutil
+import tempfile
 import tomllib
 
 import yaml
@@ -13,6 +16,7 @@ from helm_python import chart as helm
 TESTS = pathlib.Path(__file__).parent
 ROOT = TESTS.parent.parent
 CHART = TESTS.parent / "selvage"
+VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
 EXAMPLES = {path.stem: path for path in sorted((TESTS.parent / "examples").glob("*.yaml"))}
 CASES = EXAMPLES | {"defaults": None, "everything": TESTS / "everything.yaml"}
 
@@ -99,6 +103,17 @@ def _rendered(values, options, path):
             rendered.text += f"---\n# {file}\n{text}\n"
             rendered.extend(each for each in yaml.safe_load_all(text) if each)
     return rendered
+
+
+@functools.cache
+def seeing(state):
+    """A copy of the chart that renders as with a cluster, where the release is `new` or `running`."""
+    folder = tempfile.TemporaryDirectory()
+    atexit.register(folder.cleanup)
+    copy = shutil.copytree(CHART, pathlib.Path(folder.name) / "selvage")
+    file = copy / "templates/_installed.tpl"
+    file.write_text(file.read_text().replace("{state: unknown,", f"{{state: {state},"))
+    return copy
 
 
 def refusal(values, **options):

@@ -5,10 +5,15 @@ import shutil
 
 import chart
 import yaml
-from chart import merged, render, toml
+from chart import merged, toml
 from test_pitfalls import asked, cluster
 
 RULE = [{"may": ["publish", "write"], "key_file": "/etc/selvage/access/key"}]
+
+
+def render(values=None, **options):
+    """As `helm install` renders it."""
+    return chart.render(values, **{"chart": chart.seeing("new")} | options)
 
 
 def mounted(rendered):
@@ -43,12 +48,11 @@ def test_a_release_has_a_random_key_of_its_own():
     assert f"get secret {name} -o" in first.notes and "/live/a?key=$KEY" in first.notes
 
 
-def test_the_key_is_not_replaced_by_upgrades_rollbacks_and_argo_cd(tmp_path):
+def test_the_key_is_not_replaced_by_upgrades_and_rollbacks(tmp_path):
     """Helm creates hooks anew at each upgrade, so an existing Secret is not rendered."""
     secret = render().one("Secret")
     notes = secret["metadata"]["annotations"]
     assert notes["helm.sh/hook"] == "pre-install,pre-upgrade"
-    assert notes["argocd.argoproj.io/hook"] == "Skip"
 
     # A dry run does not return hooks, so a template quotes this one in an error.
     copy = tmp_path / "selvage"

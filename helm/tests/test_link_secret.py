@@ -54,6 +54,8 @@ def variables(made: Object) -> set[str]:
 def assert_mounted(rendered: Rendered, secret: str) -> None:
     """Every container finds the file that its variable names."""
     for name, pod in rendered.pods().items():
+        if pod["metadata"]["labels"].get("selvage/tool") == "kubernetes":
+            continue
         volumes = {each["name"]: each.get("secret") for each in pod["spec"]["volumes"]}
         for container in pod["spec"].get("initContainers", []) + pod["spec"]["containers"]:
             (file,) = (Path(each["value"]) for each in container["env"] if each["name"] == "SELVAGE_LINK__SECRET_FILE")

@@ -25,6 +25,7 @@ WAIVED = {
     "CKV_K8S_26": "the same",
     "CKV_K8S_8": "jobs and tests that end have no liveness",
     "CKV_K8S_35": "helm test presents the publish key in an address, and the image has no shell to read a file",
+    "CKV_K8S_38": "the Jobs that set the number of edges and fill the Secret with the publish key need a token",
     "CKV_K8S_9": "jobs and tests that end have no readiness",
 }
 
@@ -69,6 +70,7 @@ def test_all_findings_of_checkov_are_accepted_with_a_reason():
     with tempfile.TemporaryDirectory() as folder:
         for case in CASES:
             (Path(folder) / f"{case}.yaml").write_text(render(values_of(case)).text)
+        (Path(folder) / "hooks.yaml").write_text(render(chart=chart.seeing("running"), upgrade=True).text)
         command = [checkov, "-d", folder, "--framework", "kubernetes", "--quiet", "--compact"]
         command += ["--skip-download", "-o", "json"]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -163,9 +165,10 @@ def test_all_references_resolve(case):
 
 @pytest.mark.parametrize("case", CASES)
 def test_pods_are_unprivileged(case):
-    for name, pod in render(values_of(case)).pods().items():
+    test = render(values_of(case), chart=chart.seeing("new")).one("Pod")
+    for name, pod in (render(values_of(case)).pods() | {"test": test}).items():
         spec = pod["spec"]
-        assert spec["automountServiceAccountToken"] is False, name
+        assert spec["automountServiceAccountToken"] is ("-publish-key-" in name), name
         assert spec["securityContext"]["runAsNonRoot"] is True, name
         assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, name
         for container in spec["containers"] + spec.get("initContainers", []):
@@ -200,7 +203,7 @@ def test_no_other_variable_is_read_as_configuration(case):
 
 def test_only_the_publish_key_is_a_rendered_secret():
     for case in CASES:
-        for each in render(values_of(case)).of("Secret"):
+        for each in render(values_of(case), chart=chart.seeing("new")).of("Secret"):
             assert each["metadata"]["name"].endswith("-publish-key") and list(each["stringData"]) == ["key"]
 
 
@@ -223,7 +226,7 @@ def test_only_edges_origins_and_jobs_reach_origins():
 
 
 def test_the_admin_port_is_reachable_only_on_the_loopback():
-    """No container port, Service or policy has it. Commands in the container know it from variables."""
+    """No policy has it. Commands in the container know it from variables."""
     for case in CASES:
         rendered = render(values_of(case))
         assert '"admin.' not in rendered.text and "admin.listen" not in rendered.text, "set by variables"
@@ -234,7 +237,7 @@ def test_the_admin_port_is_reachable_only_on_the_loopback():
             shared = role == "edge" and pod.get("hostNetwork")
             assert variables.get("SELVAGE_ADMIN__LISTEN") == (None if shared else "127.0.0.1:9352"), case
             assert ("SELVAGE_ADMIN__TOKEN_FILE" in variables) is (case == "everything")
-            assert 9352 not in [port["containerPort"] for port in container["ports"]]
+        assert "'admin'" not in str([each["spec"].get("ingress") for each in rendered.of("NetworkPolicy")])
     values = values_of("rtmfp-hostnetwork") | {"admin": {"existingSecret": "x"}}
     (container,) = render(values).edges()["spec"]["template"]["spec"]["containers"]
     variables = {each["name"]: each.get("value") for each in container["env"]}

@@ -329,6 +329,11 @@ ALERTS = {
     "SelvageLogSlow": (slow("selvage_raft_append_seconds", f"{ORIGIN}0"), (5, 17), {"demo-selvage-origin-0"}),
     "SelvageFollowerLags": (broken("selvage_raft_follower_lag_entries", ORIGIN, 0, 5000, 3), (4, 7), {""}),
     "SelvageOriginDown": (broken("up", ORIGIN, 2, 0, 1), (4, 7), {"demo-selvage-origin-2"}),
+    "SelvageNoEdgeReady": (
+        {key: value for pod in range(2) for key, value in broken("selvage_origins_reachable", EDGE, pod, "3+0x40 stale").items()},
+        (0.5, 3),
+        {""},
+    ),
     "SelvageEdgeDown": (broken("up", EDGE, 1, 0, 1), (4, 7), {"edge-1"}),
     "SelvageEdgeWithoutOrigins": (broken("selvage_origins_reachable", EDGE, 1, 0, 3), (0.5, 3), {"edge-1"}),
     "SelvageEdgeFull": (

@@ -23,9 +23,9 @@ def test_1_a_terminated_pod_stays_a_member():
     for case in CASES:
         origin = container(render(values_of(case)).origins()["spec"]["template"])
         assert "lifecycle" not in origin
-    assert not render().of("Job")
+    assert not render().of("Job", "-remove")
     rendered = render({"origin": {"remove": {"members": ["demo-selvage-origin-4", 4]}}}, upgrade=True)
-    job = rendered.one("Job")
+    job = rendered.one("Job", "-remove")
     assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
     steps = [each["args"] for each in job["spec"]["template"]["spec"]["initContainers"]]
     host = "demo-selvage-origin.media.svc.cluster.local:9350"

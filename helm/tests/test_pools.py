@@ -67,7 +67,7 @@ def test_a_job_sets_the_number_of_edges_and_may_do_nothing_else(helm: Helm) -> N
 def test_without_the_job_the_manifest_has_the_number(helm: Helm) -> None:
     for rendered in (helm({"edge": {"scaleJob": False}}), render()):
         assert rendered.edges()["spec"]["replicas"] == 2
-        assert not rendered.of("Role") and not rendered.of("Job", "-scale")
+        assert not rendered.of("Role", "-scale") and not rendered.of("Job", "-scale")
 
 
 def test_the_number_is_restored_when_it_leaves_the_manifest(helm: Helm) -> None:

@@ -132,7 +132,7 @@ def test_the_program_accepts_the_link_secret_in_all_pods(mode, tmp_path):
     (tmp_path / "secret").write_text("known to all pods of the release")
     secret = {"SELVAGE_LINK__SECRET_FILE": str(tmp_path / "secret")}
     (origin,), (edge,) = (made["spec"]["template"]["spec"]["containers"] for made in (rendered.origins(), rendered.edges()))
-    job = rendered.one("Pod")["spec"]["initContainers"][0]
+    job = render(chart.merged(values_of("single"), values), chart=chart.seeing("new")).one("Pod")["spec"]["initContainers"][0]
     with running("origin", origin, rendered.config("origin"), tmp_path, secret) as (_, lines):
         changed = {job["args"][-1]: addresses(lines)["grpc"]}
         for variables, accepted in ((environment(job, "test", secret), True), ({}, mode == "optional")):
@@ -161,9 +161,9 @@ def test_unknown_keys_are_refused_by_name(tmp_path):
 
 
 def test_the_program_has_the_commands_of_jobs():
-    jobs = render({"origin": {"remove": {"members": [5, "demo-selvage-origin-3"]}}}, upgrade=True)
+    jobs = render({"origin": {"remove": {"members": [5, "demo-selvage-origin-3"]}}}, upgrade=True, chart=chart.seeing("new"))
     test = jobs.one("Pod")["spec"]
-    job = jobs.one("Job")["spec"]["template"]["spec"]
+    job = jobs.one("Job", "-remove")["spec"]["template"]["spec"]
     calls = [each["args"] for spec in (test, job) for each in spec["initContainers"] + spec["containers"]]
     assert len(calls) == 6
     for call in calls:

@@ -34,9 +34,9 @@ def test_without_workers_the_edges_have_no_setting_for_jobs() -> None:
 
 
 def test_only_workers_have_the_jobs_and_their_secrets() -> None:
-    rendered = render(merged(EXAMPLE, {"edge": {"ingest": {"enabled": True}, "config": {"play": {"linger": "1s"}}}}))
+    rendered = render(merged(EXAMPLE, {"edge": {"ingest": {"enabled": True}, "config": {"publish": {"keep": "9s"}}}}))
     own = config(rendered, "worker")
-    assert own["jobs"] == {"worker": True, "transcodes": 1} and own["play"] == {"linger": "1s"}
+    assert own["jobs"] == {"worker": True, "transcodes": 1} and own["publish"] == {"keep": "9s"}
     for kind in ("push", "pull", "renditions"):
         assert own[kind] == EXAMPLE["workers"][kind]
     (volume,) = [each for each in pod(rendered)["volumes"] if each.get("secret", {}).get("secretName") == "jobs"]

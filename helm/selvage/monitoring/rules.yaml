@@ -76,6 +76,14 @@ groups:
       description: The others serve its streams. The loss of another origin may cost the majority.
 - name: selvage-edges
   rules:
+  - alert: SelvageNoEdgeReady
+    expr: |
+      absent(selvage_origins_reachable{namespace="NAMESPACE", service="FULLNAME-edge-http", pod!~"FULLNAME-(ingest|worker)-.*"} > 0)
+    for: 30s
+    labels: {severity: critical}
+    annotations:
+      summary: No edge is ready.
+      description: Viewers cannot connect. Check the pods of the edges and their nodes.
   - alert: SelvageEdgeDown
     expr: up{namespace="NAMESPACE", service="FULLNAME-edge-http"} == 0
     for: 5m

@@ -99,6 +99,14 @@ The values of an older release, kept by --reuse-values, have no `access`.
 {{- end -}}
 {{- end }}
 
+{{/* How browsers reach the edges through the Ingress or the HTTPRoute; nothing without them. */}}
+{{- define "selvage.publicUrl" -}}
+{{- $web := .Values.web | default dict -}}
+{{- if or (dig "ingress" "enabled" false $web) (dig "httpRoute" "enabled" false $web) -}}
+{{ dig "https" true $web | ternary "https" "http" }}://{{ $web.host }}
+{{- end -}}
+{{- end }}
+
 {{- define "selvage.traceEndpoint" -}}
 {{- if .Values.tracing.endpoint -}}
 {{- .Values.tracing.endpoint -}}
@@ -259,6 +267,14 @@ true
 {{- end -}}
 {{- end }}
 
+{{/* Whether other pods reach the admin port: origins for backups, edges for admin.service.from. Takes (list $ "edge"). */}}
+{{- define "selvage.adminIsOpen" -}}
+{{- $values := (index . 0).Values -}}
+{{- if ternary ($values.backup | default dict).schedule (and (not $values.edge.isExtraPool) (dig "service" "from" list $values.admin)) (eq (index . 1) "origin") -}}
+true
+{{- end -}}
+{{- end }}
+
 {{/* The name of the process, in its configuration and in traces. Takes (list $ "edge"). */}}
 {{- define "selvage.env" -}}
 {{- $root := index . 0 -}}
@@ -280,16 +296,17 @@ true
 - {name: SELVAGE_ACCESS__TRUST_LOOPBACK, value: "false"}
 {{- end }}
 {{- if include "selvage.admin" . }}
-- {name: SELVAGE_ADMIN__LISTEN, value: "127.0.0.1:{{ $root.Values.admin.port }}"}
+- {name: SELVAGE_ADMIN__LISTEN, value: "{{ include "selvage.adminIsOpen" . | empty | ternary "127.0.0.1" $root.Values.listenAddress }}:{{ $root.Values.admin.port }}"}
 {{- if $root.Values.admin.existingSecret }}
 - {name: SELVAGE_ADMIN__TOKEN_FILE, value: /etc/selvage/admin/{{ $root.Values.admin.secretKey }}}
 {{- end }}
 {{- end }}
-{{- /* Only edge.extraEnv can put the admin API at the public ports. With TLS there, plain HTTP refuses the token. */}}
-{{- if and (eq $role "edge") $root.Values.edge.tls.enabled }}
+{{- /* If the admin API is at the public ports and they have TLS, plain HTTP refuses the token. */}}
+{{- $admin := $root.Values.edge.config.admin | default dict }}
+{{- if and (eq $role "edge") (or $root.Values.edge.tls.enabled (hasPrefix "https:" (include "selvage.publicUrl" $root))) (not (hasKey $admin "require_tls")) }}
 {{- $names := list }}
 {{- range $root.Values.edge.extraEnv }}{{ $names = append $names .name }}{{ end }}
-{{- if and (has "SELVAGE_ADMIN__PUBLIC" $names) (not (has "SELVAGE_ADMIN__REQUIRE_TLS" $names)) }}
+{{- if and (or $admin.public (has "SELVAGE_ADMIN__PUBLIC" $names)) (not (has "SELVAGE_ADMIN__REQUIRE_TLS" $names)) }}
 - {name: SELVAGE_ADMIN__REQUIRE_TLS, value: "true"}
 {{- end }}
 {{- end }}
@@ -398,6 +415,27 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
+{{/* Changes whenever `--check` could have another result. Takes (list $ configuration image values). */}}
+{{- define "selvage.settings" -}}
+{{- $all := (index . 0).Values -}}
+{{- $values := index . 3 -}}
+{{- $extra := list $values.extraEnv $values.envFrom $values.extraVolumes $values.extraVolumeMounts $values.tls $values.secrets -}}
+{{- $secrets := list $all.admin.existingSecret ($all.access | default dict).existingSecret (include "selvage.sharedSecret" (index . 0)) -}}
+{{- $extra = concat $extra $secrets (list $all.linkTLS $all.apps.configMaps) | compact -}}
+selvage/settings: {{ list (index . 1) (index . 2) $extra | toJson | sha256sum | trunc 16 | quote }}
+{{- end }}
+
+{{/* The spec of an origin's volume claim. Takes origin.persistence. */}}
+{{- define "selvage.claimSpec" -}}
+accessModes: [ReadWriteOnce]
+{{- with .storageClass }}
+storageClassName: {{ . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .size }}
+{{- end }}
+
 {{/* Takes (list $ "edge"), and optionally the pool whose ConfigMap is mounted. */}}
 {{- define "selvage.volumes" -}}
 {{- $root := index . 0 -}}
@@ -410,53 +448,6 @@ readinessProbe:
     secretName: {{ $root.Values.admin.existingSecret }}
     defaultMode: 0440
     items: [{key: {{ $root.Values.admin.secretKey }}, path: {{ $root.Values.admin.secretKey }}}]
-{{- end }}
-{{- end }}
-
-{{/* Scheduling of pods. Takes (list $ component antiAffinity values). */}}
-{{- define "selvage.placement" -}}
-{{- $root := index . 0 -}}
-{{- $role := index . 1 -}}
-{{- $anti := index . 2 -}}
-{{- $values := index . 3 -}}
-{{- if ne $anti "none" -}}
-affinity:
-  podAntiAffinity:
-    {{- if eq $anti "required" }}
-    requiredDuringSchedulingIgnoredDuringExecution:
-    - topologyKey: kubernetes.io/hostname
-      labelSelector:
-        matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 10 }}
-    {{- else }}
-    preferredDuringSchedulingIgnoredDuringExecution:
-    - weight: 100
-      podAffinityTerm:
-        topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 12 }}
-    {{- end }}
-{{- end }}
-{{- with $values.zoneSpread }}
-topologySpreadConstraints:
-- maxSkew: 1
-  topologyKey: topology.kubernetes.io/zone
-  whenUnsatisfiable: {{ . }}
-  labelSelector:
-    matchLabels: {{- include "selvage.selector" (list $root $role) | nindent 6 }}
-{{- end }}
-{{- include "selvage.nodes" $values }}
-{{- with $values.priorityClassName }}
-priorityClassName: {{ . }}
-{{- end }}
-{{- end }}
-
-{{/* The eligible nodes. Takes the values of a role. */}}
-{{- define "selvage.nodes" -}}
-{{- with .nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .tolerations }}
-tolerations: {{- toYaml . | nindent 0 }}
 {{- end }}
 {{- end }}
 
@@ -479,14 +470,18 @@ imagePullSecrets:
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- end }}
 
-{{/* Allowed destinations of a pod with restricted egress. */}}
-{{- define "selvage.egress" -}}
+{{- define "selvage.dnsEgress" -}}
 - ports:
   - {protocol: UDP, port: 53}
   - {protocol: TCP, port: 53}
   {{- /* Policies apply to the port of the pod behind the Service: here that of OpenShift's DNS. */}}
   - {protocol: UDP, port: 5353}
   - {protocol: TCP, port: 5353}
+{{- end }}
+
+{{/* Allowed destinations of an edge or an origin with restricted egress. */}}
+{{- define "selvage.egress" -}}
+{{ include "selvage.dnsEgress" . }}
 - to:
   - podSelector:
       matchLabels: {{- include "selvage.selector" (list . "origin") | nindent 8 }}

@@ -83,7 +83,9 @@ combination renders nothing.
 {{- if and (eq $v.edge.drain.preStop "sleep") (lt (int $v.edge.drain.preStopSeconds) 1) -}}
 {{- fail "edge.drain.preStopSeconds must be at least 1 for preStop sleep; preStop none leaves it out." -}}
 {{- end -}}
+{{- include "selvage.refuseKeys" . -}}
 {{- include "selvage.refuseJobs" . -}}
+{{- include "selvage.refuseWebAndBackup" . -}}
 {{- /* New origins reuse the names of removed ones: an outdated list would remove them. */ -}}
 {{- $prefix := printf "%s-" (include "selvage.originName" .) -}}
 {{- range $v.origin.remove.members -}}
@@ -111,9 +113,14 @@ combination renders nothing.
 {{- $mount := "/etc/selvage/secrets/" -}}
 {{- $source := ternary "edge.config" "workers" (empty $workers.enabled) -}}
 {{- $jobs := ternary $v.edge.config $workers (empty $workers.enabled) -}}
-{{- range $kind := list "push" "pull" "renditions" -}}
+{{- range $kind := list "push" "pull" "renditions" "fallback" -}}
 {{- if and $workers.enabled (index $v.edge.config $kind) -}}
 {{- fail (printf "edge.config.%s with workers.enabled: move the entries to workers.%s." $kind $kind) -}}
+{{- end -}}
+{{- range $where, $table := dict "edge.ingest.config" (dig "ingest" "config" dict $v.edge) "workers.config" $workers.config -}}
+{{- if index ($table | default dict) $kind -}}
+{{- fail (printf "%s.%s is set by the chart: use the value %s.%s." $where $kind $source $kind) -}}
+{{- end -}}
 {{- end -}}
 {{- if and (not $workers.enabled) (index $workers $kind) -}}
 {{- fail (printf "workers.%s needs workers.enabled." $kind) -}}
@@ -156,6 +163,73 @@ combination renders nothing.
 {{- if has (int .) (list (int $v.edge.ports.rtmp) (int $v.edge.ports.http)) -}}
 {{- fail (printf "workers.srt.ports has %d, which is also in edge.ports: choose another port." (int .)) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{- define "selvage.refuseWebAndBackup" -}}
+{{- $v := .Values -}}
+{{- $hasToken := and $v.admin.enabled $v.admin.existingSecret -}}
+{{- if include "selvage.publicUrl" . -}}
+{{- if not $v.web.host -}}
+{{- fail "web.ingress and web.httpRoute need web.host." -}}
+{{- end -}}
+{{- if not $v.web.trustedProxies -}}
+{{- fail "web.ingress and web.httpRoute need web.trustedProxies, the networks of the proxy's pods: otherwise all viewers share the limits of one address." -}}
+{{- end -}}
+{{- if $v.edge.proxyProtocol -}}
+{{- fail "With edge.proxyProtocol, edges would refuse the proxy of web.ingress or web.httpRoute, which sends no PROXY header." -}}
+{{- end -}}
+{{- if and (dig "httpRoute" "enabled" false $v.web) (not $v.web.httpRoute.parentRefs) -}}
+{{- fail "web.httpRoute needs parentRefs." -}}
+{{- end -}}
+{{- end -}}
+{{- if and (dig "service" "from" list $v.admin) (or (not $hasToken) $v.edge.hostNetwork) -}}
+{{- fail "admin.service.from needs admin.enabled and admin.existingSecret, and edges that are not on their node's network." -}}
+{{- end -}}
+{{- $backup := $v.backup | default dict -}}
+{{- if and $backup.schedule (not $hasToken) -}}
+{{- fail "backup.schedule needs admin.enabled and admin.existingSecret: a Secret with the admin token." -}}
+{{- end -}}
+{{- if and $backup.schedule (not (hasSuffix "/" ($backup.to | default ""))) -}}
+{{- fail "backup.schedule needs a folder in backup.to, with a slash at its end: s3://BUCKET/PREFIX/, or /backup/ with backup.existingClaim." -}}
+{{- end -}}
+{{- range $key := list "to" "restoreFrom" -}}
+{{- if and (hasPrefix "/" (index $backup $key | default "")) (not $backup.existingClaim) -}}
+{{- fail (printf "backup.%s is a path, which needs backup.existingClaim." $key) -}}
+{{- end -}}
+{{- end -}}
+{{- if and $backup.restoreFrom (not $v.origin.persistence.enabled) -}}
+{{- fail "backup.restoreFrom needs origin.persistence.enabled." -}}
+{{- end -}}
+{{- end }}
+
+{{/* Refuses a workload whose pods would wait for ever for a Secret, a ConfigMap or a claim. Takes (list $ workload). */}}
+{{- define "selvage.refuseMissing" -}}
+{{- $root := index . 0 -}}
+{{- $v := $root.Values -}}
+{{- $pod := (index . 1).spec.template.spec -}}
+{{- $isMade := dict "config" true "tls" $v.edge.tls.certManager.enabled "link" $v.linkTLS.certManager.enabled -}}
+{{- $_ := set $isMade "access" (not ($v.access | default dict).existingSecret) -}}
+{{- $_ = set $isMade "link-secret" (not ($v.linkSecret | default dict).existingSecret) -}}
+{{- $needed := list -}}
+{{- range $pod.volumes -}}
+{{- if not (index $isMade .name) -}}
+{{- with .secret }}{{ $needed = append $needed (list "Secret" .secretName .optional) }}{{ end -}}
+{{- with .configMap }}{{ $needed = append $needed (list "ConfigMap" .name .optional) }}{{ end -}}
+{{- with .persistentVolumeClaim }}{{ $needed = append $needed (list "PersistentVolumeClaim" .claimName false) }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- $sources := (first $pod.containers).envFrom | default list -}}
+{{- range (first $pod.containers).env }}{{ $sources = append $sources (.valueFrom | default dict) }}{{ end -}}
+{{- range $sources -}}
+{{- with or .secretRef .secretKeyRef }}{{ $needed = append $needed (list "Secret" .name .optional) }}{{ end -}}
+{{- with or .configMapRef .configMapKeyRef }}{{ $needed = append $needed (list "ConfigMap" .name .optional) }}{{ end -}}
+{{- end -}}
+{{- $workload := (index . 1).metadata.name -}}
+{{- range $needed -}}
+{{- if not (or (last .) (lookup "v1" (first .) $root.Release.Namespace (index . 1))) -}}
+{{- fail (printf "%s needs the %s %s, which does not exist. Create it first, or set tools.checkConfig=false if this upgrade creates it." $workload (first .) (index . 1)) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

@@ -1,6 +1,6 @@
 {{/*
-Pools of edges: "edge" serves viewers, and publishers unless there is a pool "ingest". They share their configuration.
-The pool "worker" runs pushes, pulls and transcodes. It has no clients, and its own configuration.
+Pools of edges: "edge" serves viewers, and publishers unless there is a pool "ingest". The pool "worker" runs
+pushes, pulls and transcodes, and has no clients. Each pool has its own ConfigMap, so a setting for viewers replaces only "edge".
 The values of an older release, kept by --reuse-values, have no `edge.ingest`, `edge.scaleJob`, `events` and `workers`.
 */}}
 
@@ -12,6 +12,14 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{/* The values of a pool as JSON, in the form of `edge`. Takes (list $ "ingest"). */}}
 {{- define "selvage.pool" -}}
 {{- $pool := deepCopy (index . 0).Values.edge -}}
+{{- if ne (index . 1) "edge" -}}
+{{- $own := ternary $pool.ingest (index . 0).Values.workers (eq (index . 1) "ingest") -}}
+{{- $_ := set $pool "isExtraPool" true -}}
+{{- $_ = set $pool "config" (mergeOverwrite (include "selvage.withoutViewers" (list $pool.config (index . 1)) | fromJson) (deepCopy ($own.config | default dict))) -}}
+{{- range $key := list "affinity" "envFrom" "extraVolumes" "extraVolumeMounts" -}}
+{{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
+{{- end -}}
+{{- end -}}
 {{- if eq (index . 1) "ingest" -}}
 {{- $own := $pool.ingest -}}
 {{- $_ := set $pool "replicas" ($own.replicas | default 2) -}}
@@ -50,6 +58,38 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- toJson $pool -}}
 {{- end }}
 
+{{/* edge.config as JSON, without the keys that only matter to an audience. Takes (list config "ingest"). */}}
+{{- define "selvage.withoutViewers" -}}
+{{- $config := deepCopy (index . 0) -}}
+{{- /* Pushes wait for a publisher as viewers do. */ -}}
+{{- $kept := dict "play" (ternary (list "interrupted" "republish_wait") list (eq (index . 1) "worker")) "http" (list "streams" "pages") -}}
+{{- range $table, $keys := $kept -}}
+{{- if kindIs "map" (index $config $table) -}}
+{{- range $key := index $config $table | keys -}}
+{{- if not (has $key $keys) }}{{ $_ := unset (index $config $table) $key }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if kindIs "map" $config.limits }}{{ $_ := unset $config.limits "connections" }}{{ end -}}
+{{- if kindIs "map" $config.listen }}{{ $_ := unset $config.listen "trusted_proxies" }}{{ end -}}
+{{- toJson $config -}}
+{{- end }}
+
+{{/* Keys of a pool that follow from other values, unless its configuration has them. Takes (list $ "edge"), returns JSON. */}}
+{{- define "selvage.poolDefaults" -}}
+{{- $root := index . 0 -}}
+{{- $config := dict -}}
+{{- if and $root.Values.jaeger.enabled (not $root.Values.tracing.endpoint) -}}
+{{- /* Where the port-forward of the notes puts it. */ -}}
+{{- $_ := set $config "admin" (dict "trace_url" "http://localhost:16686") -}}
+{{- end -}}
+{{- with and (eq (index . 1) "edge") (include "selvage.publicUrl" $root) -}}
+{{- $_ := set $config "http" (dict "public_url" .) -}}
+{{- $_ = set $config "listen" (dict "trusted_proxies" $root.Values.web.trustedProxies) -}}
+{{- end -}}
+{{- toJson $config -}}
+{{- end }}
+
 {{/* Calls a template that reads `.Values.edge` with the values of a pool. Takes (list $ "worker" template [role]). */}}
 {{- define "selvage.asPool" -}}
 {{- $root := index . 0 -}}
@@ -62,13 +102,13 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- define "selvage.poolConfig" -}}
 {{- $root := index . 0 -}}
 {{- $workers := $root.Values.workers | default dict -}}
-{{- $config := mergeOverwrite (deepCopy $root.Values.edge.config) (include "selvage.asPool" (append . "selvage.edgeConfig") | fromYaml) -}}
+{{- $config := mergeOverwrite (include "selvage.poolDefaults" . | fromJson) (include "selvage.pool" . | fromJson).config (include "selvage.asPool" (append . "selvage.edgeConfig") | fromYaml) -}}
 {{- if $workers.enabled -}}
 {{- $jobs := set ($config.jobs | default dict) "worker" (eq (index . 1) "worker") -}}
 {{- if $jobs.worker -}}
 {{- if kindIs "slice" $workers.hosts }}{{ $_ := set $jobs "hosts" $workers.hosts }}{{ end -}}
 {{- with $workers.transcodes }}{{ $_ := set $jobs "transcodes" . }}{{ end -}}
-{{- range $kind := list "push" "pull" "renditions" -}}
+{{- range $kind := list "push" "pull" "renditions" "fallback" -}}
 {{- with index $workers $kind }}{{ $_ := set $config $kind . }}{{ end -}}
 {{- end -}}
 {{- end -}}
@@ -139,25 +179,6 @@ true
 
 {{/* The spec of a Job that runs `selvage scale`. Takes (list $ args). */}}
 {{- define "selvage.scaleJob" -}}
-{{- $root := index . 0 -}}
-backoffLimit: 4
-activeDeadlineSeconds: 600
-template:
-  metadata:
-    labels: {{- include "selvage.selector" (list $root "tool") | nindent 6 }}
-  spec:
-    serviceAccountName: {{ include "selvage.fullname" $root }}-scale
-    automountServiceAccountToken: true
-    {{- include "selvage.podCommon" $root | nindent 4 }}
-    {{- include "selvage.nodes" $root.Values.edge | nindent 4 }}
-    restartPolicy: Never
-    containers:
-    - name: scale
-      image: {{ include "selvage.image" $root | quote }}
-      imagePullPolicy: {{ $root.Values.image.pullPolicy }}
-      args: {{ prepend (index . 1) "scale" | toJson }}
-      resources:
-        requests: {cpu: 20m, memory: 32Mi}
-        limits: {memory: 128Mi}
-      securityContext: {{- toYaml $root.Values.containerSecurityContext | nindent 8 }}
+{{- $account := printf "%s-scale" (include "selvage.fullname" (index . 0)) -}}
+{{- include "selvage.kubernetesJob" (list (index . 0) $account (prepend (index . 1) "scale")) -}}
 {{- end }}

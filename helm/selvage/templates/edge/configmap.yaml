@@ -1,4 +1,4 @@
-{{- range $pool := without (include "selvage.pools" . | splitList " ") "ingest" }}
+{{- range $pool := include "selvage.pools" . | splitList " " }}
 ---
 apiVersion: v1
 kind: ConfigMap

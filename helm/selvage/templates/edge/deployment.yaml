@@ -17,6 +17,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "selvage.labels" (list . $pool) | nindent 4 }}
   annotations: {{- include "selvage.recorded" . | nindent 4 }}
+    {{- include "selvage.settings" (list . (include "selvage.poolConfig" (list . $pool)) (include "selvage.poolImage" (list . $pool)) $edge) | nindent 4 }}
     {{- if include "selvage.scalesByJob" . }}
     selvage/replicas: job
     {{- end }}
@@ -68,6 +69,9 @@ spec:
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args: [edge, --config, /etc/selvage/config/edge.toml]
         env: {{- include "selvage.asPool" (list . $pool "selvage.env" "edge") | nindent 8 }}
+        {{- with $edge.envFrom }}
+        envFrom: {{- toYaml . | nindent 8 }}
+        {{- end }}
         {{- if $sleep }}
         lifecycle:
           preStop:
@@ -86,6 +90,9 @@ spec:
         - {name: rtmps, containerPort: {{ $edge.ports.rtmps }}, protocol: TCP{{ if $onHost }}, hostPort: {{ $edge.ports.rtmps }}{{ end }}}
         {{- end }}
         - {name: http, containerPort: {{ $edge.ports.http }}, protocol: TCP{{ if $onHost }}, hostPort: {{ $edge.ports.http }}{{ end }}}
+        {{- if and (eq $pool "edge") (include "selvage.admin" (list . "edge")) }}
+        - {name: admin, containerPort: {{ .Values.admin.port }}, protocol: TCP}
+        {{- end }}
         {{- range $edge.srtPorts }}
         - {name: srt-{{ . }}, containerPort: {{ . }}, protocol: UDP}
         {{- end }}
@@ -102,7 +109,13 @@ spec:
         {{- range $index, $secret := $edge.secrets }}
         - {name: secret-{{ $index }}, mountPath: /etc/selvage/secrets/{{ $secret }}, readOnly: true}
         {{- end }}
-      volumes: {{- include "selvage.volumes" (list . "edge" (ternary "worker" "edge" (eq $pool "worker"))) | nindent 6 }}
+        {{- with $edge.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      volumes: {{- include "selvage.volumes" (list . "edge" $pool) | nindent 6 }}
+      {{- with $edge.extraVolumes }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
       {{- range $index, $secret := $edge.secrets }}
       - name: secret-{{ $index }}
         secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
@@ -113,7 +126,8 @@ spec:
       {{- end }}
       {{- with include "selvage.accessSecret" . }}
       - name: access
-        secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- /* With an item, the kubelet waits until the Secret has the key. */}}
+        secret: {secretName: {{ . }}, defaultMode: 0440{{ if not ($.Values.access | default dict).existingSecret }}, items: [{key: key, path: key}]{{ end }}}
       {{- end }}
 {{- end }}
 {{- end }}

@@ -38,6 +38,11 @@ spec:
     - {protocol: UDP, port: {{ .Values.edge.ports.rtmp }}}
     {{- end }}
   {{- end }}
+  {{- with and (eq $pool "edge") (dig "service" "from" list .Values.admin) }}
+  - from: {{- toYaml . | nindent 4 }}
+    ports:
+    - {protocol: TCP, port: admin}
+  {{- end }}
   {{- with .Values.networkPolicy.monitoringFrom }}
   - from: {{- toYaml . | nindent 4 }}
     ports:

@@ -49,3 +49,60 @@ volumes: {{- . }}
 {{- end -}}
 {{- if lt $count 7 }}{{ include "selvage.tool" (list . "retire" $args) }}{{ end -}}
 {{- end }}
+
+{{/* Labels and annotations of the pod of a Job or a test. Takes (list $ "scale"), and optionally further annotations. */}}
+{{- define "selvage.toolMetadata" -}}
+{{- $root := index . 0 -}}
+{{- $tools := $root.Values.tools | default dict -}}
+labels: {{- include "selvage.selector" (list $root "tool") | nindent 2 }}
+  selvage/tool: {{ index . 1 }}
+  {{- with merge (deepCopy ($tools.podLabels | default dict)) $root.Values.commonLabels }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- with merge (ternary (last .) dict (gt (len .) 2)) ($tools.podAnnotations | default dict) }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The spec of a policy that lets one kind of tool reach DNS and these destinations. Takes (list $ "scale" rules). */}}
+{{- define "selvage.toolEgress" -}}
+podSelector:
+  matchLabels: {{- include "selvage.selector" (list (index . 0) "tool") | nindent 4 }}
+    selvage/tool: {{ index . 1 }}
+policyTypes:
+- Egress
+egress:
+{{ include "selvage.dnsEgress" . }}
+{{ index . 2 }}
+{{- end }}
+
+{{- define "selvage.bucketEgress" -}}
+{{- dig "egress" (list (dict "ports" (list (dict "protocol" "TCP" "port" 443)))) (.Values.backup | default dict) | default list | toYaml | trimPrefix "[]" -}}
+{{- end }}
+
+{{/* The container of a backup or a restore. It ends with its list of mounts. Takes (list $ args). */}}
+{{- define "selvage.archiveTool" -}}
+{{- $root := index . 0 -}}
+{{- $backup := $root.Values.backup -}}
+- name: {{ first (index . 1) }}
+  image: {{ include "selvage.image" $root | quote }}
+  imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+  args: {{ toJson (index . 1) }}
+  {{- with $backup.envFrom }}
+  envFrom: {{ toJson . }}
+  {{- end }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  resources: {{ $backup.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "1Gi")) | toJson }}
+  securityContext: {{- toYaml $root.Values.containerSecurityContext | nindent 4 }}
+  volumeMounts:
+  {{- if $backup.existingClaim }}
+  - {name: backup, mountPath: /backup}
+  {{- end }}
+{{- end }}
+
+{{- define "selvage.archiveVolume" -}}
+{{- with .Values.backup.existingClaim -}}
+- name: backup
+  persistentVolumeClaim: {claimName: {{ . }}}
+{{- end -}}
+{{- end }}

@@ -15,8 +15,7 @@ spec:
   backoffLimit: 2
   activeDeadlineSeconds: {{ .Values.origin.remove.deadlineSeconds }}
   template:
-    metadata:
-      labels: {{- include "selvage.selector" (list . "tool") | nindent 8 }}
+    metadata: {{- include "selvage.toolMetadata" (list . "remove") | nindent 6 }}
     spec:
       {{- include "selvage.podBase" . | nindent 6 }}
       {{- include "selvage.nodes" .Values.origin | nindent 6 }}

@@ -15,8 +15,7 @@ spec:
   backoffLimit: 0
   activeDeadlineSeconds: {{ add .Values.origin.remove.deadlineSeconds 120 }}
   template:
-    metadata:
-      labels: {{- include "selvage.selector" (list . "tool") | nindent 8 }}
+    metadata: {{- include "selvage.toolMetadata" (list . "retire") | nindent 6 }}
     spec:
       {{- include "selvage.podBase" . | nindent 6 }}
       {{- include "selvage.nodes" .Values.origin | nindent 6 }}

@@ -3,48 +3,15 @@
 {{- $events := include "selvage.events" . | fromJsonArray -}}
 {{- $byJob := include "selvage.scalesByJob" . -}}
 {{- if or $byJob $events -}}
+{{- $deployments := list -}}
+{{- range $pools }}{{ $deployments = append $deployments (printf "%s-%s" $name .) }}{{ end -}}
+{{- $verbs := list "get" "patch" -}}
+{{- $rules := list (dict "apiGroups" (list "apps") "resources" (list "deployments/scale") "resourceNames" $deployments "verbs" $verbs) -}}
+{{- if .Values.edge.autoscaling.enabled -}}
+{{- $rules = append $rules (dict "apiGroups" (list "autoscaling") "resources" (list "horizontalpodautoscalers") "resourceNames" (list (print $name "-edge")) "verbs" $verbs) -}}
+{{- end -}}
 # Only the Jobs below have this account. It can change the number of this release's edges.
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $name }}-scale
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "tool") | nindent 4 }}
-automountServiceAccountToken: false
-{{- /* The platform may have put the credentials for the registry into the account of the other pods. */}}
-{{- with (lookup "v1" "ServiceAccount" .Release.Namespace (include "selvage.serviceAccount" .)).imagePullSecrets }}
-{{- if not $.Values.serviceAccount.create }}
-imagePullSecrets: {{ toJson . }}
-{{- end }}
-{{- end }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: {{ $name }}-scale
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "tool") | nindent 4 }}
-rules:
-- apiGroups: [apps]
-  resources: [deployments/scale]
-  resourceNames: [{{ range $pools }}{{ $name }}-{{ . }}, {{ end }}]
-  verbs: [get, patch]
-{{- if .Values.edge.autoscaling.enabled }}
-- apiGroups: [autoscaling]
-  resources: [horizontalpodautoscalers]
-  resourceNames: [{{ $name }}-edge]
-  verbs: [get, patch]
-{{- end }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: {{ $name }}-scale
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "tool") | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-scale}
-subjects:
-- {kind: ServiceAccount, name: {{ $name }}-scale, namespace: {{ .Release.Namespace }}}
+{{ include "selvage.kubernetesAccount" (list . (print $name "-scale") $rules) }}
 {{- end }}
 {{- if $byJob }}
 {{- $args := list }}

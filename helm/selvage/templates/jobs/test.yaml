@@ -1,3 +1,5 @@
+{{- /* Without a cluster, `kubectl apply` would create the pod at once, and fail to change it later. */ -}}
+{{- if ne (include "selvage.installed" . | fromYaml).state "unknown" -}}
 # `helm test`: checks that the voters are exactly the origins' pods, and that they commit a write through an edge.
 # With rules in edge.config.access, which may refuse it, it reads instead.
 apiVersion: v1
@@ -5,10 +7,8 @@ kind: Pod
 metadata:
   name: {{ include "selvage.fullname" . }}-test
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "selvage.labels" (list . "tool") | nindent 4 }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  {{- include "selvage.toolMetadata" (list . "test" $hook) | nindent 2 }}
 spec:
   {{- include "selvage.podBase" . | nindent 2 }}
   {{- include "selvage.nodes" .Values.origin | nindent 2 }}
@@ -31,3 +31,4 @@ spec:
   {{- include "selvage.tool" (list . "write" (list "so" "set" "--all" (print $url $query) "probe" "written=true") $secret) | nindent 2 }}
   {{- end }}
   {{- include "selvage.toolVolumes" . | nindent 2 }}
+{{- end }}

@@ -13,6 +13,9 @@ spec:
   template:
     metadata:
       labels: {{- include "selvage.selector" (list . "jaeger") | nindent 8 }}
+        {{- with .Values.commonLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       serviceAccountName: {{ include "selvage.serviceAccount" . }}
       automountServiceAccountToken: false

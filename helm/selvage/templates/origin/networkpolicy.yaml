@@ -26,6 +26,14 @@ spec:
     {{- end }}
     ports:
     - {protocol: TCP, port: link}
+  {{- if include "selvage.adminIsOpen" (list . "origin") }}
+  - from:
+    - podSelector:
+        matchLabels: {{- include "selvage.selector" (list . "tool") | nindent 10 }}
+          selvage/tool: backup
+    ports:
+    - {protocol: TCP, port: admin}
+  {{- end }}
   {{- with .Values.networkPolicy.monitoringFrom }}
   - from: {{- toYaml . | nindent 4 }}
     ports:

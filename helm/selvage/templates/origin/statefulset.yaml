@@ -7,6 +7,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "selvage.labels" (list . "origin") | nindent 4 }}
   annotations: {{- include "selvage.recorded" . | nindent 4 }}
+    {{- include "selvage.settings" (list . $config (include "selvage.image" .) $origin) | nindent 4 }}
     selvage/rollback: retires-members
 spec:
   replicas: {{ $origin.replicas }}
@@ -41,9 +42,15 @@ spec:
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args: [origin, --config, /etc/selvage/config/origin.toml]
         env: {{- include "selvage.env" (list . "origin") | nindent 8 }}
+        {{- with $origin.envFrom }}
+        envFrom: {{- toYaml . | nindent 8 }}
+        {{- end }}
         ports:
         - {name: link, containerPort: {{ $origin.port }}, protocol: TCP}
         - {name: http, containerPort: {{ $origin.httpPort }}, protocol: TCP}
+        {{- if include "selvage.adminIsOpen" (list . "origin") }}
+        - {name: admin, containerPort: {{ .Values.admin.port }}, protocol: TCP}
+        {{- end }}
         {{- include "selvage.probes" (list . "origin") | nindent 8 }}
         resources: {{- toYaml $origin.resources | nindent 10 }}
         securityContext: {{- toYaml .Values.containerSecurityContext | nindent 10 }}
@@ -55,7 +62,13 @@ spec:
         {{- if .Values.apps.existingClaim }}
         - {name: apps, mountPath: /apps, readOnly: true}
         {{- end }}
+        {{- with $origin.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes: {{- include "selvage.volumes" (list . "origin") | nindent 6 }}
+      {{- with $origin.extraVolumes }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
       {{- range $app, $map := .Values.apps.configMaps }}
       - name: app-{{ $app }}
         configMap: {name: {{ $map }}}
@@ -82,12 +95,5 @@ spec:
       {{- with $origin.persistence.annotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
-    spec:
-      accessModes: [ReadWriteOnce]
-      {{- with $origin.persistence.storageClass }}
-      storageClassName: {{ . }}
-      {{- end }}
-      resources:
-        requests:
-          storage: {{ $origin.persistence.size }}
+    spec: {{- include "selvage.claimSpec" $origin.persistence | nindent 6 }}
   {{- end }}

@@ -1,0 +1,94 @@
+{{- /*
+Before an upgrade changes anything, each workload whose settings change runs `--check` in a copy of its new pod. The
+configuration comes from an annotation, because the ConfigMap still belongs to the running pods.
+*/ -}}
+{{- if and (dig "checkConfig" true (.Values.tools | default dict)) (eq (include "selvage.installed" . | fromYaml).state "running") -}}
+{{- $configs := dict -}}
+{{- $workloads := list -}}
+{{- range $file := list "edge/configmap" "edge/deployment" "origin/configmap" "origin/statefulset" -}}
+{{- range $text := include (printf "%s/%s.yaml" $.Template.BasePath $file) $ | splitList "\n---\n" -}}
+{{- with fromYaml $text -}}
+{{- if eq .kind "ConfigMap" }}{{ $_ := set $configs .metadata.name .data }}{{ else }}{{ $workloads = append $workloads . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- range $workload := $workloads -}}
+{{- $name := $workload.metadata.name -}}
+{{- include "selvage.refuseMissing" (list $ $workload) -}}
+{{- $live := lookup "apps/v1" $workload.kind $.Release.Namespace $name -}}
+{{- if ne (index $workload.metadata.annotations "selvage/settings") (dig "metadata" "annotations" "selvage/settings" "" $live) -}}
+{{- $pod := $workload.spec.template.spec -}}
+{{- $container := first $pod.containers -}}
+{{- $file := index $configs $name | keys | first -}}
+{{- $config := index $configs $name $file -}}
+{{- /* The only origin of a cluster takes its number from its name. */ -}}
+{{- $env := prepend (rest $container.env) (dict "name" "SELVAGE_ID" "value" (print $name "-0")) -}}
+{{- $volumes := list -}}
+{{- range $pod.volumes -}}
+{{- if eq .name "config" -}}
+{{- $item := dict "path" $file "fieldRef" (dict "fieldPath" "metadata.annotations['selvage/config']") -}}
+{{- $volumes = append $volumes (dict "name" .name "downwardAPI" (dict "items" (list $item))) -}}
+{{- /* A claim may be attached to another node. */ -}}
+{{- else if or .persistentVolumeClaim .ephemeral -}}
+{{- $volumes = append $volumes (dict "name" .name "emptyDir" dict) -}}
+{{- else -}}
+{{- $volumes = append $volumes . -}}
+{{- end -}}
+{{- /* cert-manager issues new certificates only after the upgrade. */ -}}
+{{- $isIssued := or (and (eq .name "tls") $.Values.edge.tls.certManager.enabled) (and (eq .name "link") $.Values.linkTLS.certManager.enabled) -}}
+{{- if and $isIssued (not (lookup "v1" "Secret" $.Release.Namespace .secret.secretName)) -}}
+{{- $_ := set .secret "optional" true -}}
+{{- if eq .name "tls" -}}
+{{- $config = regexReplaceAll "(?m)^(tls\\.|listen\\.rtmps ).*$" $config "" -}}
+{{- else -}}
+{{- $kept := list -}}
+{{- range $env }}{{ if not (hasPrefix "SELVAGE_LINK__TLS__" .name) }}{{ $kept = append $kept . }}{{ end }}{{ end -}}
+{{- $env = $kept -}}
+{{- if and (eq $container.name "origin") (ne (include "selvage.secretMode" $) "required") -}}
+{{- $env = append $env (dict "name" "SELVAGE_LINK__OPEN" "value" "true") -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- range $workload.spec.volumeClaimTemplates }}{{ $volumes = append $volumes (dict "name" .metadata.name "emptyDir" dict) }}{{ end }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-check
+  namespace: {{ $.Release.Namespace }}
+  labels: {{- include "selvage.labels" (list $ "tool") | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    # After the Secrets that the chart creates, and before origins are removed.
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  activeDeadlineSeconds: 240
+  template:
+    metadata: {{- include "selvage.toolMetadata" (list $ "check" (dict "selvage/config" $config)) | nindent 6 }}
+    spec:
+      {{- include "selvage.podBase" $ | nindent 6 }}
+      {{- include "selvage.nodes" $pod | nindent 6 }}
+      restartPolicy: Never
+      containers:
+      - name: check
+        image: {{ quote $container.image }}
+        imagePullPolicy: {{ $container.imagePullPolicy }}
+        args: {{ append $container.args "--check" | toJson }}
+        env: {{ toJson $env }}
+        {{- with $container.envFrom }}
+        envFrom: {{ toJson . }}
+        {{- end }}
+        volumeMounts: {{ toJson $container.volumeMounts }}
+        terminationMessagePolicy: FallbackToLogsOnError
+        resources:
+          requests: {cpu: 20m, memory: 32Mi}
+          limits: {memory: 256Mi}
+        securityContext: {{ toJson $container.securityContext }}
+      volumes: {{ toJson $volumes }}
+{{- end }}
+{{- end }}
+{{- end }}
