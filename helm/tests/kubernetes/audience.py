@@ -24,10 +24,11 @@ class Viewer:
 
 
 class Audience:
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, keeps_connections: bool = True) -> None:
+        """Without `keeps_connections`, the Service balances each HLS request by itself."""
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-        self.address = address
+        self.address, self.keeps_connections = address, keeps_connections
         self.hls: list[Viewer] = []
         self.rtmp: list[Viewer] = []
         # What an HLS player would report: a failed request, or a segment that it has missed.
@@ -159,6 +160,8 @@ class _Session:
         if b"connection: close" in head:
             self.close()
             self.audience.moved += 1
+        elif not self.audience.keeps_connections:
+            self.close()
         if not head.startswith(b"http/1.1 200"):
             raise ValueError(f"{name}: {head[9:12].decode()} {body[:200]}")
         return body

@@ -55,8 +55,8 @@ class Release:
         """A command in the first origin."""
         return self.kubectl("exec", f"{NAME}-origin-0", "--", "/selvage", *words, check=check)
 
-    def install(self, *values: Object, source: Path = chart.CHART) -> None:
-        self._apply("install", merged(SMALL, *values), source, "--create-namespace")
+    def install(self, *values: Object, source: Path = chart.CHART, small: bool = True) -> None:
+        self._apply("install", merged(SMALL if small else {}, *values), source, "--create-namespace")
         self.settle()
 
     def upgrade(self, *flags: str, source: Path = chart.CHART, **values: Object) -> int:

@@ -15,7 +15,7 @@ VIEWERS = int(os.environ.get("SELVAGE_VIEWERS", "2000"))
 
 @pytest.mark.rehearsal
 def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clients: Clients) -> None:
-    scaling = {"enabled": True, "minReplicas": 2, "maxReplicas": 6, "cpuPercent": 0, "viewers": VIEWERS // 10}
+    scaling = {"enabled": True, "minReplicas": 2, "maxReplicas": 9, "cpuPercent": 0, "viewers": VIEWERS * 2 // 9}
     scaling["scaleDown"] = {"stabilizationSeconds": 20, "pods": 1, "periodSeconds": 15}
     edge = {"ingest": {"enabled": True}, "autoscaling": scaling, "drain": {"seconds": 24}}
     release.install({"edge": edge | {"config": {"play": {"coalesce": "1s"}}}})
@@ -23,11 +23,11 @@ def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clie
     # Long segments and coalescing let two cores carry the cluster and its audience.
     encoder = clients.encode(f"rtmp://{release.address('ingest')}/live/a?key={release.key()}", key_frame_seconds=4)
     clients.play(f"rtmp://{release.address('edge')}/live/a").until_more()
-    audience = clients.keep(Audience(release.address("edge")))
+    audience = clients.keep(Audience(release.address("edge"), keeps_connections=False))
     ingest = set(release.pods("ingest"))
 
     def viewers() -> list[int]:
-        return sorted(int(sample["value"][1]) for sample in query("selvage_viewers"))
+        return sorted(round(float(sample["value"][1])) for sample in query("selvage_viewers"))
 
     def report() -> None:
         encoder.assert_running()
@@ -41,10 +41,15 @@ def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clie
     for tenths in range(1, 11):
         audience.resize(hls=VIEWERS * tenths // 20, rtmp=VIEWERS * tenths // 20, over=8)
         report()
-    # The HLS viewers have one address, so each edge counts them as one.
-    until("the edges count all RTMP viewers", lambda: sum(viewers()) > VIEWERS // 2)
+    # All viewers have one address. Four edges would be too few, and six too many.
     until("the autoscaler has added edges", lambda: release.edges() >= 5)
     release.settle()
+    for _ in range(4):
+        audience.assert_watching()
+    until("the autoscaler has settled", lambda: release.edges() == 5 and len(viewers()) == 5)
+    for _ in range(10):
+        audience.assert_watching()
+        assert abs(sum(viewers()) - VIEWERS) <= VIEWERS / 10 and release.edges() == 5, viewers()
     audience.assert_watching()
     report()
 
@@ -58,6 +63,6 @@ def test_the_autoscaler_follows_the_audience_of_a_webcast(release: Release, clie
     until("the removed edges have ended", lambda: not release.pods("edge", terminating=True))
     audience.assert_watching()
     report()
-    assert audience.moved > 0, "no HLS viewer was at an edge that was removed"
+    assert abs(sum(viewers()) - VIEWERS / 4) <= VIEWERS / 40, viewers()
     assert set(release.pods("ingest")) == ingest
     release.assert_no_restarts()

@@ -39,7 +39,7 @@ def test_edges_and_origins_scale_and_roll_back_under_load(release: Release, clie
     def have_all_viewers() -> bool:
         # kube-proxy learns of a new edge some time after it is ready.
         audience.resize(hls=min(len(audience.hls) + 3, 200))
-        return all(re.search(r"^selvage_viewers [1-9]", release.metrics(pod), re.M) for pod in release.pods("edge"))
+        return all(re.search(r"^selvage_viewers (?!0$)", release.metrics(pod), re.M) for pod in release.pods("edge"))
 
     until("every edge has a viewer", have_all_viewers)
     check(edges=6, origins=5)
@@ -148,7 +148,7 @@ def test_voters_without_pods_fail_the_test_and_a_rollback_without_a_majority_is_
 @pytest.mark.long
 def test_a_rollback_repairs_a_release_whose_origin_does_not_start(release: Release) -> None:
     release.install(ONE_ORIGIN)
-    release.upgrade(origin={"config": {"no_such_key": 1}})
+    release.upgrade(origin={"config": {"no_such_key": 1}}, tools={"checkConfig": False})
     until("the origin fails", lambda: "no_such_key" in release.kubectl("logs", f"{NAME}-origin-0", check=False).stdout)
     release.rollback(1)
     release.settle()
