@@ -11,6 +11,9 @@ pub const STEP_MS: u64 = 1;
 /// are closer together.
 pub const CONTINUES_MS: u64 = 250;
 
+/// A configuration that is further from the first frame, in milliseconds, does not have the publisher's clock.
+const LEAP_MS: u64 = 1_000;
+
 /// A frame that would be further before 0 does not lag: the publisher's clock has stepped back.
 const LAG_MS: u64 = 10_000;
 
@@ -44,6 +47,8 @@ pub struct Rebase {
     sent: MediaTime,
     /// Milliseconds without a frame since then.
     pause: u64,
+    /// The time of the configuration that has decided the shift, until another frame follows.
+    provisional: Option<MediaTime>,
 }
 
 impl Rebase {
@@ -53,7 +58,12 @@ impl Rebase {
     /// its distance to it, down to 0. If the publisher's clock steps back much further, times wrap
     /// as those of RTMP do: held at 0, the stream would stand still.
     pub fn map(&mut self, epoch: Epoch, time: MediaTime) -> MediaTime {
+        let first = self.provisional.take();
+        let leaps = first.is_some_and(|first| time.0.abs_diff(first.0) > LEAP_MS);
         match self.epoch {
+            Some(current) if current == epoch && leaps => {
+                self.shift = self.sent.0.wrapping_sub(time.0);
+            }
             Some(current) if current == epoch => {}
             None => self.epoch = Some(epoch),
             Some(_) if self.continues(time) => self.epoch = Some(epoch),
@@ -73,13 +83,14 @@ impl Rebase {
         mapped
     }
 
-    /// The player's time of a configuration. One that precedes the media of a later publish does not decide the shift, because
-    /// sources stamp it with 0 whatever their clock says.
+    /// The same for a configuration. Some sources stamp it with 0 whatever their clock says, so if it begins a later publish, a
+    /// frame that follows after a leap decides the shift again.
     pub fn map_config(&mut self, epoch: Epoch, time: MediaTime) -> MediaTime {
-        match self.epoch {
-            Some(current) if current != epoch => self.sent,
-            Some(_) | None => self.map(epoch, time),
-        }
+        let begins = self.epoch.is_some_and(|current| current != epoch);
+        let provisional = if begins { Some(time) } else { self.provisional };
+        let mapped = self.map(epoch, time);
+        self.provisional = provisional.filter(|first| time.0.abs_diff(first.0) <= LEAP_MS);
+        mapped
     }
 
     /// There was no frame for `ms` milliseconds. If a new publish with a clock of its own follows, its
@@ -172,8 +183,10 @@ mod tests {
         let mut rebase = Rebase::default();
         rebase.map(Epoch(1), MediaTime(70_000));
         rebase.pause(2_000);
-        assert_eq!(rebase.map_config(Epoch(2), MediaTime(0)), MediaTime(70_000));
-        assert_eq!(rebase.map(Epoch(2), MediaTime(70_040)), MediaTime(70_040));
+        assert_eq!(rebase.map_config(Epoch(2), MediaTime(0)), MediaTime(72_000));
+        assert_eq!(rebase.map_config(Epoch(2), MediaTime(0)), MediaTime(72_000));
+        assert_eq!(rebase.map(Epoch(2), MediaTime(70_040)), MediaTime(72_000));
+        assert_eq!(rebase.map(Epoch(2), MediaTime(75_040)), MediaTime(77_000));
     }
 
     #[test]
