@@ -246,7 +246,20 @@ fn decode_with(mut command: Command, ffmpeg: Ffmpeg, url: &str, seconds: u32) ->
     command.args(["-t", &seconds.to_string(), "-f", "framecrc", "-"]);
     let name = format!("{ffmpeg:?} ffmpeg playing {url}");
     let finished = Process::spawn(&name, &command).wait(PLAYER).well(&name);
-    assert_eq!(finished.stderr, "", "{name} complained");
+    // libsrt reports these if the network has lost the last packet of the handshake, and then asks for it again.
+    let is_repair = |line: &&str| {
+        let signs = [
+            "received DATA while HANDSHAKE expected",
+            "PACKET NOT HANDSHAKE",
+        ];
+        signs.iter().any(|sign| line.contains(sign))
+    };
+    let complaints: Vec<_> = finished
+        .stderr
+        .lines()
+        .filter(|it| !is_repair(it))
+        .collect();
+    assert!(complaints.is_empty(), "{name} complained: {complaints:#?}");
     checksums(&finished.stdout)
 }
 

@@ -144,7 +144,7 @@ impl Flood {
     /// Opens `count` connections of HTTP/2 or RTMP, and 32 times as many of HTTP/1.1 or SRT, from these addresses in turn. Tunnels,
     /// TLS and RTMFP come from 127.0.0.1. A connection that the server refuses is no failure.
     pub(super) fn ask(&mut self, route: Route, site: &Site, addresses: &[Ipv4Addr], count: usize) {
-        let (ask, before) = (row(route, site), self.asked);
+        let (ask, before, refusals) = (row(route, site), self.asked, site.refusals());
         let mut turn = addresses
             .iter()
             .cycle()
@@ -177,7 +177,11 @@ impl Flood {
                 Ask::Rtmp(Carrier::Rtmfp, command) => { self.library(Scheme::Rtmfp, site.rtmfp, *command); Ok(()) },
             };
         }
-        assert!(self.asked > before, "{route:?} has asked for nothing");
+        // Earlier routes may have used up the share of the address, so that the budget refuses every connection.
+        assert!(
+            self.asked > before || site.refusals() > refusals,
+            "{route:?} has asked for nothing"
+        );
     }
 
     fn next(&mut self) -> usize {

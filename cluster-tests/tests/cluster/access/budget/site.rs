@@ -163,6 +163,11 @@ impl Site {
         .unwrap()
     }
 
+    /// How many charges the budget has refused.
+    pub(super) fn refusals(&self) -> u64 {
+        http::metric(self.metrics, "selvage_memory_refusals_total").unwrap()
+    }
+
     /// Checks that the broadcast goes on for half a second, and that nothing was killed.
     pub(super) fn is_on_air(&mut self, during: &str) {
         let seen = self.witness.count();
