@@ -298,18 +298,24 @@ fn lose_three_workers() -> [Duration; 3] {
         });
         let is_alive = |it: &Value| it["state"] == "running" && worker(it) == count - 1;
         let at = worker(&site.until_job("one", is_alive));
+        let connections = server.count("] opened");
         how(&mut site.cluster.edges[at].process);
         let lost = Instant::now();
         count += 1;
+        until("another edge connects", SOON, || {
+            server.count("] opened") > connections
+        });
+        let connected = lost.elapsed();
         until("another edge pushes", SOON, || {
             server.publishes("live/b") == count
         });
-        lost.elapsed()
+        (connected, lost.elapsed())
     };
+    // MediaMTX reads 2 s of a stream before it logs the publish, which is all the time that a drain may take.
     let times = [
-        lose(|it| it.kill()),
-        lose(|it| it.freeze()),
-        lose(|it| it.terminate()),
+        lose(|it| it.kill()).1,
+        lose(|it| it.freeze()).1,
+        lose(|it| it.terminate()).0,
     ];
     site.cluster.edges[1].process.thaw();
     until_ok(SOON, || {
