@@ -193,7 +193,15 @@ impl Problems {
 
     /// Records an event. `tracing` is the trace of its stream.
     pub fn record(&self, happening: &Happening, tracing: Tracing) {
-        self.with(|node, now| node.record(happening, tracing, now));
+        self.record_late(happening, tracing, 0);
+    }
+
+    /// The same for something that was noticed so many milliseconds after it happened.
+    pub fn record_late(&self, happening: &Happening, tracing: Tracing, late_ms: u64) {
+        self.with(|node, now| {
+            let wall_ms = now.wall_ms.saturating_sub(late_ms);
+            node.record(happening, tracing, Now { wall_ms, ..now });
+        });
         self.notify();
     }
 

@@ -58,15 +58,21 @@ impl Events {
     }
 
     pub(super) fn end(&mut self, reason: End) {
+        self.end_late(reason, 0);
+    }
+
+    /// The stream has ended so many milliseconds ago.
+    pub(super) fn end_late(&mut self, reason: End, late_ms: u64) {
         if let Some((name, tracing)) = self.open.take() {
             let epoch = self.epoch.0;
-            self.problems.record(
+            self.problems.record_late(
                 &Happening::StreamEnded {
                     name,
                     epoch,
                     reason,
                 },
                 tracing,
+                late_ms,
             );
         }
     }
