@@ -83,8 +83,6 @@ pub(crate) struct Ingest {
     sampler: Sampler,
     /// The time of the last frame.
     time: MediaTime,
-    /// When it came, in microseconds since 1970.
-    pushed_micros: u64,
     /// See [`Options::is_retimed`].
     line: Option<Box<Line>>,
     /// Where HLS segments begin, unless the source says so.
@@ -120,8 +118,8 @@ pub(crate) enum Event {
 /// The longest interval between key frames without a hint in the log, in milliseconds.
 const KEY_FRAMES_APART_MS: u64 = 5_000;
 
-/// The timeout of an SRT connection, in milliseconds.
-const NOTICED_WITHIN_MS: u64 = 5_000;
+/// The timeout of an SRT connection, in milliseconds. No other source that has no successor is given up sooner.
+const SHORTEST_TIMEOUT_MS: u64 = 5_000;
 
 impl Ingest {
     /// Claims the stream of a grant. The [`PublishEvent`]s of `id` must be passed to [`Self::handle`].
@@ -153,7 +151,6 @@ impl Ingest {
             recorded: VecDeque::new(),
             sampler: Sampler::new(setup.trace.clone(), id.0),
             time: MediaTime::default(),
-            pushed_micros: wall_micros(),
             cutter: (!options.has_stamps).then(Cutter::default),
             line: options.is_retimed.then(Box::default),
             last_cut: None,
@@ -186,7 +183,6 @@ impl Ingest {
             session.note(&frame);
         }
         let now_micros = wall_micros();
-        self.pushed_micros = now_micros;
         if let Some(line) = &mut self.line {
             frame.time = line.place(&frame, Some(now_micros / 1000));
         }
@@ -234,18 +230,15 @@ impl Ingest {
         self.publisher.pause_reading(is_busy, now)
     }
 
+    /// A timeout has found the source lost, so its stream has been off the air for at least that long. Call [`Self::end`] next.
+    pub(crate) fn note_timeout(&mut self) {
+        self.events.end_late(End::Lost, SHORTEST_TIMEOUT_MS);
+    }
+
     /// The source ends the publish, is lost, or is disconnected. `word` is the reason in the span.
     pub(crate) fn end(mut self, reason: End, word: &'static str) {
         self.report_figures();
-        // Only a timeout shows the loss of an SRT encoder, so its stream has ended with its last frame.
-        let has_timed_out = reason == End::Lost && self.line.is_some();
-        let silent_ms = wall_micros().saturating_sub(self.pushed_micros) / 1_000;
-        let late_ms = if has_timed_out {
-            silent_ms.min(NOTICED_WITHIN_MS)
-        } else {
-            0
-        };
-        self.events.end_late(reason, late_ms);
+        self.events.end(reason);
         self.publisher
             .end(match matches!(reason, End::Unpublished | End::Expired) {
                 true => Parting::Ended,

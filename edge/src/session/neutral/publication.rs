@@ -181,7 +181,10 @@ impl<A: Adapter> Client<A> {
             Parting::Silent => (End::Lost, "session", "the client does not answer"),
             Parting::Closed => (End::Closed, "session", "the connection was closed"),
         };
-        let ingest = publication.ingest;
+        let mut ingest = publication.ingest;
+        if how == End::Lost && matches!(parting, Parting::Silent) {
+            ingest.note_timeout();
+        }
         if !ingest.is_requested() {
             info!(client = self.number, stream = %ingest.stream(), why, "publish ended");
         }
