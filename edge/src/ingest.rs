@@ -66,7 +66,7 @@ pub(crate) struct Options {
     pub(crate) is_retimed: bool,
     /// A source with a priority stands by while another source of the stream is on air.
     pub(crate) priority: Option<Priority>,
-    /// Gets each epoch of the publish before any frame of that epoch is sent.
+    /// Where the publish stores its epoch, before it sends any frame of that epoch.
     pub(crate) epoch: Option<Arc<AtomicU64>>,
 }
 

@@ -127,7 +127,7 @@ pub struct Fallback {
     pub image: Option<PathBuf>,
     /// Another live stream.
     pub stream: String,
-    /// How long it stays on air; 10 minutes if absent.
+    /// How long the fallback stays on air; 10 minutes if absent.
     #[serde(with = "node::config::duration_option")]
     pub duration: Option<Duration>,
     /// Whether it stays on air until an encoder returns.

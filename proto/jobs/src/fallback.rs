@@ -36,7 +36,7 @@ pub struct Settings {
     pub file: String,
     /// The name of an image in the workers' `jobs.images`.
     pub image: String,
-    /// The path of an image. Only a configuration sets it.
+    /// The path of the fallback image. Only a rule in the configuration file may set this path.
     pub image_path: Option<PathBuf>,
     /// Another live stream.
     pub stream: String,

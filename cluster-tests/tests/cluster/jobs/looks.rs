@@ -91,7 +91,7 @@ const CASES: [Case; 8] = [
     },
 ];
 
-/// So many seconds of video from a time on, with a key frame every 2 s.
+/// Encodes `seconds` of video that starts at second `from`, with a key frame every 2 s.
 fn encode(folder: &Path, source: &str, (from, seconds): (u32, u32)) -> Vec<Message> {
     let file = folder.join("source.flv");
     let input = format!("-y -f lavfi -i color=gray:s=64x48:r=5:d={seconds}");

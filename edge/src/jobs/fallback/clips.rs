@@ -49,7 +49,7 @@ pub(super) struct Prepared {
 /// The best clip that a job has so far.
 pub(super) type Ready = watch::Sender<Option<Arc<Prepared>>>;
 
-/// A clip that is being read.
+/// The part of a fallback clip that has been read so far.
 struct Growing {
     collector: Collector,
     permit: BufferPermit,
