@@ -13,6 +13,7 @@ const MARKER = {
   list: 10,
   date: 11,
   longString: 12,
+  unsupported: 13,
   xml: 15,
   typedObject: 16,
 };
@@ -21,7 +22,7 @@ const MARKER = {
 const DEPTH_MAX = 64;
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Collects bytes, in network order. */
 export class Writer {
@@ -110,6 +111,7 @@ export class Writer {
     if (depth > DEPTH_MAX) {
       throw new RangeError("a value is nested too deeply, or contains itself");
     }
+    const kind = typeof value === "object" ? Object.prototype.toString.call(value).slice(8, -1) : typeof value;
     if (value === null) {
       this.u8(MARKER.null);
     } else if (typeof value === "number") {
@@ -124,9 +126,9 @@ export class Writer {
       this.u8(isLong ? MARKER.longString : MARKER.string);
       isLong ? this.u32(bytes.length) : this.u16(bytes.length);
       this.bytes(bytes);
-    } else if (value instanceof Date) {
+    } else if (kind === "Date") {
       this.u8(MARKER.date);
-      this.f64(value.getTime());
+      this.f64(Number(value));
       this.u16(0);
     } else if (Array.isArray(value)) {
       this.u8(MARKER.list);
@@ -134,11 +136,13 @@ export class Writer {
       for (const item of value) {
         this.value(item, depth + 1);
       }
-    } else if (typeof value === "object") {
+    } else if (typeof value === "object" && kind === "Object") {
       this.u8(MARKER.object);
       for (const [name, item] of Object.entries(value)) {
-        // An empty name ends the object.
-        if (name !== "" && typeof item !== "function") {
+        if (name === "") {
+          throw new TypeError("a property with an empty name cannot be sent");
+        }
+        if (typeof item !== "function") {
           this.text(name);
           this.value(item, depth + 1);
         }
@@ -148,7 +152,7 @@ export class Writer {
     } else if (value === undefined) {
       this.u8(MARKER.undefined);
     } else {
-      throw new TypeError(`a ${typeof value} cannot be sent`);
+      throw new TypeError(`a value of the type ${kind} cannot be sent: use numbers, booleans, strings, dates, arrays and plain objects`);
     }
   }
 }
@@ -159,9 +163,14 @@ export class Reader {
   #at = 0;
   /** @type {unknown[]} */
   #known = [];
+  #prototype;
 
-  /** @param {Uint8Array} bytes */
-  constructor(bytes) {
+  /**
+   * @param {Uint8Array} bytes
+   * @param {object | null} [prototype] That of decoded objects.
+   */
+  constructor(bytes, prototype = null) {
+    this.#prototype = prototype;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
@@ -239,6 +248,8 @@ export class Reader {
       case MARKER.null:
         return null;
       case MARKER.undefined:
+      // The server puts this in place of a value that AMF0 lacks, such as another client's ByteArray.
+      case MARKER.unsupported:
         return undefined;
       case MARKER.reference:
         return this.#known[this.u16()];
@@ -282,7 +293,7 @@ export class Reader {
       const name = this.text();
       if (name === "" && this.#view.getUint8(this.#at) === MARKER.end) {
         this.u8();
-        return object;
+        return this.#prototype ? Object.setPrototypeOf(object, this.#prototype) : object;
       }
       object[name] = this.value(depth + 1);
     }

@@ -3,11 +3,12 @@
 
 import { Writer } from "./amf.js";
 import { causeOfDescription } from "./compat.js";
-import { StatusError } from "./connection.js";
+import { copyOf } from "./events.js";
+import { StatusError } from "./status.js";
 
 /**
  * @typedef {import("./connection.js").NetConnection} NetConnection
- * @typedef {import("./connection.js").Info} Info
+ * @typedef {import("./status.js").Info} Info
  */
 
 /**
@@ -47,8 +48,8 @@ const REACH = { away: 0, doubtful: 1, offered: 2 };
 const undecided = () =>
   new StatusError({ code: "NetConnection.Call.Undecided", description: "It is not known whether the call has taken effect." });
 
-/** The code of the cause of a failed call. @param {Error & {_cause?: string}} error */
-const causeOf = (error) => error._cause ?? causeOfDescription(error.message);
+/** The code of the cause of a failed call. @param {Error & {info?: Partial<Info>}} error */
+const causeOf = (error) => error.info?.selvageCause ?? causeOfDescription(error.message);
 
 /** Calls in both directions, which arrive once even if a connection is lost. */
 export class Calls {
@@ -69,6 +70,7 @@ export class Calls {
   #received = new Map();
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #retry;
+  #isClosed = false;
   #tell;
   #invoke;
 
@@ -84,12 +86,19 @@ export class Calls {
   /** @param {string} method @param {unknown[]} args @returns {Promise<any>} */
   call(method, args) {
     return new Promise((resolve, reject) => {
-      args.forEach((value) => new Writer().value(value));
+      const copies = args.map((value) => {
+        const writer = new Writer();
+        writer.value(value);
+        return copyOf(writer.finish());
+      });
+      if (this.#isClosed) {
+        throw new StatusError({ code: FAILED, description: "not connected" });
+      }
       if (this.#calls.size >= CALLS_MAX) {
         throw new RangeError("too many calls wait for a server");
       }
       /** @type {Call} */
-      const call = { method, args, resolve, reject, way: null, attempts: 0 };
+      const call = { method, args: copies, resolve, reject, way: null, attempts: 0 };
       this.#calls.set(++this.#last, call);
       this.#wait(call);
       this.#flush();
@@ -139,6 +148,7 @@ export class Calls {
 
   /** Ends all calls. */
   close() {
+    this.#isClosed = true;
     clearTimeout(this.#retry);
     this.#reach.clear();
     this.#giveUp(() => true);

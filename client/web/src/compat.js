@@ -1,4 +1,4 @@
-// Edges and origins that send the description of a failure without its code.
+// Edges and origins that send the description of a failure or a dismissal without its code.
 // Last needed for release 0.3.0.
 
 const CAUSES = new Map([
@@ -16,4 +16,15 @@ const CAUSES = new Map([
  */
 export function causeOfDescription(description) {
   return CAUSES.get(description) ?? (description.startsWith("Method not found") ? "application" : "");
+}
+
+/**
+ * Whether a status without a code of its cause says that the script has rejected, redirected or disconnected the client.
+ * @param {Partial<import("./status.js").Info> & {ex?: {redirect?: string}}} info
+ */
+export function looksDismissed(info) {
+  if (info.code === "NetConnection.Connect.Rejected") {
+    return info.application !== undefined || info.ex?.redirect !== undefined;
+  }
+  return info.code === "NetConnection.Connect.Closed" && info.description === "The application has closed the connection.";
 }

@@ -1,20 +1,22 @@
 // A connection to an application.
 
 import { Reader, Writer } from "./amf.js";
-import { call } from "./call.js";
+import { UNCALLABLE, call } from "./call.js";
 import { Decoder, TYPE, begin, encode, hello, setting } from "./chunks.js";
 import { Emitter } from "./emitter.js";
+import { Objects } from "./objects.js";
+import { CALL_FAILED, CLOSED, StatusError } from "./status.js";
+
+export { StatusError };
+
+/** @typedef {import("./status.js").Info} Info */
 
 /**
- * What a server says about a connection, a call or an object.
- * @typedef {object} Info
- * @property {string} code Such as `NetConnection.Connect.Success`.
- * @property {string} level
- * @property {string} [description]
- * @property {string} [selvageCause] Why a call of a `MultiConnection` has failed, such as `overloaded`.
+ * Returns a token for one attempt to connect to this URL. Without a token, the URL is used as it is.
+ * @typedef {(uri: string) => string | null | undefined | Promise<string | null | undefined>} GetToken
  */
 
-const FAILED = "NetConnection.Call.Failed";
+/** @typedef {Record<string, (...args: any[]) => any>} Methods */
 
 /** In `capsEx` of enhanced RTMP. */
 const RECONNECT = 1;
@@ -34,24 +36,26 @@ const WINDOW = 2_500_000;
 /** How long an edge may take to say why it has refused a page, in milliseconds. */
 const EXPLANATION = 2000;
 
-/** A refusal by the server. `code` is that of its status. */
-export class StatusError extends Error {
-  /** @param {Partial<Info> | null | undefined} info */
-  constructor(info) {
-    super(info?.description || info?.code || "the server gave no reason");
-    this.name = "StatusError";
-    this.code = info?.code ?? "";
-    this._cause = info?.selvageCause;
-  }
-}
+/** How long the token and the handshake may take, and how long the application may take to accept the client, in milliseconds. */
+const [HANDSHAKE_WAIT, ACCEPT_WAIT] = [20_000, 120_000];
+
+/** While a call waits: how often the server is asked for a sign of life, in milliseconds, and how many in a row it may miss. */
+const [PROBE, PROBES_MAX] = [5000, 4];
+
+/** The host of a URL, whose query may have a key. @param {string} uri */
+export const hostOf = (uri) => uri.split(/[/?]/)[2] ?? "";
 
 /**
  * A connection to an application, as in ActionScript. Events: `netStatus` with `info`, and `close`.
  * @extends {Emitter<{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
  */
 export class NetConnection extends Emitter {
-  /** The methods that the server can call. @type {Record<string, (...args: any[]) => any>} */
-  client = {};
+  static {
+    UNCALLABLE.add(this.prototype);
+  }
+
+  /** Is called by each {@link connect}. Its result is added to the URL as `token`. @type {GetToken | undefined} */
+  getToken;
   /** The address of the application. */
   uri = "";
   connected = false;
@@ -62,8 +66,21 @@ export class NetConnection extends Emitter {
   /** Carries out a call of the server. Returns `null` if there is no such method. */
   _called = (/** @type {string} */ method, /** @type {unknown[]} */ args) => call(this.client, method, args);
 
-  /** Fails a `connect` that is under way. @type {(error: Error) => void} */
-  #abort = () => {};
+  /** Whether the server has increments, appends and presence, and keeps messages. */
+  _hasRooms = false;
+
+  /** @type {Objects} */
+  _objects = new Objects();
+
+  /** Handles a message about an object. @type {(body: Uint8Array) => void} */
+  _receive = () => {};
+
+  /** @type {any} */
+  #client = {};
+  /** From `connect` until the end. `abort` fails a `connect` that is under way. @type {{abort: (error: Error) => void} | null} */
+  #attempt = null;
+  /** Limits a `connect`, and later the silence of the server. @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
   /** @type {WebSocket | null} */
   #socket = null;
   #decoder = new Decoder();
@@ -74,10 +91,28 @@ export class NetConnection extends Emitter {
   #last = 0;
   /** @type {Map<number, {resolve: (value: any) => void, reject: (error: Error) => void}>} */
   #calls = new Map();
-  /** @type {Map<string, (body: Uint8Array) => void>} */
-  #objects = new Map();
   /** @type {Map<number, (message: import("./chunks.js").Message) => void>} */
   #streams = new Map();
+
+  /** @param {{getToken?: GetToken}} [options] */
+  constructor({ getToken } = {}) {
+    super();
+    this.getToken = getToken;
+  }
+
+  /** The methods that the server can call. It may be an instance of a class. @returns {Methods} */
+  get client() {
+    return this.#client;
+  }
+
+  /** @param {Methods | object} client */
+  set client(client) {
+    this.#client = client;
+  }
+
+  get _host() {
+    return hostOf(this.uri);
+  }
 
   /**
    * Connects to an application: `ws://host:1935/chat/room1`, also written with `rtmp://`. Further arguments are passed to
@@ -107,64 +142,99 @@ export class NetConnection extends Emitter {
    */
   #connect(uri, more, args) {
     this.close();
-    const address = new URL(uri.replace(/^rtmp/i, "ws").replace(/^http/i, "ws"));
+    // A listener of `close` may have connected, too.
+    this.#stop(new StatusError({ code: CLOSED }));
+    return new Promise((resolve, abort) => {
+      const address = new URL(uri.replace(/^rtmp/i, "ws").replace(/^http/i, "ws"));
+      const attempt = (this.#attempt = { abort });
+      const fail = (/** @type {unknown} */ error) => this.#end(attempt, /** @type {Error} */ (error));
+      const open = (/** @type {unknown} */ token) => {
+        if (this.#attempt === attempt) {
+          this.#open(attempt, token ? withToken(address, String(token)) : address, { more, args, resolve });
+        }
+      };
+      this.uri = uri;
+      this._objects.open();
+      this.#limit(attempt, HANDSHAKE_WAIT);
+      (async () => (this.getToken ? open(await this.getToken(uri)) : open(null)))().catch(fail);
+    });
+  }
+
+  /**
+   * @param {{abort: (error: Error) => void}} attempt
+   * @param {URL} address
+   * @param {{more: object, args: unknown[], resolve: (info: Info) => void}} request
+   */
+  #open(attempt, address, { more, args, resolve }) {
     const app = decodeURI(address.pathname).replace(/^\/+|\/+$/g, "") + address.search;
-    this.uri = uri;
     const socket = new WebSocket(address.href, ["rtmp"]);
     socket.binaryType = "arraybuffer";
     this.#socket = socket;
     this.#decoder = new Decoder();
     this.#acknowledged = 0;
-    this.#calls = new Map();
-    this.#streams.clear();
-    return new Promise((resolve, reject) => {
-      let wasOpen = false;
-      this.#abort = reject;
-      socket.onopen = () => {
-        wasOpen = true;
-        socket.send(hello());
+    let wasOpen = false;
+    socket.onopen = () => {
+      wasOpen = true;
+      socket.send(hello());
+    };
+    this.#begin = () => {
+      this._send(begin());
+      const scheme = address.protocol === "wss:" ? "rtmps" : "rtmp";
+      const setup = {
+        app,
+        tcUrl: `${scheme}://${address.host}/${app}`,
+        flashVer: "SELVAGE WEB",
+        objectEncoding: 0,
+        fourCcList: CODECS,
+        pageUrl: globalThis.location?.href,
+        ...more,
       };
-      this.#begin = () => {
-        this._send(begin());
-        const scheme = address.protocol === "wss:" ? "rtmps" : "rtmp";
-        const setup = {
-          app,
-          tcUrl: `${scheme}://${address.host}/${app}`,
-          flashVer: "SELVAGE WEB",
-          objectEncoding: 0,
-          fourCcList: CODECS,
-          pageUrl: globalThis.location?.href,
-          ...more,
-        };
-        this.#invoke("connect", [setup, ...args]).then((info) => {
-          this.connected = true;
-          this.#tell(info);
+      this.#limit(attempt, ACCEPT_WAIT);
+      this.#invoke("connect", [setup, ...args], {
+        resolve: (info) => {
+          clearTimeout(this.#timer);
+          [this.connected, this._hasRooms, this.#timer] = [true, info?.selvageRooms >= 1, undefined];
           resolve(info);
-        }, reject);
-      };
-      socket.onmessage = ({ data }) => {
-        try {
-          this.#receive(new Uint8Array(data));
-        } catch (error) {
-          this.#end(socket, /** @type {Error} */ (error));
-        }
-      };
-      const closed = async () => {
-        const refusal = wasOpen || this.#socket !== socket ? null : await refusalOfPage(address);
-        const code = this.connected ? "NetConnection.Connect.Closed" : "NetConnection.Connect.Failed";
-        const description = `${address.host} closed the connection, or does not answer`;
-        this.#end(socket, new StatusError(refusal ?? { code, description }));
-      };
-      socket.onclose = closed;
-      // Node reports a connection that it cannot open only as an error.
-      socket.onerror = () => globalThis.location || closed();
-    });
+          this._objects.attach(this);
+          this.#tell(info);
+        },
+        // The server closes the connection after a refusal.
+        reject: attempt.abort,
+      });
+    };
+    socket.onmessage = ({ data }) => {
+      try {
+        this.#receive(socket, new Uint8Array(data));
+      } catch (error) {
+        this.#end(attempt, /** @type {Error} */ (error));
+      }
+    };
+    const closed = async () => {
+      const refusal = wasOpen || this.#socket !== socket ? null : await refusalOfPage(address);
+      const code = this.connected ? CLOSED : "NetConnection.Connect.Failed";
+      const description = `${address.host} closed the connection, or does not answer`;
+      this.#end(attempt, new StatusError(refusal ?? { code, description }));
+    };
+    socket.onclose = closed;
+    // Node reports a connection that it cannot open only as an error.
+    socket.onerror = () => globalThis.location || closed();
+  }
+
+  /** Fails a `connect` that takes too long. @param {{abort: (error: Error) => void}} attempt @param {number} wait */
+  #limit(attempt, wait) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => {
+      const description = this.#socket ? `${this._host} does not answer` : "getToken has not returned a token";
+      this.#end(attempt, new StatusError({ code: "NetConnection.Connect.Failed", description }));
+    }, wait);
   }
 
   /** Closes the connection. */
   close() {
-    if (this.#socket) {
-      this.#end(this.#socket, new StatusError({ code: "NetConnection.Connect.Closed" }));
+    const attempt = this.#attempt;
+    if (attempt) {
+      this._objects.flush();
+      this.#end(attempt, new StatusError({ code: CLOSED }));
     }
   }
 
@@ -176,64 +246,23 @@ export class NetConnection extends Emitter {
    */
   call(method, ...args) {
     if (!this.connected) {
-      return Promise.reject(new StatusError({ code: FAILED, description: "not connected" }));
+      return Promise.reject(new StatusError({ code: CALL_FAILED, description: "not connected" }));
     }
-    return this.#invoke(method, [null, ...args]);
+    this.#timer ??= setTimeout(() => this.#probe(this._heard, 0), PROBE);
+    return new Promise((resolve, reject) => this.#invoke(method, [null, ...args], { resolve, reject }));
   }
 
-  /**
-   * Passes on messages about an object.
-   * @param {string} name
-   * @param {((body: Uint8Array) => void) | null} receive
-   */
-  _follow(name, receive) {
-    if (receive) {
-      this.#objects.set(name, receive);
-    } else {
-      this.#objects.delete(name);
+  /** Ends the connection if calls wait for a server that is silent. @param {number} heard @param {number} missed */
+  #probe(heard, missed) {
+    const silent = this._heard === heard ? missed + 1 : 0;
+    const last = this._heard;
+    this.#timer = undefined;
+    if (this.#attempt && silent > PROBES_MAX) {
+      this.#end(this.#attempt, new StatusError({ code: CLOSED, description: `${this._host} does not answer` }));
+    } else if (this.#calls.size > 0) {
+      this._ping();
+      this.#timer = setTimeout(() => this.#probe(last, silent), PROBE);
     }
-  }
-
-  /** Sends a request about an object. @param {string} _name @param {import("./chunks.js").Message} message */
-  _request(_name, message) {
-    this._send(message);
-  }
-
-  /** Whether the server is known to continue the numbers of requests. */
-  get _isNumbered() {
-    return false;
-  }
-
-  /** A request was answered. @param {import("./chunks.js").Message} _message */
-  _answered(_message) {}
-
-  /**
-   * The oldest pending request about an object was refused. Returns it if requests are numbered.
-   * @param {string} _name
-   * @param {boolean} _isUndecided
-   * @returns {import("./chunks.js").Message | undefined}
-   */
-  _refused(_name, _isUndecided) {
-    return undefined;
-  }
-
-  /** Whether a refusal is for a request that was repeated only for its number. @param {string} _name @param {boolean} _isBare */
-  _refusesFiller(_name, _isBare) {
-    return false;
-  }
-
-  /** Whether a request waits to be repeated. @param {import("./chunks.js").Message | null} _message */
-  _isHeld(_message) {
-    return false;
-  }
-
-  /**
-   * A message to all clients was delivered. Returns it.
-   * @param {number} _number
-   * @returns {import("./chunks.js").Message | undefined}
-   */
-  _delivered(_number) {
-    return undefined;
   }
 
   /** Asks the server for a sign of life. */
@@ -279,12 +308,11 @@ export class NetConnection extends Emitter {
     }
   }
 
-  /** @param {string} method @param {unknown[]} values */
-  #invoke(method, values) {
+  /** @param {string} method @param {unknown[]} values @param {{resolve: (value: any) => void, reject: (error: Error) => void}} waiting */
+  #invoke(method, values, waiting) {
     const call = ++this.#last;
-    const answered = new Promise((resolve, reject) => this.#calls.set(call, { resolve, reject }));
     this.#command(method, call, values);
-    return answered;
+    this.#calls.set(call, waiting);
   }
 
   /** @param {string} method @param {number} call @param {unknown[]} values @param {number} [stream] */
@@ -302,15 +330,19 @@ export class NetConnection extends Emitter {
     this._send({ type: TYPE.control, stream: 0, body: writer.finish() });
   }
 
-  /** @param {Uint8Array} bytes */
-  #receive(bytes) {
+  /** @param {WebSocket} socket @param {Uint8Array} bytes */
+  #receive(socket, bytes) {
+    if (this.#socket !== socket) {
+      return;
+    }
     this._heard = Date.now();
     const { reply, messages } = this.#decoder.push(bytes);
     if (reply) {
       this.#socket?.send(reply);
       this.#begin();
     }
-    messages.forEach((message) => this.#handle(message));
+    // A listener may close the connection.
+    messages.forEach((message) => this.#socket === socket && this.#handle(message));
     if (this.#decoder.received - this.#acknowledged >= this.#window) {
       this.#acknowledged = this.#decoder.received;
       this._send(setting(TYPE.acknowledgement, this.#acknowledged >>> 0));
@@ -329,7 +361,7 @@ export class NetConnection extends Emitter {
     } else if (type === TYPE.control && reader.u16() === PING) {
       this.#control(PONG, reader.u32());
     } else if (type === TYPE.object) {
-      this.#objects.get(reader.text())?.(body);
+      this._receive(body);
     } else if (type === TYPE.command && stream === 0) {
       const [method, call, , ...args] = reader.values();
       this.#commanded(method, call, args);
@@ -345,12 +377,13 @@ export class NetConnection extends Emitter {
     } else if (method === "onStatus") {
       this.#tell(args[0]);
     } else {
-      const result = this._called(method, args);
+      const [socket, result] = [this.#socket, this._called(method, args)];
+      /** @param {string} command @param {unknown} value */
+      const answer = (command, value) => this.#socket === socket && this.#command(command, id, [null, value]);
       if (id > 0) {
-        (result ?? Promise.reject(`Method not found (${method}).`)).then(
-          (value) => this.#command("_result", id, [null, value]),
-          (error) => this.#command("_error", id, [null, { level: "error", code: FAILED, description: String(error) }]),
-        );
+        (result ?? Promise.reject(`Method not found (${method}).`))
+          .then((value) => answer("_result", value))
+          .catch((error) => answer("_error", { level: "error", code: CALL_FAILED, description: String(error) }));
       }
     }
   }
@@ -360,19 +393,36 @@ export class NetConnection extends Emitter {
     this._emit("netStatus", { info });
   }
 
-  /** @param {WebSocket} socket @param {Error} why */
-  #end(socket, why) {
-    if (this.#socket !== socket) {
+  /** @param {{abort: (error: Error) => void}} attempt @param {Error} why */
+  #end(attempt, why) {
+    if (this.#attempt === attempt) {
+      this.#stop(why);
+      this._emit("close", {});
+    }
+  }
+
+  /** Closes the socket, and settles every promise. @param {Error} why */
+  #stop(why) {
+    const [attempt, socket, calls] = [this.#attempt, this.#socket, this.#calls];
+    if (!attempt) {
       return;
     }
-    this.#socket = null;
-    this.connected = false;
-    socket.close();
-    this.#abort(why);
-    this.#calls.forEach(({ reject }) => reject(why));
-    this.#calls.clear();
-    this._emit("close", {});
+    clearTimeout(this.#timer);
+    [this.#attempt, this.#socket, this.#timer, this.#calls, this.connected] = [null, null, undefined, new Map(), false];
+    this.#streams.clear();
+    socket?.close();
+    attempt.abort(why);
+    calls.forEach(({ reject }) => reject(why));
+    this._objects.close();
   }
+}
+
+/** Replaces the token in the query of a URL, and leaves the rest as it is written. @param {URL} address @param {string} token */
+function withToken(address, token) {
+  const others = address.search.slice(1).split("&").filter((part) => part && !part.startsWith("token="));
+  const url = new URL(address);
+  url.search = [...others, `token=${encodeURIComponent(token)}`].join("&");
+  return url;
 }
 
 /**

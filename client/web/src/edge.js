@@ -1,6 +1,7 @@
 // One of several edges: connected, or about to be.
 
-import { NetConnection, StatusError } from "./connection.js";
+import { NetConnection, hostOf } from "./connection.js";
+import { StatusError } from "./status.js";
 
 /** How long an edge may take to accept a connection, in milliseconds. */
 const DIAL = 10_000;
@@ -10,9 +11,6 @@ const [PING, SILENCE] = [1000, 4000];
 
 /** Pauses before it is dialled again, in milliseconds. Each is twice the last. */
 const [PAUSE_MIN, PAUSE_MAX] = [250, 8000];
-
-/** The host of an address, whose query may have a key. @param {string} uri */
-export const hostOf = (uri) => uri.split(/[/?]/)[2] ?? "";
 
 /** Keeps a connection to an edge. */
 export class Edge {
@@ -24,13 +22,15 @@ export class Edge {
   /** Why it has no connection. @type {Error | null} */
   error = null;
 
+  /** When its connection was accepted. */
+  since = 0;
+
   uri;
   /** @type {NetConnection | null} */
   #dialling = null;
   #open;
   #changed;
   #pause = PAUSE_MIN;
-  #since = 0;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   #isOver = false;
@@ -57,6 +57,9 @@ export class Edge {
     this.#dialling = connection;
     try {
       await this.#open(connection, this.uri);
+      if (!connection.connected) {
+        throw new StatusError({ code: "NetConnection.Connect.Closed", description: `${hostOf(this.uri)} was lost` });
+      }
     } catch (error) {
       // A server that has refused the client may leave the socket open.
       connection.close();
@@ -69,10 +72,6 @@ export class Edge {
       clearTimeout(late);
       this.#dialling = null;
     }
-    if (this.#isOver) {
-      connection.close();
-      return;
-    }
     connection.addEventListener("close", () => this.#lost(connection));
     connection.addEventListener("netStatus", ({ info }) => {
       if (info.code === "NetConnection.Connect.ReconnectRequest") {
@@ -80,17 +79,22 @@ export class Edge {
         this.#changed();
       }
     });
-    [this.connection, this.error, this.isLeaving, this.#since] = [connection, null, false, Date.now()];
+    [this.connection, this.error, this.isLeaving, this.since] = [connection, null, false, Date.now()];
     this.#timer = setTimeout(() => this.#watch(connection, 0), PING);
     this.#changed();
+  }
+
+  /** Ends the connection, or the attempt that is under way. The edge is dialled again. */
+  hangUp() {
+    this.#dialling?.close();
+    this.connection?.close();
   }
 
   /** Ends it. */
   close() {
     this.#isOver = true;
     clearTimeout(this.#timer);
-    this.#dialling?.close();
-    this.connection?.close();
+    this.hangUp();
   }
 
   /** Networks can fail without a sign. Pages that sleep ask late, but have the answers. @param {NetConnection} connection @param {number} asked */
@@ -116,13 +120,14 @@ export class Edge {
       this.connection = null;
       this.error = new StatusError({ code: "NetConnection.Connect.Closed", description: `${hostOf(this.uri)} was lost` });
       // An edge that accepts clients and ends them at once is not dialled all the time.
-      this.#pause = Date.now() - this.#since > PAUSE_MAX ? PAUSE_MIN : this.#pause;
+      this.#pause = Date.now() - this.since > PAUSE_MAX ? PAUSE_MIN : this.#pause;
       this.#changed();
       this.#again();
     }
   }
 
   #again() {
+    clearTimeout(this.#timer);
     if (!this.#isOver) {
       this.#timer = setTimeout(() => this.dial().catch(() => {}), this.#pause);
       this.#pause = Math.min(this.#pause * 2, PAUSE_MAX);

@@ -13,7 +13,15 @@
  * @module
  */
 
-export { NetConnection, StatusError } from "./connection.js";
+export { NetConnection } from "./connection.js";
 export { MultiConnection } from "./multi.js";
 export { SharedObject } from "./object.js";
+export { StatusError } from "./status.js";
 export { NetStream } from "./stream.js";
+
+/**
+ * @typedef {import("./object.js").Change} Change
+ * @typedef {import("./status.js").Info} Info
+ */
+
+/** @template [State=any] @typedef {import("./presence.js").Peer<State>} Peer */

@@ -1,15 +1,34 @@
 // Several edges of a cluster, used as one.
 
-import { call } from "./call.js";
+import { UNCALLABLE, call } from "./call.js";
 import { Calls } from "./calls.js";
-import { StatusError } from "./connection.js";
-import { Edge, hostOf } from "./edge.js";
+import { looksDismissed } from "./compat.js";
+import { hostOf } from "./connection.js";
+import { Edge } from "./edge.js";
 import { Emitter } from "./emitter.js";
-import { Requests } from "./requests.js";
+import { encodeValues } from "./events.js";
+import { Objects } from "./objects.js";
+import { GRACE, Outcome } from "./outcome.js";
+import { CALL_FAILED, StatusError } from "./status.js";
 
 /**
  * @typedef {import("./chunks.js").Message} Message
+ * @typedef {import("./connection.js").GetToken} GetToken
+ * @typedef {import("./connection.js").Methods} Methods
  * @typedef {import("./connection.js").NetConnection} NetConnection
+ * @typedef {import("./status.js").Info} Info
+ */
+
+/**
+ * What belongs to one `connect`.
+ * @typedef {object} Run
+ * @property {Edge[]} edges
+ * @property {Calls} calls
+ * @property {unknown[]} args
+ * @property {{uri: string, id: string} | null} cluster The cluster in use, and the edge that has named it.
+ * @property {Map<string, string>} named The cluster that each URL has last named.
+ * @property {boolean} mayChoose Enough edges of one cluster have accepted the client.
+ * @property {((reason: Partial<Info>) => void) | null} failSetup Until the setup has ended.
  */
 
 /** Edges of one connection. */
@@ -21,44 +40,73 @@ const EDGE_WAIT = 10_000;
 /** How long all edges together may take to accept the client if all are needed, as in the original. In milliseconds. */
 const SETUP_TIME = 3000;
 
-/** The pause before undecided requests are repeated, in milliseconds. An edge lets a client resume once per second. */
-const REPEAT_PAUSE = 1200;
+/** How long the other edges may take to name their cluster if one edge is enough, in milliseconds. */
+const COMPARISON_TIME = 500;
+
+const LOCKS = ["selvage.lock", "selvage.unlock"];
 
 /**
  * Several edges of one cluster, used in place of a {@link NetConnection}. One of them does the work. When it is lost, the
- * next one goes on with all shared objects and streams; what was written meanwhile is written once. Events: `netStatus` with
- * `info`, `switch` when another edge has taken over, `edge` with `uri` and `error` when one is connected (`null`), lost or
- * cannot be connected, and `close`.
- * @extends {Emitter<{netStatus: {info: import("./connection.js").Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
+ * next one goes on with all shared objects and streams; what was written meanwhile is written once. Lost edges are dialled again,
+ * until the program closes the connection or the application's script dismisses the client.
+ *
+ * Events: `netStatus` with `info`, `switch` when another edge has taken over, `edge` with `uri` and `error` when one is connected
+ * (`null`), lost or cannot be connected, and `close`.
+ * @extends {Emitter<{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
  */
 export class MultiConnection extends Emitter {
-  /** The methods that servers can call. @type {Record<string, (...args: any[]) => any>} */
-  client = {};
+  static {
+    UNCALLABLE.add(this.prototype);
+  }
 
   /**
-   * Whether a write that is answered with `SharedObject.Undecided` stays pending until its outcome is known. It is repeated
-   * under its number, so it is applied at most once. `sync` then has its `success` or `reject`.
+   * Whether a request that is answered with `SharedObject.Undecided` stays pending until its outcome is known, for nine minutes
+   * at most. It is repeated under its number, so it is applied at most once.
    */
   awaitOutcomes = false;
 
   /** How many edges {@link connect} needs: one within ten seconds, or all within three. @type {"one" | "all"} */
   need = "one";
 
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #repetition;
-  /** @type {Edge[]} */
-  #edges = [];
+  /** Is called whenever an edge is dialled. Its result is added to the URL as `token`. @type {GetToken | undefined} */
+  getToken;
+
+  /** @type {Objects} */
+  _objects = new Objects({ awaitsOutcomes: () => this.awaitOutcomes, loseSession: () => this.#renew() });
+
+  /** @type {any} */
+  #client = {};
+  /** @type {Run | null} */
+  #run = null;
   /** The edge that does the work, or is about to. @type {NetConnection | null} */
   #next = null;
   /** The same, as soon as it has the session. @type {NetConnection | null} */
   #primary = null;
-  #session = "";
-  #isNumbered = false;
-  #requests = new Requests();
-  /** @type {Calls | null} */
-  #calls = null;
-  /** @type {Map<string, (body: Uint8Array) => void>} */
-  #objects = new Map();
+  /** Promises for the edge in use. @type {Set<Outcome>} */
+  #waiting = new Set();
+  /** Without a release, the others would see a visitor who has closed the page for five more seconds. */
+  #hide = () => {
+    if (this._objects.hasPresence) {
+      this._objects.leave();
+      this.#primary?.close();
+    }
+  };
+
+  /** @param {{awaitOutcomes?: boolean, need?: "one" | "all", getToken?: GetToken}} [options] */
+  constructor({ awaitOutcomes = false, need = "one", getToken } = {}) {
+    super();
+    [this.awaitOutcomes, this.need, this.getToken] = [awaitOutcomes, need, getToken];
+  }
+
+  /** The methods that servers can call. It may be an instance of a class. @returns {Methods} */
+  get client() {
+    return this.#client;
+  }
+
+  /** @param {Methods | object} client */
+  set client(client) {
+    this.#client = client;
+  }
 
   /** The address of the edge in use. */
   get uri() {
@@ -70,42 +118,43 @@ export class MultiConnection extends Emitter {
   }
 
   /**
-   * Connects to an application at several edges. Further arguments are passed to the application.
-   * @param {string[]} uris
+   * Connects to an application at one or several edges of a cluster. Further arguments are passed to the application.
+   * @param {string | readonly string[]} uris
    * @param {...unknown} args
    * @returns {Promise<void>} Resolves when as many can be used as {@link need} says. The others follow.
    */
   async connect(uris, ...args) {
     this.close();
-    if (uris.length === 0 || uris.length > EDGES_MAX) {
+    // A listener of `close` may have connected, too.
+    this.#stop();
+    const list = typeof uris === "string" ? [uris] : uris;
+    if (list.length === 0 || list.length > EDGES_MAX) {
       throw new RangeError(`a MultiConnection has 1 to ${EDGES_MAX} addresses`);
     }
-    const random = crypto.getRandomValues(new Uint8Array(16));
-    this.#session = Array.from(random, (byte) => byte.toString(16).padStart(2, "0")).join("");
-    this.#requests = new Requests();
     const calls = new Calls(
       (info) => this.#tell(info),
       (method, values) => call(this.client, method, values),
     );
-    this.#calls = calls;
-    const identity = { selvageSession: this.#session, selvageCalls: true };
-    const open = (/** @type {NetConnection} */ connection, /** @type {string} */ uri) => {
-      connection._called = (method, values) => calls.handleCall(connection, method, values);
-      connection.addEventListener("netStatus", ({ info }) => this.#tell(info));
-      connection.addEventListener("close", () => calls.handleDown(connection));
-      return connection._follower(uri, identity, ...args);
-    };
-    const edges = uris.map((uri, index) => new Edge(uri, open, () => this.#edges === edges && this.#changed(index)));
-    this.#edges = edges;
-    try {
-      await this.#dial(edges);
-      await this.#ready();
-    } catch {
-      const missing = edges.filter(({ connection }) => !connection);
-      const reasons = missing.map(({ uri, error }) => error?.message ?? `${hostOf(uri)} does not answer`);
-      const info = { code: "NetConnection.Setup.Failed", level: "error", description: reasons.join("; ") };
+    /** @type {Run} */
+    const run = { edges: [], calls, args, cluster: null, named: new Map(), mayChoose: false, failSetup: null };
+    const open = (/** @type {NetConnection} */ connection, /** @type {string} */ uri) => this.#open(run, connection, uri);
+    run.edges = list.map((uri, index) => new Edge(uri, open, () => this.#run === run && this.#changed(run.edges[index])));
+    this.#run = run;
+    this._objects.open(newSession());
+    globalThis.addEventListener?.("pagehide", this.#hide);
+    /** @type {Partial<Info> | null} */
+    const failure = await new Promise((resolve) => {
+      run.failSetup = resolve;
+      this.#setUp(run).then(
+        () => resolve(null),
+        () => resolve({ description: reasonsOf(run.edges) }),
+      );
+    });
+    run.failSetup = null;
+    if (failure || this.#run !== run) {
+      const info = { description: "the connection was closed", ...failure, code: "NetConnection.Setup.Failed", level: "error" };
       // Otherwise the program has closed it, or has connected it anew.
-      if (this.#edges === edges) {
+      if (this.#run === run) {
         this.close();
         this.#tell(info);
       }
@@ -114,34 +163,31 @@ export class MultiConnection extends Emitter {
     this.#tell({ code: "NetConnection.Setup.Success", level: "status" });
   }
 
-  /** Resolves when enough edges are connected. @param {Edge[]} edges */
-  async #dial(edges) {
-    const dialled = edges.map((edge) => edge.dial());
-    /** @type {ReturnType<typeof setTimeout> | undefined} */
-    let timer;
-    try {
-      if (this.need === "all") {
-        await Promise.race([Promise.all(dialled), new Promise((_, reject) => (timer = setTimeout(reject, SETUP_TIME)))]);
-      } else {
-        await Promise.any(dialled);
-      }
-    } finally {
-      clearTimeout(timer);
+  /** Closes the connections to all edges. */
+  close() {
+    if (this.#run) {
+      this._objects.flush();
+    }
+    if (this.#run) {
+      this.#stop();
+      this._emit("close", {});
     }
   }
 
-  /** Closes the connections to all edges. */
-  close() {
-    clearTimeout(this.#repetition);
-    const edges = this.#edges;
-    this.#edges = [];
-    [this.#next, this.#primary] = [null, null];
-    this.#calls?.close();
-    this.#calls = null;
-    edges.forEach((edge) => edge.close());
-    if (edges.length > 0) {
-      this._emit("close", {});
+  /** Closes the connections, and settles every promise. */
+  #stop() {
+    const run = this.#run;
+    if (!run) {
+      return;
     }
+    [this.#run, this.#next, this.#primary] = [null, null, null];
+    globalThis.removeEventListener?.("pagehide", this.#hide);
+    this._objects.leave();
+    run.failSetup?.({});
+    run.calls.close();
+    run.edges.forEach((edge) => edge.close());
+    this.#settleWaiting();
+    this._objects.close();
   }
 
   /**
@@ -153,61 +199,22 @@ export class MultiConnection extends Emitter {
    * @returns {Promise<any>} What it returns.
    */
   async call(method, ...args) {
-    // Methods of the edge itself, such as locks, belong to one connection.
-    if (!this.#calls || method.startsWith("selvage.")) {
+    if (LOCKS.includes(method)) {
+      // A call that cannot be encoded must not take a request number.
+      encodeValues(...args);
+      return this._objects.lock(method, args);
+    }
+    // Methods of the edge itself belong to one connection.
+    if (!this.#run || method.startsWith("selvage.")) {
       return (await this.#ready()).call(method, ...args);
     }
-    return this.#calls.call(method, args);
+    return this.#run.calls.call(method, args);
   }
 
-  /** @param {string} name @param {((body: Uint8Array) => void) | null} receive */
-  _follow(name, receive) {
-    receive ? this.#objects.set(name, receive) : this.#objects.delete(name);
-    this.#primary?._follow(name, receive);
-  }
-
-  /** @param {string} name @param {Message} message */
-  _request(name, message) {
-    this.#requests.add({ name, message });
-    if (!this.#requests.isHolding) {
-      this.#primary?._send(message);
-    }
-  }
-
-  get _isNumbered() {
-    return this.#isNumbered;
-  }
-
-  /** @param {Message} message */
-  _answered(message) {
-    this.#requests.answered(message);
-  }
-
-  /** @param {string} name @param {boolean} isUndecided */
-  _refused(name, isUndecided) {
-    const message = this.#requests.refused(name, isUndecided && this.awaitOutcomes);
-    this.#repeatLater();
-    return message;
-  }
-
-  /** @param {string} name @param {boolean} isBare */
-  _refusesFiller(name, isBare) {
-    return this.#requests.refusesFiller(name, isBare);
-  }
-
-  /** @param {Message | null} message */
-  _isHeld(message) {
-    return this.#requests.isHeld(message);
-  }
-
-  /** @param {number} number */
-  _delivered(number) {
-    return this.#requests.delivered(number);
-  }
-
-  /** @param {(message: Message) => void} receive */
+  /** @param {(message: Message) => void} receive @returns {Promise<number>} */
   async _open(receive) {
-    return (await this.#ready())._open(receive);
+    const edge = await this.#ready();
+    return edge._open(receive).catch((error) => (edge.connected || !this.#run ? Promise.reject(error) : this._open(receive)));
   }
 
   /** @param {number} stream */
@@ -229,28 +236,112 @@ export class MultiConnection extends Emitter {
     this.#primary?._send(message);
   }
 
+  /** Resolves when enough edges are connected, and one of them is in use. @param {Run} run */
+  async #setUp(run) {
+    const dialled = run.edges.map((edge) => edge.dial());
+    if (this.need === "all") {
+      if (!(await isWithin(SETUP_TIME, Promise.all(dialled)))) {
+        throw new Error("an edge is late");
+      }
+    } else {
+      await Promise.any(dialled);
+      await isWithin(COMPARISON_TIME, Promise.allSettled(run.cluster ? dialled : []));
+    }
+    if (this.#run === run) {
+      run.mayChoose = true;
+      this.#choose();
+      await this.#ready();
+    }
+  }
+
+  /** Connects to one edge. @param {Run} run @param {NetConnection} connection @param {string} uri */
+  async #open(run, connection, uri) {
+    connection.getToken = this.getToken?.bind(this);
+    connection._called = (method, values) => run.calls.handleCall(connection, method, values);
+    connection.addEventListener("netStatus", ({ info }) => this.#handleStatus(run, info));
+    connection.addEventListener("close", () => run.calls.handleDown(connection));
+    const identity = { selvageSession: this._objects.session, selvageCalls: true, selvagePositions: true };
+    const info = await connection._follower(uri, identity, ...run.args).catch((error) => {
+      if (error instanceof StatusError && isDismissal(error.info)) {
+        this.#handleStatus(run, /** @type {Info} */ (error.info));
+      }
+      throw error;
+    });
+    if (info?.selvageCluster && this.#run === run) {
+      this.#checkCluster(run, uri, info.selvageCluster);
+    }
+  }
+
+  /** Refuses an edge of another cluster, which would never get what is written. @param {Run} run @param {string} uri @param {string} id */
+  #checkCluster(run, uri, id) {
+    const known = run.cluster ?? { uri, id };
+    if (id !== known.id && run.named.get(uri) !== known.id) {
+      const edges = `${hostOf(known.uri)} and ${hostOf(uri)}`;
+      const description = `${edges} are different clusters or applications; a MultiConnection needs edges of one`;
+      run.failSetup?.({ description });
+      throw new StatusError({ code: "NetConnection.Connect.Failed", level: "error", description });
+    }
+    run.named.set(uri, id);
+    run.cluster = id === known.id ? known : { uri, id };
+    if (id !== known.id) {
+      // The cluster was founded anew.
+      this.#renew();
+    }
+  }
+
+  /** @param {Run} run @param {Info} info */
+  #handleStatus(run, info) {
+    if (this.#run !== run) {
+      return;
+    }
+    if (isDismissal(info) && run.failSetup) {
+      run.failSetup(info);
+      return;
+    }
+    this.#tell(info);
+    if (this.#run === run && isDismissal(info)) {
+      this.close();
+    } else if (this.#run === run && info.code === "NetConnection.Connect.SessionLost") {
+      this.#renew();
+    }
+  }
+
+  /** Begins a new session, because the Raft log no longer knows the numbers of the old one. A connection has one session. */
+  #renew() {
+    const run = this.#run;
+    [this.#next, this.#primary] = [null, null];
+    if (run) {
+      const { mayChoose } = run;
+      run.mayChoose = false;
+      this._objects.renew(newSession());
+      run.edges.forEach((edge) => edge.hangUp());
+      run.mayChoose = mayChoose;
+    }
+  }
+
   /** The edge in use, as soon as there is one. @returns {Promise<NetConnection>} */
   #ready() {
     if (this.#primary) {
       return Promise.resolve(this.#primary);
     }
-    return new Promise((resolve, reject) => {
-      const end = () => {
-        clearTimeout(timer);
-        this.removeEventListener("switch", end);
-        this.removeEventListener("close", end);
-        const failed = { code: "NetConnection.Call.Failed", description: "no edge can be reached" };
-        this.#primary ? resolve(this.#primary) : reject(new StatusError(failed));
-      };
-      const timer = setTimeout(end, EDGE_WAIT);
-      this.addEventListener("switch", end);
-      this.addEventListener("close", end);
-    });
+    const outcome = new Outcome(
+      (began) => began + (this.#run ? EDGE_WAIT : GRACE),
+      () => {
+        this.#waiting.delete(outcome);
+        return unreachable();
+      },
+    );
+    this.#waiting.add(outcome);
+    return outcome.promise;
   }
 
-  /** An edge was connected, lost, or is about to end. @param {number} index */
-  #changed(index) {
-    const { uri, error, isLeaving, connection } = this.#edges[index];
+  #settleWaiting() {
+    this.#waiting.forEach(({ resolve, reject }) => (this.#primary ? resolve(this.#primary) : reject(unreachable())));
+    this.#waiting.clear();
+  }
+
+  /** An edge was connected, lost, or is about to end. @param {Edge} edge */
+  #changed({ uri, error, isLeaving, connection }) {
     this.#choose();
     if (!connection || !isLeaving) {
       this._emit("edge", { uri, error });
@@ -258,76 +349,71 @@ export class MultiConnection extends Emitter {
   }
 
   #choose() {
-    const open = this.#edges.filter(({ connection }) => connection);
+    const open = this.#run?.mayChoose ? this.#run.edges.filter(({ connection }) => connection) : [];
     const stays = open.filter(({ isLeaving }) => !isLeaving);
     const candidates = stays.length > 0 ? stays : open;
     if (candidates.some(({ connection }) => connection === this.#next)) {
       return;
     }
-    this.#next = candidates[0]?.connection ?? null;
-    this.#primary = null;
-    if (this.#next) {
-      this.#take(this.#next);
+    // During a rolling update, the updated edges come first.
+    candidates.sort((one, other) => Number(other.connection?._hasRooms) - Number(one.connection?._hasRooms) || one.since - other.since);
+    const next = candidates[0]?.connection ?? null;
+    [this.#next, this.#primary] = [next, null];
+    this._objects.attach(null);
+    if (next && this.#next === next) {
+      this.#take(next);
     }
   }
 
   /** Gives the work to another edge. @param {NetConnection} connection */
   async #take(connection) {
     const mute = setTimeout(() => connection.close(), EDGE_WAIT);
-    let isNumbered = true;
-    try {
-      // An edge that is left behind still answers requests meanwhile.
-      for (let first = 0; first !== this.#requests.first; ) {
-        first = this.#requests.first;
-        await connection.call("selvage.resume", this.#session, first);
-      }
-    } catch {
-      // Lost meanwhile, or a server of others, which does not know sessions.
-      isNumbered = false;
-    }
-    clearTimeout(mute);
-    if (this.#next !== connection) {
-      return;
-    }
-    [this.#primary, this.#isNumbered] = [connection, isNumbered];
-    this.#calls?.setPrimary(connection);
-    this.#objects.forEach((receive, name) => connection._follow(name, receive));
-    // Objects and streams begin anew, and then come the requests.
-    this._emit("switch", {});
-    const [object] = this.#objects.keys();
-    this.#requests.again(object).forEach((message) => connection._send(message));
-    // An edge that is left behind, but not lost.
-    this.#edges.filter(({ isLeaving, connection: other }) => isLeaving && other !== connection).forEach((edge) => edge.connection?.close());
-  }
-
-  #repeatLater() {
-    clearTimeout(this.#repetition);
-    if (this.#requests.isHolding) {
-      this.#repetition = setTimeout(() => this.#repeat(), REPEAT_PAUSE);
-    }
-  }
-
-  /** Repeats the undecided requests. The Raft log decides each number once, so the answers are their outcomes. */
-  async #repeat() {
-    const connection = this.#primary;
-    // The edge would answer a pending request because of the resumption, and again when it is repeated.
-    if (!connection || !this.#requests.isHolding || this.#requests.isPending) {
-      this.#repeatLater();
-      return;
-    }
-    const first = this.#requests.first;
-    const isResumed = await connection.call("selvage.resume", this.#session, first).then(
+    // A server of others does not know sessions.
+    const isNumbered = await this._objects.requests.resume(connection).then(
       () => true,
       () => false,
     );
-    if (isResumed && this.#primary === connection && this.#requests.first === first) {
-      this.#requests.again(undefined).forEach((message) => connection._send(message));
+    clearTimeout(mute);
+    const run = this.#run;
+    if (!run || this.#next !== connection) {
+      return;
     }
-    this.#repeatLater();
+    this.#primary = connection;
+    run.calls.setPrimary(connection);
+    this._objects.attach(connection, isNumbered);
+    if (this.#primary === connection) {
+      this.#settleWaiting();
+      this._emit("switch", {});
+    }
+    // An edge that is left behind, but not lost.
+    run.edges.filter(({ isLeaving, connection: other }) => isLeaving && other !== connection).forEach((edge) => edge.connection?.close());
   }
 
-  /** @param {import("./connection.js").Info} info */
+  /** @param {Info} info */
   #tell(info) {
     this._emit("netStatus", { info });
   }
+}
+
+function newSession() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+const unreachable = () => new StatusError({ code: CALL_FAILED, description: "no edge can be reached" });
+
+/** Whether the script has rejected, redirected or disconnected the client. @param {Partial<Info> | undefined} info */
+const isDismissal = (info) => (info?.selvageCause ? info.selvageCause === "dismissed" : looksDismissed(info ?? {}));
+
+/** Why edges have no connection. @param {Edge[]} edges */
+function reasonsOf(edges) {
+  const missing = edges.filter(({ connection }) => !connection);
+  return missing.map(({ uri, error }) => error?.message ?? `${hostOf(uri)} does not answer`).join("; ");
+}
+
+/** Whether a promise resolves in time. @param {number} wait In milliseconds. @param {Promise<unknown>} promise @returns {Promise<boolean>} */
+function isWithin(wait, promise) {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve(false), wait);
+    promise.then(() => resolve(true), reject).finally(() => clearTimeout(timer));
+  });
 }

@@ -1,142 +1,210 @@
-// Requests about shared objects, numbered so that a second edge does not apply them again.
+// Batches of writes, messages and locks of one connection. A MultiConnection numbers them, so that another edge can get them again
+// and the Raft log still applies each once. The numbers are not on the wire: the edge counts from the last `selvage.resume`.
 
-import { Writer } from "./amf.js";
-import { TYPE } from "./chunks.js";
-
-/** Requests that are not answered. */
-const REQUESTS_MAX = 1024;
-
-/** In messages about objects: the removal of a slot. */
-const REMOVE = 10;
-
-/** A slot that programs do not use. Its removal uses up a number, and changes nothing. */
-export const NO_SLOT = "\0selvage.void";
+import { EVENT, NO_SLOT } from "./events.js";
+import { REPEAT_MAX, REPEAT_PAUSE } from "./outcome.js";
+import { UNDECIDED } from "./status.js";
 
 /**
- * A message, and the name of its object.
- * @typedef {{name: string, message: import("./chunks.js").Message}} Request
+ * @typedef {import("./connection.js").NetConnection} NetConnection
+ * @typedef {import("./subscription.js").Subscription} Subscription
  */
 
-/** The requests of one client, without gaps in their numbers. */
+/**
+ * @typedef {object} Job What the owner of a request says about it.
+ * @property {Subscription} owner
+ * @property {(edge: NetConnection) => void} transmit
+ * @property {(code: string) => void} fail The request ends without an answer.
+ */
+
+/**
+ * `due`: it has a number, and the edge in use has not got it. `held`: it is undecided, and waits for its repetition.
+ * @typedef {Job & {state: "queued" | "due" | "sent" | "held" | "done", number: number, attempts: number, since: number}} Request
+ */
+
+/** The Raft log keeps the answers to this many requests of a session. */
+const WINDOW = 64;
+
 export class Requests {
-  /** The number of the first in the list. */
-  first = 1;
-  /**
-   * `isHeld`: it waits to be sent with the next repetition.
-   * @type {(Request & {isAnswered: boolean, isHeld?: boolean})[]}
-   */
+  /** Requests without a number, in order. @type {Set<Request>} */
+  #queue = new Set();
+  /** Numbered requests from the oldest unanswered one on, without gaps. @type {Request[]} */
   #list = [];
-  /** Requests that were repeated only for their numbers, and that the edge may still refuse. @type {{name: string, number: number}[]} */
-  #fillers = [];
+  /** Requests that the edge has not answered, in order. @type {Set<Request>} */
+  #sent = new Set();
+  /** The number of the first request in the list. */
+  #first = 1;
+  /** The number that the edge gives to the next request. */
+  #next = 1;
+  /** @type {NetConnection | null} */
+  #edge = null;
+  /** The edge is being told where to count from, and gets nothing meanwhile. */
+  #isResuming = false;
+  /** The edge has got no request of this session. The Raft log forgets a session ten minutes after its last edge has lost it. */
+  #isUnknown = false;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #repetition;
+  #link;
 
-  /** Whether requests wait to be repeated. New ones wait with them. */
-  get isHolding() {
-    return this.#list.some(({ isAnswered, isHeld }) => !isAnswered && isHeld);
+  /** @param {import("./objects.js").Objects} link */
+  constructor(link) {
+    this.#link = link;
   }
 
-  /** Whether the edge has a request that it has not answered. */
-  get isPending() {
-    return this.#list.some(({ isAnswered, isHeld }) => !isAnswered && !isHeld);
+  /** Queues a request. {@link pump} sends it. @param {Job} job @returns {Request} */
+  add(job) {
+    /** @type {Request} */
+    const request = { ...job, state: "queued", number: 0, attempts: 0, since: 0 };
+    this.#queue.add(request);
+    return request;
   }
 
-  /** @param {import("./chunks.js").Message | null} message */
-  isHeld(message) {
-    return this.#list.some((request) => request.message === message && request.isHeld);
+  /** A request was answered, or is withdrawn. @param {Request} request */
+  end(request) {
+    request.state = "done";
+    this.#queue.delete(request);
+    this.#sent.delete(request);
   }
 
-  /**
-   * The edge has refused the oldest pending request about an object. Returns that request.
-   * @param {string} name
-   * @param {boolean} isUndecided Whether it is held for a repetition, which tells its outcome.
-   */
-  refused(name, isUndecided) {
-    const request = this.#list.find((one) => one.name === name && !one.isAnswered && !one.isHeld);
-    if (request && isUndecided) {
-      request.isHeld = true;
-    } else if (request) {
-      this.answered(request.message);
-    }
-    return request?.message;
-  }
-
-  /**
-   * Whether a refusal is for a request that was repeated only for its number. Until an edge has accepted the subscription, such a
-   * refusal names no slot, and only the order of the requests tells it from the refusal of a later one.
-   * @param {string} name
-   * @param {boolean} isBare Whether the message has nothing but the status. Otherwise it is for a later request.
-   */
-  refusesFiller(name, isBare) {
-    const pending = this.#list.findIndex((one) => one.name === name && !one.isAnswered && !one.isHeld);
-    const earlier = this.#fillers.filter((one) => one.name === name && (pending < 0 || one.number < this.first + pending));
-    const ended = isBare ? earlier.slice(0, 1) : earlier;
-    this.#fillers = this.#fillers.filter((one) => !ended.includes(one));
-    return isBare && ended.length > 0;
-  }
-
-  /** @param {Request} request */
-  add(request) {
-    if (this.#list.length >= REQUESTS_MAX) {
-      throw new RangeError("too many requests wait for a server");
-    }
-    this.#list.push({ ...request, isAnswered: false, isHeld: this.isHolding });
-  }
-
-  /** @param {import("./chunks.js").Message} message */
-  answered(message) {
-    this.#end(this.#list.findIndex((request) => request.message === message));
-  }
-
-  /** A message to all clients was delivered. Returns it. @param {number} number */
-  delivered(number) {
-    const index = number - this.first;
-    const message = this.#list[index]?.message;
-    this.#end(index);
-    return message;
+  /** Keeps an undecided request for a repetition, which tells its outcome. @param {Request} request */
+  hold(request) {
+    request.state = "held";
+    this.#sent.delete(request);
+    this.#repeatLater();
   }
 
   /**
-   * What an edge gets that takes over. An answered request is only repeated for its number.
-   * @param {string | undefined} object Any that is in use. The edge that sends the last request keeps the numbers, so there
-   *   is always one.
+   * Ends requests without their answers.
+   * @param {(request: Request) => boolean} isMeant
+   * @param {string} code For those that no edge has got.
    */
-  again(object) {
-    if (this.#list.length === 0 && this.first > 1 && object !== undefined) {
-      this.#list.push({ name: object, message: nothing(object), isAnswered: true });
+  abandon(isMeant, code) {
+    for (const request of new Set([...this.#list, ...this.#sent, ...this.#queue])) {
+      if (request.state !== "done" && isMeant(request)) {
+        this.end(request);
+        request.fail(request.attempts > 0 ? UNDECIDED : code);
+      }
     }
-    this.#list.forEach((request) => (request.isHeld = false));
-    this.#fillers = this.#list.flatMap(({ name, isAnswered }, index) => (isAnswered ? [{ name, number: this.first + index }] : []));
-    return this.#list.map(({ name, message, isAnswered }) => (isAnswered ? nothing(name) : message));
   }
 
-  /** @param {number} index */
-  #end(index) {
-    const request = this.#list[index];
-    if (request) {
-      request.isAnswered = true;
+  /** Begins a session. No request may have a number. */
+  reset() {
+    [this.#list, this.#first, this.#next] = [[], 1, 1];
+  }
+
+  /** Tells an edge where to count from. Every unanswered request is sent again afterwards. @param {NetConnection} edge */
+  resume(edge) {
+    this.abandon(({ attempts, since }) => attempts > 0 && Date.now() - since > REPEAT_MAX, UNDECIDED);
+    this.#trim(Infinity);
+    this.#next = this.#first;
+    for (const request of this.#list) {
+      request.state = request.state === "done" ? "done" : "due";
     }
-    while (this.#list[0]?.isAnswered || this.#isOverdue()) {
+    return edge.call("selvage.resume", this.#link.session, this.#first);
+  }
+
+  /** @param {NetConnection | null} edge The edge in use. It has been resumed. */
+  attach(edge) {
+    clearTimeout(this.#repetition);
+    [this.#edge, this.#isResuming, this.#repetition] = [edge, false, undefined];
+    this.#isUnknown = this.#first > 1;
+    this.#sent.forEach((request) => (request.state = "due"));
+    this.#sent.clear();
+  }
+
+  /** Sends what may be sent. */
+  pump() {
+    const edge = this.#edge;
+    this.#trim(this.#next);
+    if (!edge || this.#isResuming || this.#isHolding() || !this.#sendDue(edge)) {
+      return;
+    }
+    for (const request of this.#queue) {
+      if (this.#list.length >= WINDOW) {
+        return;
+      }
+      if (request.owner.isReady) {
+        this.#queue.delete(request);
+        if (this.#link.isNumbered) {
+          request.number = this.#next++;
+          this.#list.push(request);
+        }
+        request.since = Date.now();
+        this.#send(request, edge);
+      }
+    }
+    if (this.#isUnknown && this.#list.length === 0 && this.#sendFiller(edge)) {
+      this.#first = ++this.#next;
+    }
+  }
+
+  /** Repeats numbered requests in order. Returns whether the edge has got all of them. @param {NetConnection} edge */
+  #sendDue(edge) {
+    for (const request of this.#list.slice(this.#next - this.#first)) {
+      if (request.state !== "done" && request.owner.isReady) {
+        this.#send(request, edge);
+      } else if (request.state !== "done" || !this.#sendFiller(edge)) {
+        return false;
+      }
+      this.#next++;
+    }
+    this.#trim(this.#next);
+    return true;
+  }
+
+  /** @param {Request} request @param {NetConnection} edge */
+  #send(request, edge) {
+    [request.state, this.#isUnknown] = ["sent", false];
+    request.attempts++;
+    this.#sent.add(request);
+    request.transmit(edge);
+  }
+
+  /** Uses up a number, if any object is ready. The answer has {@link NO_SLOT}, and is ignored. @param {NetConnection} edge */
+  #sendFiller(edge) {
+    const host = this.#link.findReady();
+    if (host) {
+      this.#isUnknown = false;
+      edge._send(host.encode([{ type: EVENT.requestRemove, name: NO_SLOT }]));
+    }
+    return host !== undefined;
+  }
+
+  /** Forgets the oldest requests if they are done. @param {number} end The first number that must stay. */
+  #trim(end) {
+    while (this.#first < end && this.#list[0]?.state === "done") {
       this.#list.shift();
-      this.first++;
+      this.#first++;
     }
   }
 
-  /** Whether the first request will get no answer, as after its object was closed. The Raft log has forgotten it by now. */
-  #isOverdue() {
-    const half = REQUESTS_MAX / 2;
-    return this.#list.length > half && !this.#list[0].isHeld && this.#list.filter(({ isAnswered }) => isAnswered).length >= half;
+  #isHolding() {
+    return this.#list.some(({ state }) => state === "held");
   }
-}
 
-/** @param {string} object @returns {import("./chunks.js").Message} */
-function nothing(object) {
-  const slot = new Writer();
-  slot.text(NO_SLOT);
-  const data = slot.finish();
-  const writer = new Writer();
-  writer.text(object);
-  writer.bytes(new Uint8Array(12));
-  writer.u8(REMOVE);
-  writer.u32(data.length);
-  writer.bytes(data);
-  return { type: TYPE.object, stream: 0, body: writer.finish() };
+  #repeatLater() {
+    this.#repetition ??= setTimeout(() => this.#repeat(), REPEAT_PAUSE);
+  }
+
+  /** Repeats the undecided requests. The Raft log decides each number once, so the answers are their outcomes. */
+  async #repeat() {
+    const [edge, repetition] = [this.#edge, this.#repetition];
+    // The edge would answer a pending request because of the resumption, and again when it is repeated.
+    if (edge && this.#sent.size === 0 && (this.#isResuming || this.#isHolding())) {
+      this.#isResuming = true;
+      const isRefused = await this.resume(edge).then(
+        () => false,
+        () => true,
+      );
+      if (this.#repetition !== repetition) {
+        return;
+      }
+      this.#isResuming = isRefused;
+    }
+    this.#repetition = undefined;
+    if (this.#isResuming || this.#isHolding()) {
+      this.#repeatLater();
+    }
+    this.#link.advance();
+  }
 }

@@ -1,18 +1,19 @@
 // A stream of a connection: plays into a <video>, or publishes a MediaStream.
 
 import { Reader, Writer } from "./amf.js";
-import { call } from "./call.js";
+import { UNCALLABLE, call } from "./call.js";
 import { TYPE } from "./chunks.js";
-import { StatusError } from "./connection.js";
 import { Emitter } from "./emitter.js";
 import { message, packet } from "./media.js";
+import { Outcome, WAIT } from "./outcome.js";
 import { Player } from "./player.js";
 import { Publisher } from "./publisher.js";
+import { StatusError } from "./status.js";
 
 /**
  * @typedef {import("./connection.js").Info} Info
  * @typedef {import("./connection.js").NetConnection | import("./multi.js").MultiConnection} Connection
- * @typedef {{resolve: (info: Info) => void, reject: (error: Error) => void}} Waiting
+ * @typedef {Record<string, (...args: any[]) => void>} Methods
  */
 
 /** In user control messages: how much a player keeps in front. */
@@ -38,9 +39,12 @@ const LIVE_OR_RECORDED = -2;
  * @extends {Emitter<{netStatus: {info: Info}}>}
  */
 export class NetStream extends Emitter {
-  /** The methods that data messages call, such as `onMetaData`. @type {Record<string, (...args: any[]) => void>} */
-  client = {};
+  static {
+    UNCALLABLE.add(this.prototype);
+  }
 
+  /** @type {any} */
+  #client = {};
   #connection;
   /** On the connection. */
   #id = 0;
@@ -58,8 +62,10 @@ export class NetStream extends Emitter {
   #publisher = null;
   /** When the publish began. */
   #began = 0;
-  /** Waits for the answer to a command. @type {Waiting | null} */
+  /** Waits for the answer to a command. @type {Outcome | null} */
   #waiting = null;
+  /** Counts the attempts to begin. A message stream that an earlier attempt gets is deleted. */
+  #attempt = 0;
   /** What another edge is told when it takes over. @type {[string, ...unknown[]] | null} */
   #last = null;
   /** Ends what it hears from the connection. */
@@ -69,6 +75,16 @@ export class NetStream extends Emitter {
   constructor(connection) {
     super();
     this.#connection = connection;
+  }
+
+  /** The methods that data messages call, such as `onMetaData`. It may be an instance of a class. @returns {Methods} */
+  get client() {
+    return this.#client;
+  }
+
+  /** @param {Methods | object} client */
+  set client(client) {
+    this.#client = client;
   }
 
   /** Seconds in front of the picture. More means fewer interruptions and a longer delay. */
@@ -180,24 +196,44 @@ export class NetStream extends Emitter {
 
   /** The message stream is gone. The picture stays. */
   #leave() {
+    this.#attempt++;
     this.#id = 0;
     this.#publisher?.close();
     this.#publisher = null;
   }
 
-  /** Sends the command with which a stream begins. @param {string} method @param {...unknown} args @returns {Promise<Info>} */
-  async #start(method, ...args) {
+  /** Begins a stream. A status answers the command. @param {string} method @param {...unknown} args @returns {Promise<Info>} */
+  #start(method, ...args) {
+    this.#answer(new StatusError({ code: "NetStream.Failed", description: "another command followed" }));
+    const late = new StatusError({ code: "NetStream.Failed", description: `the server has not answered ${method} in time` });
+    const waiting = (this.#waiting = new Outcome((began) => began + WAIT, () => late));
     this.#last = [method, ...args];
-    if (!this.#id) {
-      this.#listen();
-      this.#id = await this.#connection._open((message) => this.#handle(message));
+    this.#begin();
+    return waiting.promise;
+  }
+
+  /** Sends the command with which the stream begins, on a new message stream if there is none. */
+  async #begin() {
+    const attempt = ++this.#attempt;
+    try {
+      if (!this.#id) {
+        this.#listen();
+        const id = await this.#connection._open((message) => this.#handle(message));
+        if (attempt !== this.#attempt) {
+          this.#connection._delete(id);
+          return;
+        }
+        this.#id = id;
+      }
+      this.#announce();
+      if (this.#last) {
+        this.#command(...this.#last);
+      }
+    } catch (error) {
+      if (attempt === this.#attempt) {
+        this.#answer(/** @type {Error} */ (error));
+      }
     }
-    this.#announce();
-    const info = await this.#ask(method, ...args);
-    if (method === "publish") {
-      this.#encode();
-    }
-    return info;
   }
 
   #listen() {
@@ -217,10 +253,7 @@ export class NetStream extends Emitter {
     this.#leave();
     this.#player?.repeat();
     if (this.#last) {
-      const waiting = this.#waiting;
-      this.#waiting = null;
-      // What is refused was told in a status.
-      this.#start(...this.#last).then(waiting?.resolve, waiting?.reject ?? (() => {}));
+      this.#begin();
     }
   }
 
@@ -237,15 +270,6 @@ export class NetStream extends Emitter {
       send: (packet) => this.#connection._send({ ...message(packet), stream: this.#id }),
       waiting: () => this.#connection._waiting,
       fail: (description) => this.#tell({ code: "NetStream.Failed", level: "error", description }),
-    });
-  }
-
-  /** Sends a command that a status answers. @param {string} method @param {...unknown} args @returns {Promise<Info>} */
-  #ask(method, ...args) {
-    this.#answer(new StatusError({ code: "NetStream.Failed", description: "another command followed" }));
-    return new Promise((resolve, reject) => {
-      this.#waiting = { resolve, reject };
-      this.#command(method, ...args);
     });
   }
 
@@ -320,7 +344,14 @@ export class NetStream extends Emitter {
     if (info.level === "error") {
       this.#answer(new StatusError(info));
     } else if (STARTS.includes(info.code)) {
-      this.#answer(info);
+      try {
+        if (this.#last?.[0] === "publish") {
+          this.#encode();
+        }
+        this.#answer(info);
+      } catch (error) {
+        this.#answer(/** @type {Error} */ (error));
+      }
     }
     this._emit("netStatus", { info });
   }

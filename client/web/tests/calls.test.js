@@ -18,10 +18,10 @@ const CAUSES = [
 
 /** Fails the first attempt of a call with this status. */
 async function outcome(t, info) {
-  const { multi, edges } = await connect(t);
+  const { connection, edges } = await connect(t);
   await edges[0].offer();
   await edges[1].offer();
-  const result = multi.call("add").catch(({ code }) => code);
+  const result = connection.call("add").catch(({ code }) => code);
   await idle();
   edges[0].calls[0].fail({ code: FAILED, ...info });
   await idle();

@@ -1,110 +1,110 @@
-// Scripted edges for a MultiConnection. They take the place of the sockets, and the test decides what they answer.
+// Scripted edges: they accept clients, and the test decides what else they answer.
 
-import { Reader, Writer } from "../src/amf.js";
+import { EVENT, encodeValues } from "../src/events.js";
 import { MultiConnection, NetConnection, SharedObject } from "../src/index.js";
-import { StatusError } from "../src/connection.js";
+import { idle, intercept } from "./sockets.js";
 
-export const MARK = "\0selvage.mark";
+export { MARK } from "../src/events.js";
+export { idle, watch } from "./sockets.js";
 
-/** Resolves when all promises that can settle have done so. */
-export const idle = () => new Promise((resolve) => setImmediate(resolve));
-
-function event(type, ...texts) {
-  const writer = new Writer();
-  texts.forEach((text) => writer.text(text));
-  return [type, writer.finish()];
-}
+export const URLS = ["ws://first.invalid/app", "ws://second.invalid/app"];
 
 /** Events of an edge about an object. */
 export const events = {
-  useSuccess: () => event(11),
-  success: (slot) => event(5, slot),
-  remove: (slot) => event(9, slot),
-  status: (code, level = "error") => event(7, `SharedObject.${code}`, level),
-  send(method) {
-    const writer = new Writer();
-    writer.value(method);
-    return [6, writer.finish()];
-  },
+  useSuccess: () => ({ type: EVENT.useSuccess }),
+  clear: () => ({ type: EVENT.clear }),
+  change: (name, value) => ({ type: EVENT.change, name, data: encodeValues(value) }),
+  success: (name) => ({ type: EVENT.success, name }),
+  remove: (name) => ({ type: EVENT.remove, name }),
+  status: (code, level = "error") => ({ type: EVENT.status, name: `SharedObject.${code}`, level }),
+  send: (...values) => ({ type: EVENT.send, data: encodeValues(...values) }),
 };
 
 class Edge {
-  /** The types of the events in each message that the client has sent about an object. */
+  /** The client's messages about objects. */
   requests = [];
-  /** Calls of the script: `{method, resolve, fail}`. */
+  /** Calls that the test answers: `{method, args, resolve, fail}`. */
   calls = [];
-  #receivers = new Map();
+  /** The arguments of each `selvage.resume`. */
+  resumes = [];
 
-  constructor(connection) {
-    this.connection = connection;
-    connection.connected = true;
-    connection._follow = (name, receive) => this.#receivers.set(name, receive);
-    connection._send = ({ body }) => this.#read(new Reader(body));
-    connection._ping = () => (connection._heard = Infinity);
-    connection.call = (method) =>
-      new Promise((resolve, reject) => {
-        if (method === "selvage.resume") {
-          resolve(true);
-        } else if (method === "selvage.attach") {
-          resolve({ instance: 1, client: 1, missed: false });
-        } else {
-          this.calls.push({ method, resolve, fail: (info) => reject(new StatusError(info)) });
-        }
-      });
+  constructor(peer, greet) {
+    this.peer = peer;
+    peer.onObject = (message) => this.requests.push(message);
+    peer.onCall = (call) => {
+      if (call.method === "connect") {
+        greet(call, peer.url);
+      } else if (call.method === "selvage.resume") {
+        this.resumes.push(call.args);
+        call.resolve(true);
+      } else if (call.method === "selvage.attach") {
+        call.resolve({ instance: 1, client: 1, missed: false });
+      } else {
+        this.calls.push(call);
+      }
+    };
   }
 
-  #read(reader) {
-    reader.text();
-    reader.bytes(12);
-    const types = [];
-    while (reader.left > 0) {
-      types.push(reader.u8());
-      reader.bytes(reader.u32());
-    }
-    this.requests.push(types);
+  /** How many events of this type the client has sent. */
+  count(type) {
+    return this.requests.flatMap((request) => request.events).filter((event) => event.type === EVENT[type]).length;
   }
 
   /** Sends one message about the object `board`. */
-  async update(...list) {
-    const writer = new Writer();
-    writer.text("board");
-    [1, 0, 0].forEach((number) => writer.u32(number));
-    for (const [type, data] of list) {
-      writer.u8(type);
-      writer.u32(data.length);
-      writer.bytes(data);
-    }
-    this.#receivers.get("board")(writer.finish());
+  update(...list) {
+    return this.updateOf("board", ...list);
+  }
+
+  async updateOf(name, ...list) {
+    await idle();
+    this.peer.object({ name, isPersistent: false, version: 1, events: list });
     await idle();
   }
 
   async offer() {
-    this.connection._called("selvage.offer", [false]);
+    this.peer.command("selvage.offer", 0, null, false);
     await idle();
   }
 
   async lose() {
-    this.connection._emit("close", {});
+    await idle();
+    this.peer.close();
     await idle();
   }
 }
 
-/** A MultiConnection with two edges, and the object `board`. `changes` collects the results of its writes. */
-export async function connect(test) {
+/** Accepts a client as release 0.3.0 does, with further properties of the status. */
+export const accept = (more) => (call) => call.resolve({ code: "NetConnection.Connect.Success", level: "status", ...more });
+
+export const ROOMS = accept({ selvageRooms: 1 });
+
+/** `edges` gets one entry for each socket that a client opens. `greet` answers `connect`. */
+export function serve(test, greet = accept()) {
   const edges = [];
-  test.mock.method(NetConnection.prototype, "_follower", async function () {
-    edges.push(new Edge(this));
-  });
-  const multi = new MultiConnection();
-  test.after(() => multi.close());
-  await multi.connect(["ws://first.invalid/app", "ws://second.invalid/app"]);
-  const board = SharedObject.getRemote("board");
-  const connected = board.connect(multi);
-  await edges[0].update(events.useSuccess());
+  return { edges, clock: intercept(test, (peer) => edges.push(new Edge(peer, greet))) };
+}
+
+/** A connection with the object `board`. `changes` collects its changes. */
+export async function connect(test, { greet, isPlain = false } = {}) {
+  const { edges, clock } = serve(test, greet);
+  const connection = isPlain ? new NetConnection() : new MultiConnection();
+  await connection.connect(isPlain ? URLS[0] : URLS);
+  const board = await open(connection, edges[0]);
+  return { connection, edges, clock, board, changes: changesOf(board) };
+}
+
+export async function open(connection, edge, name = "board") {
+  const object = SharedObject.getRemote(name);
+  const connected = object.connect(connection);
+  await edge.updateOf(name, events.useSuccess());
   await connected;
+  return object;
+}
+
+export function changesOf(object) {
   const changes = [];
-  board.addEventListener("sync", (sync) => {
+  object.addEventListener("sync", (sync) => {
     changes.push(...sync.changes.map(({ code, name, status }) => [code, name, status].join(" ").trim()));
   });
-  return { multi, edges, board, changes };
+  return changes;
 }

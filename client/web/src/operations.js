@@ -1,0 +1,170 @@
+// Increments, appends and presence of one connection. They are calls with numbers of their own: `proto/session/src/room.rs`.
+
+import { REPEAT_MAX, REPEAT_PAUSE } from "./outcome.js";
+import { StatusError, UNAVAILABLE, UNDECIDED, UNSUPPORTED, errorOf } from "./status.js";
+
+/**
+ * @typedef {import("./connection.js").NetConnection} NetConnection
+ * @typedef {import("./subscription.js").Subscription} Subscription
+ */
+
+/**
+ * @typedef {object} Job What the owner of an operation says about it.
+ * @property {Subscription} owner
+ * @property {"increment" | "append" | "presence"} method
+ * @property {unknown[]} args Those after the object's name.
+ * @property {(value: any) => void} resolve
+ * @property {(error: StatusError) => void} reject
+ */
+
+/**
+ * `due`: it has a number, and the edge in use has not got it. `held`: it waits for its repetition. `isInDoubt`: an attempt may
+ * have been applied.
+ * @typedef {Job & {state: "queued" | "due" | "sent" | "held" | "done", number: number, isInDoubt: boolean, since: number}} Operation
+ */
+
+/** Calls without an answer. */
+const CALLS_MAX = 32;
+
+/** The Raft log keeps the results of this many numbers. */
+const WINDOW = 64;
+
+export class Operations {
+  /** Operations without a number, in order. @type {Set<Operation>} */
+  #queue = new Set();
+  /** Numbered operations that are not settled, in order. @type {Set<Operation>} */
+  #open = new Set();
+  #next = 1;
+  /** The edge in use, and how many calls it has not answered. @type {{edge: NetConnection, calls: number} | null} */
+  #turn = null;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #repetition;
+  #link;
+
+  /** @param {import("./objects.js").Objects} link */
+  constructor(link) {
+    this.#link = link;
+  }
+
+  /** Queues an operation. {@link pump} sends it. @param {Job} job @returns {Operation} */
+  add(job) {
+    /** @type {Operation} */
+    const operation = { ...job, state: "queued", number: 0, isInDoubt: false, since: 0 };
+    this.#queue.add(operation);
+    return operation;
+  }
+
+  /**
+   * Ends an operation without success.
+   * @param {Operation} operation
+   * @param {StatusError} error The reason, unless an attempt may have been applied.
+   */
+  fail(operation, error) {
+    if (operation.state !== "done") {
+      const isUnknown = (operation.isInDoubt || operation.state === "sent") && error.code !== UNDECIDED;
+      this.#end(operation);
+      operation.reject(isUnknown ? errorOf(UNDECIDED) : error);
+    }
+  }
+
+  /** Ends operations without their answers. @param {(operation: Operation) => boolean} isMeant @param {string} code */
+  abandon(isMeant, code) {
+    [...this.#open, ...this.#queue].filter(isMeant).forEach((operation) => this.fail(operation, errorOf(code)));
+  }
+
+  /** @param {NetConnection | null} edge The edge in use. */
+  attach(edge) {
+    clearTimeout(this.#repetition);
+    [this.#turn, this.#repetition] = [edge && { edge, calls: 0 }, undefined];
+    for (const operation of this.#open) {
+      operation.isInDoubt ||= operation.state === "sent";
+      operation.state = "due";
+    }
+    // The next edge must learn of presence under a new number, or the Raft log would take the call for a repetition.
+    this.abandon(({ method, number }) => method === "presence" && number > 0, UNAVAILABLE);
+  }
+
+  /** Sends what may be sent. */
+  pump() {
+    const turn = this.#turn;
+    if (turn && !turn.edge._hasRooms) {
+      for (const operation of [...this.#open, ...this.#queue]) {
+        const description = `${operation.method} needs Selvage 0.4.0 or later at ${turn.edge._host}`;
+        this.fail(operation, new StatusError({ code: UNSUPPORTED, level: "error", description }));
+        // Writes of its slot have waited for it.
+        this.#link.advance();
+      }
+      return;
+    }
+    for (const operation of this.#open) {
+      if (operation.state === "due" && Date.now() - operation.since > REPEAT_MAX) {
+        this.fail(operation, errorOf(UNAVAILABLE));
+        this.#link.advance();
+      } else if (turn && operation.state === "due" && operation.owner.isReady && turn.calls < CALLS_MAX) {
+        this.#send(operation, turn);
+      }
+    }
+    for (const operation of this.#queue) {
+      if (!turn || turn.calls >= CALLS_MAX || this.#next - this.#first() >= WINDOW) {
+        return;
+      }
+      if (operation.owner.isReady) {
+        this.#queue.delete(operation);
+        [operation.number, operation.since] = [this.#next++, Date.now()];
+        this.#open.add(operation);
+        this.#send(operation, turn);
+      }
+    }
+  }
+
+  #first() {
+    const [oldest] = this.#open;
+    return oldest?.number ?? this.#next;
+  }
+
+  /** @param {Operation} operation @param {{edge: NetConnection, calls: number}} turn */
+  async #send(operation, turn) {
+    const { owner, method, args, number } = operation;
+    operation.state = "sent";
+    turn.calls++;
+    const call = turn.edge.call(`selvage.${method}`, owner.name, ...args, number, this.#first());
+    // The edge fails a call only if it has not looked at it, as when too many calls are open.
+    const result = await call.catch((error) => ({ code: turn.edge.connected ? UNAVAILABLE : UNDECIDED, description: error.message }));
+    turn.calls--;
+    // An answer that came just before the edge was lost is still the answer.
+    if (turn === this.#turn ? operation.state === "sent" : this.#open.has(operation) && result?.code === undefined) {
+      this.#answered(operation, result);
+    }
+    this.#link.advance();
+  }
+
+  /** @param {Operation} operation @param {{value?: unknown, code?: string, description?: string} | null} result */
+  #answered(operation, result) {
+    const code = result?.code;
+    operation.state = "held";
+    operation.isInDoubt ||= code === UNDECIDED;
+    const mayRepeat = this.#link.awaitsOutcomes && operation.method !== "presence";
+    if (code === undefined) {
+      this.#end(operation);
+      operation.owner.noteProgress();
+      operation.resolve(result?.value);
+    } else if (mayRepeat && operation.isInDoubt && (code === UNDECIDED || code === UNAVAILABLE)) {
+      this.#repetition ??= setTimeout(() => this.#repeat(), REPEAT_PAUSE);
+    } else {
+      this.fail(operation, new StatusError({ ...result, level: "error" }));
+    }
+  }
+
+  /** @param {Operation} operation */
+  #end(operation) {
+    operation.state = "done";
+    this.#queue.delete(operation);
+    this.#open.delete(operation);
+  }
+
+  #repeat() {
+    this.#repetition = undefined;
+    this.#open.forEach((operation) => (operation.state = operation.state === "held" ? "due" : operation.state));
+    this.#link.advance();
+  }
+}

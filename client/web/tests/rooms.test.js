@@ -1,0 +1,103 @@
+// Increments, presence and missed messages, in the cases that the random test leaves out.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { MARK, ROOMS, URLS, accept, connect, events, idle, watch } from "./edges.js";
+
+const { change, remove, send, status, success, useSuccess } = events;
+
+test("a server of release 0.3.0 is named as the reason, and blocks no write", async (t) => {
+  const { board, edges } = await connect(t);
+  const refused = [board.increment("a"), board.append("b", 1), board.setPresence(1)].map(watch);
+  const written = watch(board.set("a", 1));
+  await edges[0].update(success("a"), remove(MARK));
+  const expected = ["increment", "append", "presence"].map((name) => ({
+    outcome: "SharedObject.Unsupported",
+    message: `${name} needs Selvage 0.4.0 or later at first.invalid`,
+  }));
+  assert.deepEqual([refused, written.outcome, edges[0].calls], [expected, { value: undefined }, []]);
+  await edges[0].update(change("selvage.presence:forged", { identity: "admin" }));
+  assert.deepEqual(board.presence, []);
+});
+
+test("writes and increments of one slot keep the program's order", async (t) => {
+  const { board, edges } = await connect(t, { greet: ROOMS });
+  [board.set("n", 0), board.increment("n"), board.set("n", 5), board.increment("other")].forEach(watch);
+  await idle();
+  assert.deepEqual([edges[0].count("requestChange"), edges[0].calls.map(({ args }) => args[1])], [1, ["other"]]);
+  await edges[0].update(success("n"), remove(MARK));
+  assert.deepEqual([edges[0].count("requestChange"), edges[0].calls.length], [1, 2]);
+  edges[0].calls[1].resolve({ value: 1 });
+  await idle();
+  assert.equal(edges[0].count("requestChange"), 2);
+});
+
+test("the refusal of a repeated increment says nothing about the first attempt", async (t) => {
+  const { board, edges } = await connect(t, { greet: ROOMS });
+  const added = watch(board.increment("n"));
+  await edges[0].lose();
+  await edges[1].update(useSuccess());
+  assert.deepEqual(edges[1].calls[0].args, edges[0].calls[0].args);
+  edges[1].calls[0].resolve({ code: "SharedObject.TooFast" });
+  await idle();
+  assert.equal(added.outcome, "SharedObject.Undecided");
+});
+
+test("presence is apart from the data, and only the newest state is sent", async (t) => {
+  const { board, edges, changes, clock } = await connect(t, { greet: ROOMS });
+  const joined = [];
+  board.addEventListener("presence", (event) => joined.push(...event.joined));
+  const applied = Promise.all([1, 2, 3].map((state) => board.setPresence(state)));
+  await edges[0].update(change("selvage.presence:me", { identity: "amy", by: "token", state: 1 }));
+  for (const answer of [{ value: "me" }, { code: "SharedObject.TooFast" }, { value: "me" }]) {
+    edges[0].calls.at(-1).resolve(answer);
+    await clock.pass(2000);
+  }
+  await applied;
+  assert.deepEqual(edges[0].calls.map(({ args }) => args[1]), [1, 3, 3]);
+  assert.deepEqual([joined, changes, { ...board.data }], [[{ id: "me", identity: "amy", by: "token", state: 1, isSelf: true }], [], {}]);
+  assert.throws(() => board.setProperty("selvage.presence:me", 1), /reserved/);
+});
+
+for (const [name, greet, notice] of [
+  ["the cluster no longer has them", ROOMS, [status("Missed", "warning")]],
+  ["second.invalid needs Selvage 0.4.0", (call, url) => (url.href === URLS[0] ? ROOMS : accept())(call), []],
+]) {
+  test(`missed messages are reported if ${name}`, async (t) => {
+    const { board, edges } = await connect(t, { greet });
+    const missed = [];
+    board.addEventListener("missed", ({ info }) => missed.push(info.description));
+    await edges[0].update(status("Passed", "1.5.0"));
+    await edges[0].lose();
+    await edges[1].update(useSuccess());
+    await edges[1].update(...notice);
+    assert.deepEqual(missed.map((text) => text.includes(name)), [true]);
+  });
+}
+
+test("positions beyond 2^53 are compared exactly", async (t) => {
+  const { board, edges } = await connect(t, { greet: ROOMS });
+  const heard = [];
+  board.on("note", (at) => heard.push(at));
+  for (const [at, position] of ["1.9007199254740992.0", "1.9007199254740993.0", "1.9007199254740992.0", "1.9007199254740993.1", "2.1.0"].entries()) {
+    await edges[0].update(status("Position", position), send("note", at));
+  }
+  assert.deepEqual(heard, [0, 1, 3, 4]);
+});
+
+test("a subscriber is called at once, and then only if something has changed", async (t) => {
+  const { board, edges } = await connect(t);
+  const { subscribe, getSnapshot } = board;
+  const seen = [];
+  const unsubscribe = subscribe((data) => seen.push([{ ...data }, board.ready]));
+  board.setProperty("a", [1]);
+  const snapshot = getSnapshot();
+  await edges[0].update(success("a"), remove(MARK));
+  await edges[0].lose();
+  await edges[1].update(useSuccess(), events.clear(), change("a", [1]));
+  assert.equal(getSnapshot(), snapshot);
+  unsubscribe();
+  await edges[1].update(change("a", 2));
+  assert.deepEqual(seen, [[{}, true], [{ a: [1] }, true], [{ a: [1] }, false], [{ a: [1] }, true]]);
+});
