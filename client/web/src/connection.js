@@ -6,6 +6,7 @@ import { Decoder, TYPE, begin, encode, hello, setting } from "./chunks.js";
 import { Emitter } from "./emitter.js";
 import { Objects } from "./objects.js";
 import { CALL_FAILED, CLOSED, StatusError } from "./status.js";
+import { lifetimeOf, withToken } from "./token.js";
 
 export { StatusError };
 
@@ -68,6 +69,9 @@ export class NetConnection extends Emitter {
 
   /** Whether the server has increments, appends and presence, and keeps messages. */
   _hasRooms = false;
+
+  /** How long the token of {@link getToken} is valid, in milliseconds. @type {number | undefined} */
+  _tokenLifetime;
 
   /** @type {Objects} */
   _objects = new Objects();
@@ -150,6 +154,7 @@ export class NetConnection extends Emitter {
       const fail = (/** @type {unknown} */ error) => this.#end(attempt, /** @type {Error} */ (error));
       const open = (/** @type {unknown} */ token) => {
         if (this.#attempt === attempt) {
+          this._tokenLifetime = token ? lifetimeOf(String(token)) : undefined;
           this.#open(attempt, token ? withToken(address, String(token)) : address, { more, args, resolve });
         }
       };
@@ -415,14 +420,6 @@ export class NetConnection extends Emitter {
     calls.forEach(({ reject }) => reject(why));
     this._objects.close();
   }
-}
-
-/** Replaces the token in the query of a URL, and leaves the rest as it is written. @param {URL} address @param {string} token */
-function withToken(address, token) {
-  const others = address.search.slice(1).split("&").filter((part) => part && !part.startsWith("token="));
-  const url = new URL(address);
-  url.search = [...others, `token=${encodeURIComponent(token)}`].join("&");
-  return url;
 }
 
 /**

@@ -31,8 +31,10 @@ export class Edge {
   #open;
   #changed;
   #pause = PAUSE_MIN;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  /** For the next dial. @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
+  /** For the next sign of life. @type {ReturnType<typeof setTimeout> | undefined} */
+  #watchdog;
   #isOver = false;
 
   /**
@@ -46,7 +48,7 @@ export class Edge {
     this.#changed = changed;
   }
 
-  /** Connects. @returns {Promise<void>} */
+  /** Connects. An existing connection stays until the new one replaces it. @returns {Promise<void>} */
   async dial() {
     const connection = new NetConnection();
     let isLate = false;
@@ -64,14 +66,15 @@ export class Edge {
       // A server that has refused the client may leave the socket open.
       connection.close();
       const failed = { code: "NetConnection.Connect.Failed", description: `${hostOf(this.uri)} does not answer` };
+      this.#dialling = null;
       this.error = isLate ? new StatusError(failed) : /** @type {Error} */ (error);
-      this.#changed();
       this.#again();
+      this.#changed();
       throw this.error;
     } finally {
       clearTimeout(late);
-      this.#dialling = null;
     }
+    this.#dialling = null;
     connection.addEventListener("close", () => this.#lost(connection));
     connection.addEventListener("netStatus", ({ info }) => {
       if (info.code === "NetConnection.Connect.ReconnectRequest") {
@@ -79,9 +82,16 @@ export class Edge {
         this.#changed();
       }
     });
-    [this.connection, this.error, this.isLeaving, this.since] = [connection, null, false, Date.now()];
-    this.#timer = setTimeout(() => this.#watch(connection, 0), PING);
+    const replaced = this.connection;
+    [this.connection, this.error, this.isLeaving, this.since] = [connection, null, false, replaced ? this.since : Date.now()];
+    clearTimeout(this.#watchdog);
+    this.#watchdog = setTimeout(() => this.#watch(connection, 0), PING);
+    if (connection._tokenLifetime) {
+      // An edge does not close a connection whose token has expired, unless the client plays or reads something with it.
+      this.#dialAfter(connection._tokenLifetime);
+    }
     this.#changed();
+    replaced?.close();
   }
 
   /** Ends the connection, or the attempt that is under way. The edge is dialled again. */
@@ -111,26 +121,32 @@ export class Edge {
       asked = Date.now();
       connection._ping();
     }
-    this.#timer = setTimeout(() => this.#watch(connection, asked), PING);
+    this.#watchdog = setTimeout(() => this.#watch(connection, asked), PING);
   }
 
   /** @param {NetConnection} connection */
   #lost(connection) {
     if (this.connection === connection) {
       this.connection = null;
+      clearTimeout(this.#watchdog);
       this.error = new StatusError({ code: "NetConnection.Connect.Closed", description: `${hostOf(this.uri)} was lost` });
       // An edge that accepts clients and ends them at once is not dialled all the time.
       this.#pause = Date.now() - this.since > PAUSE_MAX ? PAUSE_MIN : this.#pause;
-      this.#changed();
       this.#again();
+      this.#changed();
     }
   }
 
   #again() {
-    clearTimeout(this.#timer);
-    if (!this.#isOver) {
-      this.#timer = setTimeout(() => this.dial().catch(() => {}), this.#pause);
+    if (!this.#isOver && !this.#dialling) {
+      this.#dialAfter(this.#pause);
       this.#pause = Math.min(this.#pause * 2, PAUSE_MAX);
     }
+  }
+
+  /** @param {number} wait */
+  #dialAfter(wait) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.dial().catch(() => {}), wait);
   }
 }

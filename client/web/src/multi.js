@@ -68,11 +68,18 @@ export class MultiConnection extends Emitter {
   /** How many edges {@link connect} needs: one within ten seconds, or all within three. @type {"one" | "all"} */
   need = "one";
 
-  /** Is called whenever an edge is dialled. Its result is added to the URL as `token`. @type {GetToken | undefined} */
+  /**
+   * Is called whenever an edge is dialled, which also happens when the last token expires. Its result is added to the URL as `token`.
+   * @type {GetToken | undefined}
+   */
   getToken;
 
   /** @type {Objects} */
-  _objects = new Objects({ awaitsOutcomes: () => this.awaitOutcomes, loseSession: () => this.#renew() });
+  _objects = new Objects({
+    awaitsOutcomes: () => this.awaitOutcomes,
+    hasTokens: () => this.getToken !== undefined,
+    redial: (isSessionLost) => this.#redial(isSessionLost),
+  });
 
   /** @type {any} */
   #client = {};
@@ -285,7 +292,7 @@ export class MultiConnection extends Emitter {
     run.cluster = id === known.id ? known : { uri, id };
     if (id !== known.id) {
       // The cluster was founded anew.
-      this.#renew();
+      this.#redial(true);
     }
   }
 
@@ -302,18 +309,24 @@ export class MultiConnection extends Emitter {
     if (this.#run === run && isDismissal(info)) {
       this.close();
     } else if (this.#run === run && info.code === "NetConnection.Connect.SessionLost") {
-      this.#renew();
+      this.#redial(true);
     }
   }
 
-  /** Begins a new session, because the Raft log no longer knows the numbers of the old one. A connection has one session. */
-  #renew() {
+  /**
+   * Dials all edges again.
+   * @param {boolean} isSessionLost The Raft log no longer knows the session's numbers. A new session needs new connections.
+   */
+  #redial(isSessionLost) {
     const run = this.#run;
     [this.#next, this.#primary] = [null, null];
     if (run) {
       const { mayChoose } = run;
       run.mayChoose = false;
-      this._objects.renew(newSession());
+      this._objects.attach(null);
+      if (isSessionLost) {
+        this._objects.renew(newSession());
+      }
       run.edges.forEach((edge) => edge.hangUp());
       run.mayChoose = mayChoose;
     }

@@ -12,7 +12,8 @@ import { Subscription } from "./subscription.js";
 /**
  * @typedef {object} Multi What a MultiConnection adds.
  * @property {() => boolean} awaitsOutcomes
- * @property {() => void} loseSession The Raft log has forgotten the session.
+ * @property {() => boolean} hasTokens Whether each dial gets a fresh token.
+ * @property {(isSessionLost: boolean) => void} redial
  */
 
 /** A script can give one name to a persistent and to a temporary object. @param {string} name @param {boolean} isPersistent */
@@ -84,7 +85,6 @@ export class Objects {
 
   /** Goes on in a new session. Requests of the old session cannot be repeated. @param {string} session */
   renew(session) {
-    this.attach(null);
     this.#forgetNumbers();
     [this.session, this.self] = [session, ""];
     this.advance();
@@ -126,8 +126,18 @@ export class Objects {
     this.attach(null);
   }
 
+  /** The Raft log has forgotten the session. */
   loseSession() {
-    this.#multi?.loseSession();
+    this.#multi?.redial(true);
+  }
+
+  /** Dials again with fresh tokens. Returns whether the connection can do that. */
+  refreshTokens() {
+    const canRefresh = this.#multi?.hasTokens() ?? false;
+    if (canRefresh) {
+      this.#multi?.redial(false);
+    }
+    return canRefresh;
   }
 
   /** Calls `selvage.lock` or `selvage.unlock`, which use up a request number. @param {string} method @param {unknown[]} args */

@@ -6,7 +6,7 @@ import { Messages } from "./messages.js";
 import { Outcome, REPEAT_MAX, REPEAT_PAUSE, WAIT } from "./outcome.js";
 import { Presence } from "./presence.js";
 import { Slots } from "./slots.js";
-import { BAD_PERSISTENCE, CALL_FAILED, CLOSED, FAILED, MISSED, StatusError, UNAVAILABLE, UNDECIDED, errorOf } from "./status.js";
+import { BAD_PERSISTENCE, CALL_FAILED, CLOSED, FAILED, MISSED, NO_READ_ACCESS, StatusError, UNAVAILABLE, UNDECIDED, errorOf } from "./status.js";
 
 /**
  * @typedef {import("./events.js").WireEvent} WireEvent
@@ -48,6 +48,8 @@ export class Subscription {
   #members = new Set();
   /** An earlier edge of this connection has sent the slots. */
   #isContinued = false;
+  /** Fresh tokens were fetched since an edge last accepted the subscription. */
+  #hasRefreshed = false;
   /** Locks and unlocks without an answer. */
   #locks = 0;
   /** When a request last got its outcome. */
@@ -279,6 +281,13 @@ export class Subscription {
     if (this.isReady) {
       this.#handleMessages(events);
     }
+    // The token of a standby edge may have expired.
+    if (code === NO_READ_ACCESS && this.#isContinued && !this.#hasRefreshed) {
+      this.#hasRefreshed = true;
+      if (this.link.refreshTokens()) {
+        return;
+      }
+    }
     if (code) {
       this.tell({ code, level: "error" });
     }
@@ -296,7 +305,7 @@ export class Subscription {
     const before = new Map(this.slots.values);
     const hasGap = this.#isContinued && !(this.link.isFollowing && position.text);
     [this.isOpening, this.isReady, this.#isContinued, this.version] = [false, true, true, version];
-    this.hasSlots = true;
+    [this.hasSlots, this.#hasRefreshed] = [true, false];
     position.text = this.link.isFollowing ? position.text : "";
     this.slots.apply(events, false);
     this.slots.keepEqual(before);

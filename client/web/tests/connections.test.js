@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { MultiConnection } from "../src/index.js";
-import { URLS, accept, connect, serve, watch } from "./edges.js";
+import { URLS, accept, connect, events, open, serve, watch } from "./edges.js";
 
 const [CLOSED, REJECTED] = ["NetConnection.Connect.Closed", "NetConnection.Connect.Rejected"];
 
@@ -75,4 +75,34 @@ test("each dial gets a fresh token, which replaces the URL's and stays out of ur
   await clock.pass(1000);
   assert.deepEqual(edges.map(({ peer }) => peer.url.search), ["?key=a%20b&token=t1", "?key=a%20b&token=t2"]);
   assert.equal(connection.uri, "ws://first.invalid/app?token=old&key=a%20b");
+});
+
+test("a connection is replaced when its token expires, and stays while no token can be had", async (t) => {
+  const { edges, clock } = serve(t);
+  let isDown = false;
+  const getToken = () => (isDown ? Promise.reject(new Error("down")) : `a.${btoa(JSON.stringify({ exp: Date.now() / 1000 + 600 }))}.c`);
+  const connection = new MultiConnection({ getToken });
+  await connection.connect(URLS[0]);
+  isDown = true;
+  await clock.pass(610_000);
+  assert.deepEqual([edges.map(({ peer }) => peer.isOpen), connection.connected], [[true], true]);
+  isDown = false;
+  await clock.pass(10_000);
+  assert.deepEqual([edges.map(({ peer }) => peer.isOpen), edges[1].resumes.length], [[false, true], 1]);
+  connection.close();
+  assert.equal(clock.timers, 0);
+});
+
+test("an edge that refuses an object after a switch is dialled with a fresh token, once", async (t) => {
+  const { edges, clock } = serve(t);
+  const connection = new MultiConnection({ getToken: () => "opaque" });
+  await connection.connect(URLS);
+  const sent = watch((await open(connection, edges[0])).emit("a"));
+  await edges[0].lose();
+  await edges[1].update(events.status("NoReadAccess"));
+  await clock.pass(1000);
+  assert.equal(sent.outcome, "pending");
+  await edges.findLast(({ resumes }) => resumes.length > 0).update(events.status("NoReadAccess"));
+  await clock.pass(20_000);
+  assert.deepEqual([sent.outcome, edges.length], ["SharedObject.Undecided", 4]);
 });

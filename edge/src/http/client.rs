@@ -50,5 +50,6 @@ pub(super) const MODULES: &[(&str, &str, &str)] = modules![
     "status.js"
     "stream.js"
     "subscription.js"
+    "token.js"
     "track.js"
 ];

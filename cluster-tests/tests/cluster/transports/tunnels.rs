@@ -86,7 +86,7 @@ fn pages_of_others_may_not_connect_and_the_client_has_types() {
     assert!(checked.status.success(), "{}", checked.stdout);
     let types = std::fs::read_to_string(folder.path().join("object.d.ts")).unwrap();
     assert!(
-        types.contains("setProperty(name: string, value?: unknown): void;"),
+        types.contains("(name: Name, value?: Data[Name] | null): void;"),
         "{types}"
     );
 }
