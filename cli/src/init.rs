@@ -15,6 +15,9 @@ pub(crate) struct Flags {
     /// Folder for the files. None that exists is replaced.
     #[arg(default_value = ".")]
     folder: PathBuf,
+    /// Write this DNS name into selvage.toml, as for `selvage serve --domain`.
+    #[arg(long, value_name = "NAME", conflicts_with = "cluster")]
+    domain: Option<String>,
     /// Write a cluster with an origin on each of these machines: HOST or HOST:PORT.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     cluster: Vec<String>,
@@ -26,6 +29,7 @@ pub(crate) struct Flags {
 const HELP: &str = "\
 Examples:
   selvage init                                                   selvage.toml, for selvage serve
+  selvage init /etc/selvage --domain tv.example.com              for the service, with HTTPS
   selvage init /etc/selvage --cluster 10.0.0.1,10.0.0.2,10.0.0.3   for selvage origin and selvage edge";
 
 const SERVER: &str = include_str!("init/selvage.toml");
@@ -62,10 +66,7 @@ fn write(flags: &Flags) -> Result<String, Failure> {
                 "Start the server:\n  selvage serve --config {}\n",
                 file.display()
             );
-            (
-                vec![File::public(crate::serve::FILE, SERVER.to_owned())],
-                next,
-            )
+            (vec![File::public(crate::serve::FILE, server(flags)?)], next)
         }
         false => cluster(flags, &folder)?,
     };
@@ -88,6 +89,21 @@ fn write(flags: &Flags) -> Result<String, Failure> {
         told += &format!("wrote {}\n", path.display());
     }
     Ok(format!("{told}\n{next}"))
+}
+
+/// The file of one server.
+fn server(flags: &Flags) -> Result<String, Failure> {
+    let Some(given) = &flags.domain else {
+        return Ok(SERVER.to_owned());
+    };
+    let config = edge::Config {
+        domain: Some(given.clone()),
+        ..edge::Config::default()
+    };
+    let refusal =
+        || format!("--domain: expected a DNS name such as tv.example.com, found {given:?}");
+    let line = format!("domain = \"{}\"", config.domain_name().ok_or_else(refusal)?);
+    Ok(SERVER.replace("#domain = \"tv.example.com\"", &line))
 }
 
 /// The files of a cluster, and how to start it.

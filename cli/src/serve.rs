@@ -1,5 +1,6 @@
 //! `selvage serve`: an edge and an origin in one process, linked by an in-process pipe.
 
+mod acme;
 mod copies;
 mod settings;
 mod welcome;
@@ -18,6 +19,7 @@ use origin::log::Folder;
 use origin::{Origin, Parts};
 use tracing::{info, warn};
 
+use self::acme::Acme;
 use self::settings::Settings;
 pub(crate) use self::settings::{DATA, FILE, TOKEN};
 pub(crate) use self::welcome::SHOWN;
@@ -34,18 +36,33 @@ pub(crate) struct Flags {
         hide_env_values = true
     )]
     config: Option<PathBuf>,
+    /// Serve HTTPS and RTMPS for this DNS name at port 443, with a certificate from Let's Encrypt, whose terms you accept.
+    #[arg(long, value_name = "NAME")]
+    domain: Option<String>,
     /// Folder for keys, shared objects, recordings and the admin token [default: selvage-data].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Address for RTMP, SRT, RTMFP and HTTP clients; port 0 takes a free port [default: 0.0.0.0:1935].
     #[arg(long, value_name = "ADDR")]
     rtmp: Option<String>,
+    /// Address for HTTPS and RTMPS [default with --domain: port 443].
+    #[arg(long, value_name = "ADDR")]
+    rtmps: Option<String>,
     /// Address for probes and metrics [default: 127.0.0.1:8080].
     #[arg(long, value_name = "ADDR")]
     http: Option<String>,
     /// Address for the console, the API and commands such as `selvage key` [default: 127.0.0.1:9352].
     #[arg(long, value_name = "ADDR")]
     admin: Option<String>,
+    /// Address for the certificate authority's challenges and the redirect to HTTPS [default: port 80].
+    #[arg(long, value_name = "ADDR")]
+    acme_listen: Option<String>,
+    /// ACME directory of another certificate authority than Let's Encrypt.
+    #[arg(long, value_name = "URL")]
+    acme_directory: Option<String>,
+    /// PEM file with the roots that sign the HTTPS certificate of that directory.
+    #[arg(long, value_name = "FILE")]
+    acme_ca: Option<PathBuf>,
     /// Write the secrets of the first start to this file instead of standard error.
     #[arg(long, value_name = "FILE")]
     welcome_file: Option<PathBuf>,
@@ -89,13 +106,35 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 /// origin's folder and the token are private.
 fn restrict(data: &Path) {
     let is_foreign = |it: std::fs::DirEntry| {
-        ![ORIGIN, TOKEN, SHOWN, copies::IDENTITY, "lost+found"]
-            .iter()
-            .any(|own| it.file_name() == *own)
+        ![
+            ORIGIN,
+            TOKEN,
+            SHOWN,
+            copies::IDENTITY,
+            acme::FOLDER,
+            "lost+found",
+        ]
+        .iter()
+        .any(|own| it.file_name() == *own)
     };
     if std::fs::read_dir(data).is_ok_and(|all| !all.flatten().any(is_foreign)) {
         node::private::restrict(data);
     }
+}
+
+/// Says what to do if the port for HTTPS of a domain cannot be bound.
+fn with_advice(error: edge::BuildError, settings: &Settings) -> Failure {
+    if let edge::BuildError::Listen {
+        what: "rtmps",
+        addr,
+        source,
+    } = &error
+        && settings.edge.value.domain.is_some()
+    {
+        let advice = acme::advice(source, *addr);
+        return format!("cannot listen for HTTPS and RTMPS on {addr}: {source}{advice}").into();
+    }
+    error.into()
 }
 
 async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
@@ -137,7 +176,9 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     }
     origin.set_local_address(address.clone());
     let origins = edge::Origins::Given(vec![address.into()]);
-    let mut edge = Edge::build(settings.edge.value.clone(), origins, &drain).await?;
+    let built = Edge::build(settings.edge.value.clone(), origins, &drain).await;
+    let mut edge = built.map_err(|error| with_advice(error, &settings))?;
+    let acme = Acme::start(&edge, &data).await?;
     edge.is_only_edge = true;
     edge.metrics().include(origin.metrics().clone());
     let reloaded = flags.clone();
@@ -152,7 +193,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         }),
     });
     let server = welcome::Server::of(&edge, &settings, origin.api());
-    let (health, listeners) = (edge.health(), edge.listeners());
+    let (id, health, listeners) = (edge.id.clone(), edge.health(), edge.listeners());
     let read_only = origin.until_read_only();
     origin.announce();
 
@@ -160,6 +201,12 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
     let drain_origin = Drain::new();
     let mut origin = node::task::spawn(origin.run(drain_origin.clone()));
     let mut edge = node::task::spawn(edge.run(drain));
+    let announce = || {
+        if let Some(acme) = &acme {
+            node::announce::listening(&id, "acme", acme.addr);
+        }
+        listeners.announce();
+    };
     let greet = async {
         let is_ready = tokio::select! {
             () = health.until_ready() => true,
@@ -167,13 +214,18 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         };
         if !is_ready {
             // The admin API names the problem until the disk works.
-            listeners.announce();
+            announce();
             health.until_ready().await;
         }
-        let greeted = server.greet(flags.welcome_file.as_deref()).await;
+        let without_tls = match &acme {
+            Some(acme) => acme.why_missing().await,
+            None => None,
+        };
+        let file = flags.welcome_file.as_deref();
+        let greeted = server.greet(file, without_tls.as_deref()).await;
         if is_ready {
             // Printed addresses work at once.
-            listeners.announce();
+            announce();
         }
         greeted?;
         std::future::pending::<Result<(), Failure>>().await

@@ -185,6 +185,7 @@ impl Edge {
         config.link.check_secret()?;
         let srt_passphrase = config.srt.passphrase()?;
         let sockets = Sockets::bind(&config)?;
+        config.settle_public_url(sockets.rtmps.as_ref().map(|(_, addr, _)| addr.port()));
         let health = Health::new(drain.clone());
         let metrics = Metrics::new("edge", &config.id);
         let problems = Problems::of_edge(&config.id, config.problems, &metrics);
@@ -322,6 +323,21 @@ impl Edge {
         }
     }
 
+    /// The configuration at the start, with the defaults that depend on the bound ports.
+    pub const fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The certificate for TLS, if the configuration has a domain. It is empty until the caller fills it.
+    pub fn issued_certificate(&self) -> Option<Arc<node::tls::Issued>> {
+        self.sockets.issued.clone()
+    }
+
+    /// Its problems.
+    pub const fn problems(&self) -> &Problems {
+        &self.problems
+    }
+
     /// Its metrics.
     pub const fn metrics(&self) -> &Metrics {
         &self.metrics
@@ -347,6 +363,7 @@ impl Edge {
             rtmp,
             rtmps,
             identity,
+            issued: _,
             udp,
         } = self.sockets;
         let gate = self.gate;

@@ -2,6 +2,7 @@
 
 mod access;
 mod coalesce;
+mod domain;
 mod groups;
 mod jobs;
 mod name;
@@ -21,6 +22,7 @@ pub(crate) use self::access::http_url;
 pub(crate) use self::access::read_file;
 pub use self::access::{Access, Allow, Ask, Bitrate, KeyFileError, May, Method, Style, TokenRules};
 pub use self::coalesce::Coalesce;
+pub use self::domain::Acme;
 pub use self::groups::{Direction, Group, Unusable};
 pub(crate) use self::groups::{Exchange, load as load_exchanges};
 pub use self::jobs::{Fallback, Jobs, Pull, Push, Renditions, Rung, Transcode};
@@ -46,6 +48,10 @@ pub struct Config {
     pub listen: Listen,
     /// RTMPS certificates.
     pub tls: Tls,
+    /// The DNS name for which `selvage serve` gets a certificate.
+    pub domain: Option<String>,
+    /// The certificate authority for `domain`.
+    pub acme: Acme,
     /// Streams over HTTP.
     pub http: Http,
     /// RTMFP clients.
@@ -290,6 +296,8 @@ impl Default for Config {
             drain_grace: Duration::from_secs(30),
             listen: Listen::default(),
             tls: Tls::default(),
+            domain: None,
+            acme: Acme::default(),
             http: Http::default(),
             rtmfp: Rtmfp::default(),
             srt: Srt::default(),

@@ -111,6 +111,13 @@ impl Settings {
         all
     }
 
+    /// Whether a token is short enough to be guessed.
+    #[must_use]
+    pub fn has_short_token(&self) -> bool {
+        let Tokens { admin, reader } = self.tokens().unwrap_or_default();
+        [admin, reader].iter().flatten().any(|it| !is_long(it))
+    }
+
     /// Reports token files that no longer have the tokens in use: they are read only at the start. Must be called within a tokio
     /// runtime. The future runs until it is dropped.
     pub fn watch_tokens(&self, problems: &Problems) -> impl Future<Output = ()> + use<> {

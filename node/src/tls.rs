@@ -18,6 +18,7 @@
 //! ```
 
 mod identity;
+mod issued;
 mod trust;
 
 use std::io::Read as _;
@@ -28,7 +29,7 @@ use std::time::Duration;
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
-use rustls::server::NoServerSessionStorage;
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::{ClientConfig, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
@@ -39,6 +40,7 @@ use crate::{config, limits};
 
 pub use crate::pem::{Flaw, public_sections};
 pub use identity::Identity;
+pub use issued::Issued;
 pub use trust::Trust;
 
 /// The protocol of gRPC links inside TLS (RFC 9113, 3.2).
@@ -224,7 +226,7 @@ pub enum Clients {
 /// # Errors
 /// None that depend on the arguments.
 pub fn server_config(
-    identity: &Arc<Identity>,
+    identity: &Arc<impl ResolvesServerCert + 'static>,
     clients: Clients,
     alpn: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, Error> {
@@ -283,7 +285,10 @@ pub fn client_config(
 ///
 /// # Errors
 /// None that depend on the arguments.
-pub fn acceptor(identity: &Arc<Identity>, alpn: &[&[u8]]) -> Result<TlsAcceptor, Error> {
+pub fn acceptor(
+    identity: &Arc<impl ResolvesServerCert + 'static>,
+    alpn: &[&[u8]],
+) -> Result<TlsAcceptor, Error> {
     server_config(identity, Clients::Anyone, alpn).map(TlsAcceptor::from)
 }
 

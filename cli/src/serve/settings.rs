@@ -1,6 +1,7 @@
 //! The configuration of one server: that of an edge and some tables of an origin, in one file.
 
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use node::check::Findings;
@@ -57,6 +58,11 @@ impl Settings {
             .ignore_variable("SELVAGE_CONFIG")
             .flag("data", "--data", &flags.data)
             .flag("listen.rtmp", "--rtmp", &flags.rtmp)
+            .flag("listen.rtmps", "--rtmps", &flags.rtmps)
+            .flag("domain", "--domain", &flags.domain)
+            .flag("acme.listen", "--acme-listen", &flags.acme_listen)
+            .flag("acme.directory", "--acme-directory", &flags.acme_directory)
+            .flag("acme.ca", "--acme-ca", &flags.acme_ca)
             .flag("listen.http", "--http", &flags.http)
             .flag("admin.listen", "--admin", &flags.admin)
             .split(ORIGIN_KEYS);
@@ -64,7 +70,7 @@ impl Settings {
         let token = origin.value.folder().join(TOKEN);
         let edge = edge.or_default("admin.token_file", token);
         let edge = edge.or_default("jobs.images", origin.value.folder().join("images"));
-        let edge = edge.load::<edge::Config>().map_err(explain)?;
+        let edge = load_edge(edge)?;
         if let Some(key) = CLUSTER_KEYS.iter().find(|key| edge.is_set(key)) {
             return Err(
                 format!("`{key}` is for clusters: use selvage edge and selvage origin").into(),
@@ -106,6 +112,10 @@ impl Settings {
             edge.admin.token_file = None;
         }
         findings.tcp_ports(&[("fms_admin.listen", self.origin.value.fms_admin.listen)]);
+        if edge.domain.is_some() {
+            findings.tcp_ports(&[("acme.listen", Some(edge.acme.listen))]);
+            super::acme::trust(&edge.acme)?;
+        }
         let mut origin = self.origin.value.clone();
         origin.data = Some(self.data().join(super::ORIGIN));
         origin::check(&origin, findings)?;
@@ -123,6 +133,44 @@ impl fmt::Display for Settings {
         lines.extend(origin.lines().filter(|it| is_in(ORIGIN_KEYS, it)));
         lines.sort_unstable();
         f.write_str(&lines.join("\n"))
+    }
+}
+
+/// Loads the edge's configuration. A domain changes some defaults, and puts the console on the internet.
+fn load_edge(sources: Sources) -> Result<Loaded<edge::Config>, Failure> {
+    let loaded = sources.clone().load::<edge::Config>().map_err(explain)?;
+    if loaded.value.domain.is_none() {
+        return Ok(loaded);
+    }
+    let at = |port| SocketAddr::new(all_interfaces(), port).to_string();
+    let loaded = sources
+        .or_default("listen.rtmps", at(443))
+        .or_default("acme.listen", at(80))
+        .or_default("admin.public", true)
+        .or_default("admin.require_tls", true)
+        .load::<edge::Config>()?;
+    let admin = &loaded.value.admin;
+    let danger = if !admin.require_tls {
+        Some("`admin.require_tls` is false: remove that key")
+    } else if admin.has_short_token() {
+        Some("an admin token is short enough to be guessed: make one with `openssl rand -hex 16`")
+    } else {
+        None
+    };
+    match danger.filter(|_| admin.public) {
+        Some(danger) => Err(format!(
+            "a domain puts the console on the internet, but {danger}, or set `admin.public = false`"
+        )
+        .into()),
+        None => Ok(loaded),
+    }
+}
+
+/// `[::]` if such a listener accepts IPv4, too. A domain often has addresses of both kinds.
+fn all_interfaces() -> IpAddr {
+    match std::fs::read("/proc/sys/net/ipv6/bindv6only") {
+        Ok(setting) if setting.starts_with(b"0") => Ipv6Addr::UNSPECIFIED.into(),
+        Ok(_) | Err(_) => Ipv4Addr::UNSPECIFIED.into(),
     }
 }
 

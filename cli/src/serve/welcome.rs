@@ -1,5 +1,6 @@
 //! What a start prints for people. The first one also issues a key.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{self, Write as _};
@@ -11,7 +12,7 @@ use edge::Edge;
 use node::admin::{Api, ApiCall};
 use node::certificate::write_private;
 use node::process::Failure;
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::warn;
 
 use super::settings::Settings;
@@ -25,6 +26,12 @@ pub(crate) const SHOWN: &str = "first-key-shown";
 
 /// A new log needs a moment to elect its only member, and its disk may be full.
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// How long a later start waits for a list of the API.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Channels that a start prints.
+const PAGES_MAX: usize = 10;
 
 /// How a running server is reached.
 pub(super) struct Server {
@@ -48,7 +55,7 @@ pub(super) fn make_token(path: &Path) -> Result<(), Failure> {
 
 impl Server {
     pub(super) fn of(edge: &Edge, settings: &Settings, api: Api) -> Self {
-        let config = &settings.edge.value;
+        let config = edge.config();
         let public = config
             .http
             .public_url
@@ -60,7 +67,7 @@ impl Server {
         // Only a name can match the certificate.
         let secure = named
             .as_ref()
-            .zip(edge.rtmps_addr.filter(|_| config.tls.cert.is_some()));
+            .zip(edge.rtmps_addr.filter(|_| !config.tls.self_signed));
         let secure = secure.map(|(host, addr)| format!("rtmps://{host}:{}/live", addr.port()));
         let authority = named.map_or_else(|| here.to_string(), |host| format!("{host}:{port}"));
         let web = public.map_or_else(|| format!("http://{authority}"), str::to_owned);
@@ -81,14 +88,19 @@ impl Server {
         }
     }
 
-    /// Prints how to use the server. Secrets go to `file` if there is one.
-    pub(super) async fn greet(&self, file: Option<&Path>) -> Result<(), Failure> {
+    /// Prints how to use the server. Secrets go to `file` if there is one. `without_tls` says why a domain has no certificate.
+    pub(super) async fn greet(
+        &self,
+        file: Option<&Path>,
+        without_tls: Option<&str>,
+    ) -> Result<(), Failure> {
         if self.data.join(SHOWN).exists() {
             // Standard error may be a file on a full disk.
-            let _ = say(&self.text(None)?);
+            let _ = say(&self.text(None, &self.pages().await, without_tls)?);
             return Ok(());
         }
-        let text = self.text(Some(&self.first_key().await?))?;
+        let key = self.first_key().await?;
+        let text = self.text(Some(&key), &[format!("/{STREAM}")], without_tls)?;
         match self.show_key(&text, file) {
             Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
                 warn!(%error, "the disk is full, so the next start issues and shows the first key again");
@@ -131,13 +143,71 @@ impl Server {
         }
     }
 
-    fn text(&self, key: Option<&str>) -> Result<String, Failure> {
-        let Self { rtmp, web, .. } = self;
-        let mut text = format!("\nSelvage is ready.\n\n  OBS server   {rtmp}\n");
-        text += &match key {
-            Some(key) => format!("  Stream key   {key}\n  Watch        {web}/{STREAM}\n"),
-            None => format!("  Watch        {web}/live/NAME\n"),
+    /// The paths at which viewers watch, each with a remark if it needs one. Streams that have a key stand in for channels.
+    async fn pages(&self) -> Vec<String> {
+        let channels = self.list("channels").await;
+        let mut pages: Vec<_> = channels
+            .iter()
+            .filter_map(|it| {
+                let remark = match it["private"] == true {
+                    true => " (private: viewers need a share link)",
+                    false => "",
+                };
+                Some(format!("{}{remark}", it["page"].as_str()?))
+            })
+            .collect();
+        if pages.is_empty() {
+            let keys = self.list("keys").await;
+            let streams = keys.iter().filter_map(|it| it["as"].as_str());
+            let streams: BTreeSet<_> = streams.collect();
+            pages.extend(
+                streams
+                    .into_iter()
+                    .map(|it| format!("/{}", it.escape_debug())),
+            );
+        }
+        pages
+    }
+
+    /// The first page of a list of the API. It is empty if the Raft log does not answer in time.
+    async fn list(&self, name: &str) -> Vec<Value> {
+        let ask = async {
+            loop {
+                let reply = (self.api)(ApiCall::get(&format!("/{name}"))).await;
+                if reply.status != 503 {
+                    return reply.value().ok()?[name].as_array().cloned();
+                }
+                tokio::time::sleep(AGAIN).await;
+            }
         };
+        let listed = tokio::time::timeout(LIST_TIMEOUT, ask).await;
+        listed.ok().flatten().unwrap_or_default()
+    }
+
+    fn text(
+        &self,
+        key: Option<&str>,
+        pages: &[String],
+        without_tls: Option<&str>,
+    ) -> Result<String, Failure> {
+        let Self { rtmp, web, .. } = self;
+        let state = match without_tls {
+            None => "Selvage is ready.".to_owned(),
+            Some(why) => format!(
+                "Selvage runs, but the URLs with https and rtmps do not work yet.\n{}\nThe server keeps trying; `selvage doctor` shows the result.",
+                why.replace(char::is_control, " ")
+            ),
+        };
+        let mut text = format!("\n{state}\n\n  OBS server   {rtmp}\n");
+        if let Some(key) = key {
+            text += &format!("  Stream key   {key}\n");
+        }
+        for page in pages.iter().take(PAGES_MAX) {
+            text += &format!("  Watch        {web}{page}\n");
+        }
+        if pages.len() > PAGES_MAX {
+            text += "               and more: see the console\n";
+        }
         if let (Some(console), Some(path)) = (&self.console, &self.token_file) {
             let token = match key.filter(|_| self.is_own_token) {
                 Some(_) => node::admin::token(path)?.expose().to_owned(),

@@ -29,6 +29,7 @@ pub mod numbered;
 pub mod objects;
 pub mod obs;
 pub mod origins;
+pub mod pebble;
 pub mod peer;
 pub mod players;
 pub mod ports;

@@ -5,5 +5,6 @@ mod churn;
 mod commands;
 mod console;
 mod disks;
+pub(crate) mod domain;
 pub(crate) mod serve;
 pub(crate) mod site;

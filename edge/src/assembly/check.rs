@@ -31,7 +31,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
 
     config.link.tls.load().map_err(BuildError::LinkTls)?;
     config.link.check_secret()?;
-    if listen.rtmps.is_some() {
+    if listen.rtmps.is_some() && config.domain.is_none() {
         sockets::identity(config).map_err(BuildError::Tls)?;
     }
     config.srt.passphrase()?;

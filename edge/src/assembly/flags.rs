@@ -72,7 +72,7 @@ impl Flags {
         if let Some(path) = &self.config {
             sources = sources.file(path);
         }
-        sources
+        let loaded = sources
             .flag("id", "--id", &self.id)
             .flag("origins", "--origins", &self.origins)
             .flag("listen.rtmp", "--rtmp", &self.rtmp)
@@ -90,7 +90,18 @@ impl Flags {
                 "--coalesce-ms",
                 self.coalesce_ms.map(|ms| format!("{ms}ms")),
             )
-            .load()
+            .load::<Config>()?;
+        match &loaded.value.domain {
+            None => Ok(loaded),
+            Some(domain) => Err(node::config::Error::BadValue {
+                origin: loaded.origin("domain"),
+                key: "domain".to_owned(),
+                value: format!("{domain:?}"),
+                expected:
+                    "none: only `selvage serve` uses ACME, so give an edge tls.cert and tls.key"
+                        .to_owned(),
+            }),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::tls::Identity;
+use node::tls::{Identity, Issued};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::TlsAcceptor;
 use tracing::warn;
@@ -22,8 +22,10 @@ const CERTIFICATE_CHECK: Duration = Duration::from_secs(5);
 pub(super) struct Sockets {
     pub(super) rtmp: (TcpListener, SocketAddr),
     pub(super) rtmps: Option<(TcpListener, SocketAddr, TlsAcceptor)>,
-    /// The certificate for RTMPS.
+    /// The certificate for RTMPS, unless the configuration has a domain.
     pub(super) identity: Option<Arc<Identity>>,
+    /// The certificate of the domain.
+    pub(super) issued: Option<Arc<Issued>>,
     pub(super) udp: Udp,
 }
 
@@ -41,12 +43,20 @@ impl Sockets {
         let listen =
             |what, addr| bind(addr).map_err(|source| BuildError::Listen { what, addr, source });
         let rtmp = listen("rtmp", config.listen.rtmp)?;
-        let identity = config.listen.rtmps.map(|_| identity(config));
+        let issued = config.domain.as_ref().map(|_| Arc::<Issued>::default());
+        let has_identity = config.listen.rtmps.is_some() && issued.is_none();
+        let identity = has_identity.then(|| identity(config));
         let identity = identity.transpose().map_err(BuildError::Tls)?;
-        let rtmps = match config.listen.rtmps.zip(identity.as_ref()) {
+        let acceptor = match &issued {
+            Some(issued) => Some(node::tls::acceptor(issued, alpn(config))),
+            None => identity
+                .as_ref()
+                .map(|it| node::tls::acceptor(it, alpn(config))),
+        };
+        let rtmps = match config.listen.rtmps.zip(acceptor) {
             None => None,
-            Some((addr, identity)) => {
-                let acceptor = tls(config, identity).map_err(BuildError::Tls)?;
+            Some((addr, acceptor)) => {
+                let acceptor = acceptor.map_err(BuildError::Tls)?;
                 let (listener, addr) = listen("rtmps", addr)?;
                 Some((listener, addr, acceptor))
             }
@@ -55,6 +65,7 @@ impl Sockets {
             rtmp,
             rtmps,
             identity,
+            issued,
             udp: Udp::bind(config)?,
         })
     }
@@ -168,12 +179,11 @@ pub(super) fn identity(config: &Config) -> Result<Arc<Identity>, node::tls::Erro
     Ok(identity)
 }
 
-fn tls(config: &Config, identity: &Arc<Identity>) -> Result<TlsAcceptor, node::tls::Error> {
-    // Only browsers ask for a protocol.
-    let alpn: &[&[u8]] = if config.http.streams == Some(false) {
+/// The protocols that TLS clients may ask for. Only browsers do.
+fn alpn(config: &Config) -> &'static [&'static [u8]] {
+    if config.http.streams == Some(false) {
         &[]
     } else {
         &[b"h2", b"http/1.1"]
-    };
-    node::tls::acceptor(identity, alpn)
+    }
 }

@@ -25,6 +25,7 @@ impl Validate for Config {
         self.validate_sizes()?;
         self.validate_times()?;
         self.validate_listeners()?;
+        self.validate_domain()?;
         self.validate_origins()?;
         self.validate_access()?;
         self.validate_groups()?;
@@ -180,7 +181,10 @@ impl Config {
             "false beside tls.cert",
         )?;
         require(
-            self.listen.rtmps.is_none() || tls.cert.is_some() || tls.self_signed,
+            self.listen.rtmps.is_none()
+                || tls.cert.is_some()
+                || tls.self_signed
+                || self.domain.is_some(),
             ("tls.cert", "absent"),
             "tls.cert and tls.key, or tls.self_signed, for listen.rtmps",
         )?;

@@ -1,6 +1,6 @@
 //! Settings that are valid, but do not do what their author may expect.
 
-use super::Config;
+use super::{Acme, Config};
 
 impl Config {
     /// A sentence for each value that `--check` refuses, and that a start only warns of, because earlier releases took it.
@@ -22,6 +22,7 @@ impl Config {
             ..
         } = self;
         let no_tls = (listen.rtmps.is_none(), "without listen.rtmps");
+        let no_domain = (self.domain.is_none(), "without domain");
         let no_rtmfp = (!rtmfp.enabled, "with rtmfp.enabled = false");
         let no_srt = (!srt.enabled, "with srt.enabled = false");
         let no_http = (http.streams == Some(false), "with http.streams = false");
@@ -32,6 +33,7 @@ impl Config {
         let ineffective = [
             ("tls.cert", tls.cert.is_some(), no_tls),
             ("tls.self_signed", tls.self_signed, no_tls),
+            ("acme", self.acme != Acme::default(), no_domain),
             ("listen.rtmfp", listen.rtmfp.is_some(), no_rtmfp),
             (
                 "rtmfp.developer_key",

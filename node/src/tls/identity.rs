@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use problems::renewal::Validity;
 use problems::{Code, Inspection};
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::pem::PemObject as _;
@@ -176,8 +177,8 @@ impl Identity {
             return;
         };
         let file = files.cert.display().to_string();
-        if let Some((not_before, not_after)) = validity(&self.current()) {
-            inspection.check_certificate(&file, not_before, not_after);
+        if let Some(valid) = validity(&self.current()) {
+            inspection.check_certificate(&file, valid.not_before, valid.not_after);
         }
         if let Some(why) = &*refused.lock().unwrap_or_else(PoisonError::into_inner) {
             let cause = format!("The earlier certificate stays in use: {why}.");
@@ -291,6 +292,18 @@ impl Contents {
     }
 }
 
+/// Reads a key and its certificate chain from one text. `file` names it in errors.
+pub(super) fn parse_combined(file: &Path, pem: &str) -> Result<CertifiedKey, Error> {
+    let contents = Contents {
+        cert: pem.into(),
+        key: pem.into(),
+    };
+    contents.parse(&Files {
+        cert: file.to_owned(),
+        key: file.to_owned(),
+    })
+}
+
 fn keys(path: &Path, file: &[u8]) -> Result<Vec<Arc<dyn SigningKey>>, Error> {
     let found = sections(path, file)?;
     let mut keys = Vec::new();
@@ -347,8 +360,8 @@ fn in_order(mut chain: Vec<CertificateDer<'static>>, own: usize) -> Vec<Certific
     ordered
 }
 
-/// The beginning and the end of a certificate's validity, in seconds since 1970. webpki names them only in its errors.
-fn validity(pair: &CertifiedKey) -> Option<(u64, u64)> {
+/// The validity period of a certificate. webpki names it only in its errors.
+pub(super) fn validity(pair: &CertifiedKey) -> Option<Validity> {
     let cert = EndEntityCert::try_from(pair.cert.first()?).ok()?;
     let refusal_at = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
@@ -359,10 +372,14 @@ fn validity(pair: &CertifiedKey) -> Option<(u64, u64)> {
     let webpki::Error::CertExpired { not_after, .. } = refusal_at(u64::MAX)? else {
         return None;
     };
-    let Some(webpki::Error::CertNotValidYet { not_before, .. }) = refusal_at(0) else {
-        return Some((0, not_after.as_secs()));
+    let not_before = match refusal_at(0) {
+        Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+        Some(_) | None => 0,
     };
-    Some((not_before.as_secs(), not_after.as_secs()))
+    Some(Validity {
+        not_before,
+        not_after: not_after.as_secs(),
+    })
 }
 
 /// Describes a certificate that is expired or not yet valid.

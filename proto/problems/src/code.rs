@@ -116,6 +116,8 @@ codes! {
     ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
     CertificateExpiring "certificate_expiring" Warning "Renew the certificate. The node reads the new file by itself.",
     CertificateInvalid "certificate_invalid" Critical "Replace the certificate. The node reads the new file by itself.",
+    CertificateMissing "certificate_missing" Critical "Check what the cause names. The server keeps asking the certificate authority, and a restart asks at once.",
+    RenewalFailed "renewal_failed" Warning "Check what the cause names before the certificate expires. The server keeps asking the certificate authority.",
     ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
     FolderUnusable "folder_unusable" Warning "Create or mount the folder, or correct the setting.",
     AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",

@@ -36,6 +36,7 @@ mod node;
 mod peers;
 mod problem;
 pub mod recording;
+pub mod renewal;
 mod wire;
 
 pub use self::code::{Code, Severity};

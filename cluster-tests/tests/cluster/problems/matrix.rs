@@ -3,6 +3,7 @@
 //!
 //! A new protocol, output or job adds a row, and its name to `rows!`.
 
+mod acme;
 mod jobs;
 mod nodes;
 mod srt;

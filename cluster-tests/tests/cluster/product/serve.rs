@@ -30,11 +30,13 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn start(folder: &Path) -> Self {
+        Self::start_with(folder, "")
+    }
+
+    pub(crate) fn start_with(folder: &Path, flags: &str) -> Self {
         let any = ports::any();
-        let mut process = start(
-            folder,
-            &format!("serve --rtmp {any} --http {any} --admin {any}"),
-        );
+        let words = format!("serve --rtmp {any} --http {any} --admin {any} {flags}");
+        let mut process = start(folder, words.trim_end());
         let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
         let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
         let token = token.trim().to_owned();
@@ -45,7 +47,7 @@ impl Server {
         }
     }
 
-    fn printed(&self, label: &str) -> Option<String> {
+    pub(crate) fn printed(&self, label: &str) -> Option<String> {
         let said = self.process.stderr();
         said.lines()
             .find_map(|line| Some(line.trim().strip_prefix(label)?.trim().to_owned()))
@@ -198,7 +200,9 @@ fn what_init_writes_is_valid_also_without_its_comment_signs() {
     assert!(!folder.join("selvage-data").exists());
     assert!(run(folder, "init").stderr.contains("exists"));
     let text = std::fs::read_to_string(folder.join("selvage.toml")).unwrap();
-    let lines = text.lines().map(|line| {
+    // A domain and the table `tls` exclude each other.
+    let lines = text.lines().filter(|line| !line.starts_with("#domain"));
+    let lines = lines.map(|line| {
         line.strip_prefix('#')
             .filter(|it| it.contains(" = ") && !it.starts_with(' '))
             .unwrap_or(line)

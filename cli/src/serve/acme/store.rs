@@ -1,0 +1,141 @@
+//! The account key and the certificate, in the data folder.
+//!
+//! ```text
+//! acme/HOST-HASH/account.key    HOST and HASH are those of the directory's URL
+//! acme/HOST-HASH/DOMAIN.pem     the key and the chain in one file, so that a crash cannot separate them
+//! ```
+//!
+//! A disk that refuses a file does not stop a renewal: the file stays in memory until it can be written.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use node::problems::LastError;
+use rcgen::KeyPair;
+use sha2::{Digest as _, Sha256};
+use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
+use tracing::warn;
+
+/// The folder in the data folder.
+pub(in crate::serve) const FOLDER: &str = "acme";
+
+pub(super) struct Store {
+    account_file: PathBuf,
+    certificate_file: PathBuf,
+    account_key: Option<KeyPair>,
+    unsaved: BTreeMap<PathBuf, String>,
+    error: LastError,
+}
+
+impl Store {
+    /// Each directory has a folder of its own, so that the certificate of a staging authority is not served afterwards.
+    pub(super) fn open(data: &Path, directory: &str, domain: &str) -> Self {
+        let uri = directory.parse::<http::Uri>().unwrap_or_default();
+        let [a, b, c, d, ..]: [u8; 32] = Sha256::digest(directory).into();
+        let hash = u32::from_be_bytes([a, b, c, d]);
+        let name = format!("{}-{hash:08x}", uri.host().unwrap_or_default());
+        let folder = data.join(FOLDER).join(name);
+        let account_file = folder.join("account.key");
+        let certificate_file = folder.join(format!("{domain}.pem"));
+        // A copy of the data folder may have lost its modes.
+        for path in [
+            &data.join(FOLDER),
+            &folder,
+            &account_file,
+            &certificate_file,
+        ] {
+            node::private::restrict(path);
+        }
+        let account_key = read(&account_file).and_then(|pem| {
+            let key = KeyPair::from_pem(&pem).ok();
+            let key = key.filter(|it| it.algorithm() == &rcgen::PKCS_ECDSA_P256_SHA256);
+            if key.is_none() {
+                warn!(file = %account_file.display(), "the file has no P-256 key, so a new ACME account is needed");
+            }
+            key
+        });
+        Self {
+            account_file,
+            certificate_file,
+            account_key,
+            unsaved: BTreeMap::new(),
+            error: LastError::default(),
+        }
+    }
+
+    /// Why a file is not written yet.
+    pub(super) fn error(&self) -> LastError {
+        self.error.clone()
+    }
+
+    pub(super) fn certificate_file(&self) -> &Path {
+        &self.certificate_file
+    }
+
+    /// The stored key and chain.
+    pub(super) fn certificate(&self) -> Option<String> {
+        read(&self.certificate_file)
+    }
+
+    pub(super) async fn save_certificate(&mut self, pem: String) {
+        self.unsaved.insert(self.certificate_file.clone(), pem);
+        self.flush().await;
+    }
+
+    /// The key that identifies the account. A new one is stored before the authority learns of it.
+    pub(super) async fn account_key(
+        &mut self,
+    ) -> Result<PrivatePkcs8KeyDer<'static>, rcgen::Error> {
+        if let Some(key) = &self.account_key {
+            return Ok(key.serialize_der().into());
+        }
+        let key = KeyPair::generate()?;
+        let der = key.serialize_der();
+        self.unsaved
+            .insert(self.account_file.clone(), key.serialize_pem());
+        self.account_key = Some(key);
+        self.flush().await;
+        Ok(der.into())
+    }
+
+    /// Writes the files that are only in memory.
+    pub(super) async fn flush(&mut self) {
+        if self.unsaved.is_empty() {
+            return;
+        }
+        let files = self.unsaved.clone();
+        let write_all = move || files.iter().try_for_each(|(path, text)| write(path, text));
+        let written = node::task::spawn_blocking(write_all).await;
+        let written = written.unwrap_or_else(|why| Err(io::Error::other(why)));
+        if written.is_ok() {
+            self.unsaved.clear();
+        }
+        self.error.set(written.err().map(|why| {
+            format!("The certificate or the ACME account cannot be stored, so a restart would order a new one: {why}.")
+        }));
+    }
+}
+
+fn read(path: &Path) -> Option<String> {
+    match fs::read_to_string(path) {
+        Ok(text) => Some(text),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            warn!(file = %path.display(), %error, "cannot read the file, so it is replaced");
+            None
+        }
+    }
+}
+
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    // The authority's folder, `acme`, and the data folder.
+    let folders: Vec<_> = path.ancestors().skip(1).take(3).collect();
+    if let Some(folder) = folders.first() {
+        let named = |why: io::Error| io::Error::other(format!("{}: {why}", folder.display()));
+        node::private::create_folders(folder).map_err(named)?;
+    }
+    node::certificate::write_private(path, text)?;
+    folders.iter().try_for_each(|it| File::open(it)?.sync_all())
+}
