@@ -254,7 +254,9 @@ impl Edge {
             library,
             problems: problems.clone(),
         };
-        let interface = operators.admin(backend.into_api());
+        let mut interface = operators.admin(backend.into_api());
+        let viewers = http::routes(&web, HTTP_STREAMS_MAX).router;
+        interface.viewers = Some(http::without_refused(viewers, &web));
         let public_admin = interface.public_routes(&config.admin)?;
         let admin = interface.bind(&config.admin).await?;
         Ok(Self {
@@ -385,6 +387,7 @@ impl Edge {
             rtmps_port: self.rtmps_addr.map_or(0, |addr| addr.port().into()),
             srt_port: self.srt_addr.map_or(0, |addr| addr.port().into()),
             public_url: self.config.http.public_url.clone().unwrap_or_default(),
+            address: node::address::reachable(self.rtmp_addr).ip().to_string(),
             trace_url: self.config.admin.trace_url.clone().unwrap_or_default(),
             ..EdgeSite::default()
         };

@@ -5,6 +5,7 @@
 //! | `/api/v1/node…` | this node: its status, its drain and traces of its streams (`own`) |
 //! | the rest of `/api/v1` | [`Admin::api`], for the whole cluster; see `proto/api/openapi.json` |
 //! | `/` | the console |
+//! | `/view/SECRET/…` | [`Admin::viewers`], for the console's player (`view`) |
 //! | `/status`, `/drain`, `/trace`, `/kick`, `/keys`, `/apps`, `/recordings` | adapters to `/api/v1` (`adapters`) |
 //!
 //! Without a token it listens on the loopback only, which [`Settings::validate`] checks, and
@@ -20,6 +21,7 @@ mod events;
 mod guard;
 mod keys;
 mod own;
+mod view;
 
 use std::io;
 use std::net::SocketAddr;
@@ -37,6 +39,7 @@ pub use self::call::{Api, ApiCall, ApiReply};
 pub use self::guard::Tokens;
 use self::guard::{Guard, LONG_TOKEN, is_long};
 pub use self::keys::new_key;
+use self::view::View;
 use crate::config::{Invalid, Secret, Validate};
 use crate::http::Server;
 use crate::limits::TOKEN_FILE;
@@ -221,6 +224,8 @@ pub struct Admin {
     pub status: Status,
     /// Answers `POST /node/traces`, at edges.
     pub trace: Option<Trace>,
+    /// The pages and streams for viewers, at edges.
+    pub viewers: Option<Router>,
 }
 
 impl std::fmt::Debug for Admin {
@@ -255,16 +260,19 @@ impl Admin {
         if !settings.public || settings.token_file.is_none() {
             return Ok(None);
         }
-        let api = api::routes(PREFIX, &self.node, own::refuse(self.api.clone()));
+        let api = api::routes(PREFIX, &self.node, None, own::refuse(self.api.clone()));
         let guarded = Guard::new(settings.tokens()?).protect(api, true);
         Ok(Some(guarded.merge(console::routes(PREFIX))))
     }
 
-    fn router(self, tokens: Tokens) -> Router {
+    fn router(mut self, tokens: Tokens) -> Router {
+        let view = self.viewers.take().and_then(View::new);
+        let view_path = view.as_ref().map(View::path);
         let (node, api) = (self.node.clone(), own::serve(self));
         let guard = Guard::new(tokens);
         console::routes("")
-            .merge(guard.protect(api::routes("", &node, api.clone()), true))
+            .merge(guard.protect(api::routes("", &node, view_path, api.clone()), true))
+            .merge(view.map_or_else(Router::new, View::routes))
             .merge(guard.protect(adapters::routes(api), false))
     }
 }
@@ -333,6 +341,7 @@ mod tests {
             drain: drain.clone(),
             left: Arc::new(|| 3),
             status: Arc::new(|| Box::pin(std::future::ready(json!({})))),
+            viewers: None,
             trace: Some(Arc::new(|stream, frames| {
                 Box::pin(std::future::ready(match frames {
                     0 => ApiReply::error(404, "not_found", &stream),

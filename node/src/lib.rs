@@ -44,6 +44,7 @@
 //! | [`link`] | gRPC connections over TCP, TLS, Unix sockets and memory, and how they are re-established |
 //! | [`failure`] | errors that are only printed |
 //! | [`resolve`] | the addresses of the origins |
+//! | [`address`] | the address of a listener for other machines |
 //! | [`announce`] | the lines on standard output |
 //! | [`rate`] | counters that log once a second |
 //! | [`limits`] | limits, each with its reason |
@@ -81,6 +82,7 @@
 //! # Ok(()) }
 //! ```
 
+pub mod address;
 pub mod admin;
 pub mod announce;
 pub mod arguments;

@@ -59,6 +59,7 @@ impl Operators {
                 boxed(async move { this.reply(call).await })
             }),
             trace: None,
+            viewers: None,
         }
     }
 

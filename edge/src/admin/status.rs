@@ -242,6 +242,7 @@ impl Operators {
             node: self.id.to_string(),
             api,
             drain: self.drain.clone(),
+            viewers: None,
             left: Arc::new(move || {
                 let status = clients.status.get();
                 status.map_or(0, |status| status.permits.held())

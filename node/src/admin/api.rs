@@ -37,11 +37,12 @@ pub const SEGMENT_MAX: usize = 48 << 20;
 /// Clients that follow events at one port, for each role.
 const FOLLOWERS_MAX: usize = 64;
 
-/// The routes below `prefix`, which does not end with a slash.
-pub(super) fn routes(prefix: &str, node: &str, api: Api) -> Router {
+/// The routes below `prefix`, which does not end with a slash. `view` is the path of the viewers' routes, if this port has them there.
+pub(super) fn routes(prefix: &str, node: &str, view: Option<String>, api: Api) -> Router {
     let port = Port {
         api,
         node: node.to_owned(),
+        view,
         skipped: prefix.len() + "/api/v1".len(),
         admin_followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
         reader_followers: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
@@ -55,6 +56,7 @@ pub(super) fn routes(prefix: &str, node: &str, api: Api) -> Router {
 struct Port {
     api: Api,
     node: String,
+    view: Option<String>,
     /// Bytes of a path before its target.
     skipped: usize,
     admin_followers: Arc<Semaphore>,
@@ -95,7 +97,8 @@ impl Port {
             },
             ("/role", true) => {
                 let role = if is_admin { "admin" } else { "reader" };
-                let answer = json!({"role": role, "node": self.node, "version": VERSION});
+                let answer =
+                    json!({"role": role, "node": self.node, "version": VERSION, "view": self.view});
                 ApiReply::new(200, &answer).into_response()
             }
             (path, _) => {

@@ -5,60 +5,50 @@ use axum::http::header;
 use axum::response::Redirect;
 use axum::routing::get;
 
-const HTML: &str = "text/html; charset=utf-8";
-const SCRIPT: &str = "text/javascript";
+/// Files of `node/console`: their names and content.
+macro_rules! files {
+    ($($name:literal)*) => {
+        &[$(($name, include_str!(concat!("../../console/", $name)))),*]
+    };
+}
 
-const FILES: &[(&str, &str, &str)] = &[
-    ("", HTML, include_str!("../../console/index.html")),
-    (
-        "console.css",
-        "text/css",
-        include_str!("../../console/console.css"),
-    ),
-    (
-        "icon.svg",
-        "image/svg+xml",
-        include_str!("../../console/icon.svg"),
-    ),
-    ("main.js", SCRIPT, include_str!("../../console/main.js")),
-    ("api.js", SCRIPT, include_str!("../../console/api.js")),
-    ("view.js", SCRIPT, include_str!("../../console/view.js")),
-    (
-        "overview.js",
-        SCRIPT,
-        include_str!("../../console/overview.js"),
-    ),
-    (
-        "streams.js",
-        SCRIPT,
-        include_str!("../../console/streams.js"),
-    ),
-    (
-        "problems.js",
-        SCRIPT,
-        include_str!("../../console/problems.js"),
-    ),
-    ("map.js", SCRIPT, include_str!("../../console/map.js")),
-    ("jobs.js", SCRIPT, include_str!("../../console/jobs.js")),
-    ("keys.js", SCRIPT, include_str!("../../console/keys.js")),
-    (
-        "recordings.js",
-        SCRIPT,
-        include_str!("../../console/recordings.js"),
-    ),
-    ("apps.js", SCRIPT, include_str!("../../console/apps.js")),
+const INDEX: &str = include_str!("../../console/index.html");
+
+const FILES: &[(&str, &str)] = files![
+    "api.js"
+    "apps.js"
+    "console.css"
+    "icon.svg"
+    "jobs.js"
+    "keys.js"
+    "main.js"
+    "map.js"
+    "overview.js"
+    "problems.js"
+    "recordings.js"
+    "streams.js"
+    "view.js"
 ];
 
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit('.').next() {
+        Some("js") => "text/javascript",
+        Some("css") => "text/css",
+        Some("svg") => "image/svg+xml",
+        _ => "text/html; charset=utf-8",
+    }
+}
+
 /// Frames are the player pages of edges. No other page may frame the console, and so make an operator click.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' blob:; \
                       frame-src http: https:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
 /// The routes below `prefix`, which does not end with a slash.
 pub(super) fn routes(prefix: &str) -> Router {
     let mut router = Router::new();
-    for &(name, kind, content) in FILES {
+    for &(name, content) in [("", INDEX)].iter().chain(FILES) {
         let headers = [
-            (header::CONTENT_TYPE, kind),
+            (header::CONTENT_TYPE, content_type(name)),
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::REFERRER_POLICY, "no-referrer"),
             (header::CACHE_CONTROL, "no-cache"),

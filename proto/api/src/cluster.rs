@@ -55,6 +55,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
             "rtmps_port": site.and_then(|it| port(it.rtmps_port)),
             "srt_port": site.and_then(|it| port(it.srt_port)),
             "public_url": site.and_then(|it| some(&it.public_url)),
+            "address": site.and_then(|it| some(&it.address)),
         })
     });
     let origins: Vec<_> = status.members.iter().map(origin).collect();
