@@ -9,7 +9,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Manage",
         &[
-            "doctor", "streams", "clients", "kick", "key", "record", "app", "backup", "restore",
+            "channel", "doctor", "streams", "clients", "kick", "key", "record", "app", "backup",
+            "restore",
         ],
     ),
     (

@@ -84,6 +84,9 @@ pub(crate) struct Push {
     /// File with the authorities for rtmps, in PEM. The rule keeps its content.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Allow a host that is not in jobs.hosts. Only selvage serve accepts that by default.
+    #[arg(long)]
+    confirm_host: bool,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -111,6 +114,9 @@ pub(crate) struct Pull {
     /// Priority among the sources of the stream, from 1 (the main one) to 9.
     #[arg(long, value_name = "NUMBER", conflicts_with = "on_demand")]
     priority: Option<u64>,
+    /// Allow a host that is not in jobs.hosts. Only selvage serve accepts that by default.
+    #[arg(long)]
+    confirm_host: bool,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -173,6 +179,7 @@ impl Arguments for Push {
             "key": key,
             "rendition": self.rendition,
             "silence": self.no_silence.then_some(false),
+            "confirm_host": self.confirm_host.then_some(true),
             "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
         }))
     }
@@ -194,6 +201,7 @@ impl Arguments for Pull {
             "fallback": given(&fallback?),
             "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
             "priority": self.priority,
+            "confirm_host": self.confirm_host.then_some(true),
         }))
     }
 }

@@ -5,6 +5,7 @@ mod app;
 mod backup;
 mod bench;
 mod call;
+mod channel;
 mod cluster;
 mod columns;
 mod dev;
@@ -58,6 +59,9 @@ enum Command {
     /// Write a configuration for one server or for a cluster.
     Init(init::Flags),
     Doctor(doctor::Flags),
+    /// Run channels: titles, keys, share links, recording and destinations.
+    #[command(subcommand)]
+    Channel(Box<channel::Command>),
     /// List the live streams, with warnings about their encoders.
     Streams(inspect::Flags),
     /// List publishers and viewers.
@@ -141,6 +145,7 @@ fn main() -> ExitCode {
         Command::Serve(flags) => serve::main(&flags),
         Command::Init(flags) => init::main(&flags),
         Command::Doctor(flags) => doctor::main(&flags),
+        Command::Channel(command) => channel::main(&command),
         Command::Streams(flags) => inspect::streams(&flags),
         Command::Clients(flags) => inspect::clients(&flags),
         Command::Nodes(flags) => inspect::nodes(&flags),

@@ -2,7 +2,7 @@
 
 mod export;
 mod import;
-mod sessions;
+pub(crate) mod sessions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

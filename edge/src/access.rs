@@ -277,6 +277,17 @@ impl Gate {
         self.0.changed.send_if_modified(|()| is_first);
     }
 
+    /// The cluster has reported which publishes are renditions of other streams.
+    pub(crate) fn learn_suffixes(&self, suffixes: Vec<gate::Suffixes>) {
+        let is_new = self.machine().learn_suffixes(suffixes);
+        self.0.changed.send_if_modified(|()| is_new);
+    }
+
+    /// See [`gate::Gate::channel`].
+    pub(crate) fn channel(&self, stream: &model::StreamKey) -> gate::Channel {
+        self.machine().channel(stream)
+    }
+
     /// Resolves when the issued keys are confirmed.
     pub(crate) async fn until_known(&self) {
         // The sender lives as long as this.

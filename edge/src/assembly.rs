@@ -36,6 +36,7 @@ use crate::access::{AccessError, Gate};
 use crate::admin::api::Backend;
 use crate::admin::status::Operators;
 use crate::cluster::apps::{self, Apps};
+use crate::cluster::cards::Cards;
 use crate::cluster::channels::{Channels, Dialling};
 use crate::cluster::leases;
 use crate::cluster::library::Library;
@@ -233,6 +234,7 @@ impl Edge {
             segments: Lives::new(streams.0.clone()),
             recordings: Recordings::new(library.clone()),
             tunnels: Tunnels::new(),
+            channels: http::ChannelPages::new(gate.clone(), Cards::new(channels.clone(), &budget)),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
         };

@@ -1,6 +1,7 @@
 //! The edge as a part of the cluster: its links to origins, and everything that travels on them.
 
 pub(crate) mod apps;
+pub(crate) mod cards;
 pub(crate) mod channels;
 pub(crate) mod jobs;
 pub(crate) mod leases;

@@ -1,6 +1,7 @@
 //! What HTTP clients get from an edge: live streams as HTTP-FLV and HLS, recordings, and pages.
 
 mod admin;
+mod channels;
 mod charge;
 mod client;
 pub(crate) mod connection;
@@ -25,6 +26,7 @@ use model::StreamKey;
 use std::collections::HashMap;
 
 pub(crate) use self::admin::admin_routes;
+pub(crate) use self::channels::ChannelPages;
 pub(crate) use self::console::Console;
 pub use self::console::Trials;
 pub(crate) use self::player_libraries::PlayerLibraries;
@@ -51,6 +53,7 @@ pub(crate) struct Web {
     pub(crate) segments: Lives,
     pub(crate) recordings: Recordings,
     pub(crate) tunnels: Tunnels,
+    pub(crate) channels: ChannelPages,
     /// If the page at `/` is the console.
     pub(crate) console: Option<Console>,
     pub(crate) player_libraries: PlayerLibraries,
@@ -60,10 +63,12 @@ impl Web {
     /// What clients find at an edge with these access rules, which knows no recording.
     #[cfg(test)]
     fn with_rules(streams: &crate::cluster::streams::Handle, toml: &str) -> Self {
+        use crate::cluster::cards::Cards;
         let (gate, limits) = (Gate::with_rules(toml), crate::config::Limits::default());
         Self {
             senders: Senders::new(Vec::new(), Some(Vec::new()), &limits, gate.budget().clone()),
             visits: Visits::new(gate.clone(), limits.connections_per_address),
+            channels: ChannelPages::new(gate.clone(), Cards::unreachable(gate.budget())),
             gate,
             readers: Readers::new(streams, std::time::Duration::from_secs(10)),
             segments: Lives::new(streams.clone()),

@@ -210,6 +210,12 @@ pub struct CacheSize {
     pub max: u64,
 }
 
+/// Posters of channels, of up to 1 MiB each.
+pub const POSTERS_CACHE: CacheSize = CacheSize {
+    part: 64,
+    max: 16 << 20,
+};
+
 /// Playlists of recordings that are kept for other players. One of 48 hours has 2 MB.
 pub const PLAYLISTS_CACHE: CacheSize = CacheSize {
     part: 64,

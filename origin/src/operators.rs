@@ -3,6 +3,7 @@
 mod access;
 mod apps;
 mod backup;
+mod channels;
 mod recordings;
 mod requests;
 mod running;

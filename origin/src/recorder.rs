@@ -361,6 +361,7 @@ impl Recorder {
         let shared = &self.shared;
         match shared.orders.about(key) == Some(false)
             && (wanted.is_some() || shared.rules.of(key).is_recorded)
+            && !shared.orders.has_channel(key)
         {
             true => shared.outcomes.turned_off(key),
             false => shared.outcomes.reconsider(key),
@@ -451,7 +452,7 @@ impl Recorder {
 
     /// Whether a recording keeps its old segments. A bucket may have a lifecycle rule.
     pub(crate) fn keeps_all(&self, key: &StreamKey) -> bool {
-        let max_age = self.shared.rules.of(key).max_age;
+        let max_age = self.repair().max_age(key);
         max_age.is_zero() && self.max_size == 0 && self.remote.is_none()
     }
 

@@ -88,7 +88,7 @@ impl Named {
     }
 }
 
-pub(super) async fn list(stream: &str, admin: &Admin) -> Result<(), Failure> {
+pub(crate) async fn list(stream: &str, admin: &Admin) -> Result<(), Failure> {
     let target = format!("/recordings/{}", encode(stream));
     let answer = admin.api(Method::GET, &target, None).await?;
     let mut text = format!(

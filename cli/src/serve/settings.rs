@@ -52,6 +52,7 @@ impl Settings {
             .or_default("play.live_only", LIVE)
             .or_default("admin.listen", "127.0.0.1:9352")
             .or_default("jobs.default_fallback", "10m")
+            .or_default("jobs.confirm_hosts", true)
             .or_default("log.filter", LOG)
             .file(file.clone().unwrap_or_default())
             .environment()

@@ -11,6 +11,7 @@ mod air;
 mod apps;
 mod architecture;
 mod backups;
+mod channels;
 mod commands;
 mod groups;
 mod guarantees;

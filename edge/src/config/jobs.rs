@@ -22,6 +22,8 @@ pub struct Jobs {
     pub worker: bool,
     /// The hosts that rules from the API may name.
     pub hosts: Vec<String>,
+    /// Whether they may also name any host that the operator confirms.
+    pub confirm_hosts: bool,
     /// FFmpeg; the one on `PATH` if absent.
     #[serde(deserialize_with = "node::config::path")]
     pub ffmpeg: Option<PathBuf>,
@@ -175,6 +177,7 @@ impl Default for Jobs {
         Self {
             worker: true,
             hosts: platforms.map(str::to_owned).into(),
+            confirm_hosts: false,
             ffmpeg: None,
             transcodes: 4,
             encoder: Vec::new(),

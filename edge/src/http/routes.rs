@@ -144,6 +144,7 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
     let router = page::routes(web.console.as_ref(), &web.player_libraries)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
+        .merge(super::channels::routes(web))
         .route("/{*path}", get(serve).options(preflight))
         .route_layer(from_fn_with_state(web.senders.clone(), charge))
         .with_state(web.senders.clone());

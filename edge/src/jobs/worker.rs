@@ -207,6 +207,7 @@ impl Worker {
             keeps_rules: true,
             knows_fallbacks: true,
             is_worker: settings.worker,
+            takes_confirmed: settings.confirm_hosts,
             lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
             misses_ffmpeg: !ffmpeg::is_installed(settings),
             transcodes: settings.transcodes,
@@ -348,6 +349,7 @@ impl Worker {
             served,
             ..
         } = plan;
+        self.context.gate.learn_suffixes(Catalog::suffixes(&rules));
         self.check_ffmpeg(&rules).await;
         self.context.streams.jobs().set_catalog(Catalog {
             cluster,
@@ -390,11 +392,7 @@ impl Worker {
             return self.configured.get(&offer.id.rule).cloned();
         };
         let rule = Rule::new(stored.clone()).ok()?;
-        let is_allowed = rule
-            .about
-            .hosts
-            .iter()
-            .all(|it| it.is_in(&self.report.hosts));
+        let is_allowed = self.report.refused_host(&rule.about).is_none();
         (is_allowed && stored.ca.is_none()).then_some(rule)
     }
 
@@ -418,9 +416,15 @@ impl Worker {
                 entry.job.rule.about.kind.name()
             );
         }
-        let hosts: Arc<[String]> = self.report.hosts.as_slice().into();
+        let listed: Arc<[String]> = self.report.hosts.as_slice().into();
         let mut running = self.running.lock();
         for (id, (rule, offer)) in offers {
+            // A confirmation covers the hosts that the rule names, and none that they redirect to.
+            let named = rule.about.hosts.iter().map(|it| it.name.clone());
+            let hosts = match rule.about.is_confirmed && self.report.takes_confirmed {
+                true => listed.iter().cloned().chain(named).collect(),
+                false => listed.clone(),
+            };
             if let Some(entry) = running.get(&id) {
                 entry.job.update(offer, &hosts);
             } else if let Some(job) =

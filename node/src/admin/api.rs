@@ -25,7 +25,7 @@ pub(super) enum Role {
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Bytes of a request's body, except for the two kinds below.
+/// Bytes of a request's body, except for the kinds below.
 const BODY_MAX: usize = 16 << 10;
 
 /// Bytes of the files of a deployment, as JSON. Origins refuse more.
@@ -33,6 +33,9 @@ pub(super) const FILES_MAX: usize = 8 << 20;
 
 /// Bytes of a recording segment.
 pub const SEGMENT_MAX: usize = 48 << 20;
+
+/// Bytes of a channel's poster.
+const POSTER_MAX: usize = 1 << 20;
 
 /// Clients that follow events at one port, for each role.
 const FOLLOWERS_MAX: usize = 64;
@@ -123,6 +126,8 @@ fn body_max(method: &Method, path: &str) -> usize {
         SEGMENT_MAX
     } else if method == Method::POST && path.starts_with("/apps/") && path.ends_with("/deploy") {
         FILES_MAX + BODY_MAX
+    } else if method == Method::PUT && path.starts_with("/channels/") {
+        POSTER_MAX
     } else {
         BODY_MAX
     }

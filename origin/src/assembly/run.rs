@@ -173,7 +173,8 @@ impl Origin {
             apps: scripts.clone(),
             backups: Backups::new(config.folder().join("apps")),
         });
-        let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
+        let media =
+            service::media::Service::new(id.clone(), hub.clone(), recorder.clone(), raft.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
         let old_edges = service::compat::OldEdges::default();
         let member = raft.clone();

@@ -120,7 +120,7 @@ impl Running {
     }
 
     /// Returns the edges that have not confirmed the change.
-    async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
+    pub(super) async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
         let change = self.access.change(Request::new(asked));
         let changed = decided(CHANGE_TIMEOUT + Witnesses::TIMEOUT, change).await?;
         Ok(changed.into_inner().unconfirmed)

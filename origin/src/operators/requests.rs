@@ -67,6 +67,11 @@ impl Running {
                 }
                 Request::Bans => Ok(self.bans().await),
                 Request::LiftBan(whom) => self.lift_ban(whom).await.map(done),
+                Request::Channels(page) => boxed(self.channels(page)).await,
+                Request::Channel(name, request) => {
+                    return boxed(self.channel(name, request, body)).await;
+                }
+                Request::Presets => Ok(api::channels::presets()),
                 Request::Keys => Ok(self.keys().await),
                 Request::ChangeKey(change) => self.change_key(change).await,
                 Request::Recordings { page, scan } => {
@@ -94,13 +99,13 @@ impl Running {
                     Ok(self.jobs.list(&self.known().await).await)
                 }
                 Request::AddRule(rule) => {
+                    if let Some(refusal) = self.ask_to_confirm(&rule) {
+                        return Ok(refusal);
+                    }
                     let name = decided(CHANGE_TIMEOUT, self.jobs.add(*rule)).await?;
                     Ok(json!({ "name": name }))
                 }
-                Request::RemoveRule(name) => {
-                    decided(CHANGE_TIMEOUT, self.jobs.remove(&name)).await?;
-                    api::live::check_confirmed(&self.jobs.until_ended(&name).await).map(done)
-                }
+                Request::RemoveRule(name) => self.remove_rule(&name).await.map(done),
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
@@ -118,7 +123,19 @@ impl Running {
         })
     }
 
-    async fn live(
+    /// The refusal of a rule whose host the operator has yet to confirm.
+    pub(super) fn ask_to_confirm(&self, rule: &jobs::Definition) -> Option<ApiReply> {
+        let host = self.jobs.host_to_confirm(rule)?;
+        Some(ApiReply::new(409, &api::jobs::unconfirmed(&host)))
+    }
+
+    /// Returns when the rule's jobs have ended.
+    pub(super) async fn remove_rule(&self, name: &str) -> Result<(), Error> {
+        decided(CHANGE_TIMEOUT, self.jobs.remove(name)).await?;
+        api::live::check_confirmed(&self.jobs.until_ended(name).await)
+    }
+
+    pub(super) async fn live(
         &self,
         show: &(dyn Fn(&Live<'_>) -> Result<Value, Error> + Sync),
     ) -> Result<Value, Error> {

@@ -66,7 +66,7 @@ impl Recorder {
             (Some(false), _) if self.records(key) => {
                 info!(stream = %key, "a command stops the recording");
                 self.shared.stop(hub, key);
-                if self.shared.rules.of(key).is_recorded {
+                if self.shared.rules.of(key).is_recorded && !self.shared.orders.has_channel(key) {
                     self.shared.outcomes.turned_off(key);
                 }
             }
@@ -114,6 +114,17 @@ impl Recorder {
             }
             update = updates.next().await;
         }
+    }
+
+    /// Whether a stream is recorded although its publisher does not ask for that.
+    pub(crate) fn is_listed(&self, key: &StreamKey) -> bool {
+        let ordered = self.shared.orders.about(key);
+        ordered.unwrap_or_else(|| self.shared.rules.of(key).is_recorded)
+    }
+
+    /// The age at which the configuration removes a stream's segments; 0 keeps them.
+    pub(crate) fn configured_max_age(&self, key: &StreamKey) -> Duration {
+        self.shared.rules.of(key).max_age
     }
 
     /// All commands.

@@ -73,6 +73,11 @@ impl Orders {
         row.max(filed).map(|order| order.is_on)
     }
 
+    /// Whether a stream has a channel. Not recording is an ordinary setting there, and no problem.
+    pub(super) fn has_channel(&self, key: &StreamKey) -> bool {
+        api::channels::Row::of(&self.raft.tables(), key).is_some()
+    }
+
     pub(super) fn all(&self) -> Vec<(StreamKey, Order)> {
         let mut all = lock(&self.filed).clone();
         for (name, order) in self.raft.tables().rows::<Order>() {
@@ -93,6 +98,8 @@ impl Orders {
             self.raft.update(&key.to_string(), newest).await?;
         }
         let mut all = self.all();
+        // A channel keeps its setting, however many commands follow.
+        all.retain(|(key, _)| !self.has_channel(key));
         all.sort_by_key(|(_, order)| std::cmp::Reverse(*order));
         for (key, oldest) in all.into_iter().skip(ORDERS_MAX) {
             let forget = |known: Option<Order>| known.filter(|known| *known != oldest);

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::str::FromStr as _;
 use std::time::Duration;
 
+use access::channel::Role;
 use access::{Network, Pattern};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::limits::ACCESS_KEYS_MAX;
@@ -48,6 +49,9 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 /// How often it is tried.
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long the first state for an edge waits for a read barrier. An origin that is cut off knows by then that it may be behind.
+const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Characters of a key's name.
 const NAME_MAX: usize = 64;
 
@@ -74,10 +78,11 @@ impl Service {
         AccessServer::new(self).max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 
-    /// The keys, as JSON.
+    /// The keys that operators have named, as JSON. Channels list their own.
     pub(crate) fn list(&self) -> String {
         let access = self.raft.access().borrow().clone();
-        let keys: Vec<AccessKey> = access.keys().map(|(name, key)| wire(name, key)).collect();
+        let named = access.keys().filter(|(name, _)| Role::of(name).is_none());
+        let keys: Vec<AccessKey> = named.map(|(name, key)| wire(name, key)).collect();
         fabric::access::list(keys.iter())
     }
 
@@ -198,7 +203,12 @@ impl access_server::Access for Service {
         let mut disk_fault = self.raft.disk_fault();
         let have = request.get_ref().have;
         let (sender, messages) = mpsc::channel(AHEAD);
+        let raft = self.raft.clone();
         node::task::spawn(async move {
+            // An edge that has just started must not miss a channel that became private a moment ago.
+            if have == 0 && !lead.borrow().may_be_behind() {
+                let _ = tokio::time::timeout(FIRST_STATE_TIMEOUT, raft.barrier()).await;
+            }
             let mut told: Option<(Access, bool, bool)> = None;
             loop {
                 let behind = lead.borrow_and_update().may_be_behind();
@@ -391,7 +401,8 @@ fn key_name(name: String) -> Result<String, Status> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     let is_name =
         !name.is_empty() && name.chars().all(is_plain) && name.chars().count() <= NAME_MAX;
-    if !is_name || Network::from_str(&name).is_ok() {
+    let is_of_channel = Role::of(&name).is_some() && name.len() <= TEXT_BYTES_MAX;
+    if !is_of_channel && (!is_name || Network::from_str(&name).is_ok()) {
         return Err(Status::invalid_argument(format!(
             "the name of a key has up to {NAME_MAX} letters, digits, -, _, . and @, and is no address"
         )));

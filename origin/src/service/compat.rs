@@ -8,12 +8,13 @@
 
 use std::collections::BTreeSet;
 
+use access::channel::{ChannelName, Role};
 use bytes::{Bytes, BytesMut};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::{self, to_directory, to_origin};
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ledger::wire;
-use model::{EdgeId, NodeId};
+use model::{EdgeId, NodeId, StreamKey};
 use node::link::{self, Peer, Release, Version};
 use prost::Message as _;
 use tokio::sync::watch;
@@ -49,6 +50,36 @@ pub(super) async fn check_origin(
         Some(mismatch) => link::refuse(call.get(), mismatch),
         None => unknown(&error),
     })
+}
+
+/// Keeps private channels from a caller of 0.3.0, which would show them to everybody.
+#[derive(Clone, Default)]
+pub(crate) struct Withheld(Option<RaftHandle>);
+
+impl Withheld {
+    /// For the caller that has made a call with these extensions.
+    pub(super) fn from(raft: &RaftHandle, call: &Extensions) -> Self {
+        Self(call.get::<Release>().is_none().then(|| raft.clone()))
+    }
+
+    /// Whether the caller must not get this stream, rendition or recording.
+    pub(super) fn has(&self, key: &StreamKey) -> bool {
+        let (Some(raft), Some(channel)) = (&self.0, ChannelName::of(&key.source().canonical()))
+        else {
+            return false;
+        };
+        let private = Role::Private.key_name(channel.as_str());
+        raft.access().borrow().key(&private).is_some()
+    }
+
+    /// The same as an error.
+    pub(super) fn check(&self, key: &StreamKey) -> Result<(), Status> {
+        let why = "a private channel needs release 0.4.0 or later";
+        match self.has(key) {
+            true => Err(Status::permission_denied(why)),
+            false => Ok(()),
+        }
+    }
 }
 
 /// The edges whose last `Hello` was that of a release before 0.3.0. Clones are the same.

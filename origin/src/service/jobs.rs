@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use access::channel::ChannelName;
+use api::channels::Rules;
 use api::problems::Known;
 use bytes::Bytes;
 use fabric::GRPC_MESSAGE_MAX;
@@ -204,6 +206,35 @@ impl Service {
         api::jobs::list(&self.state().scheduler, known)
     }
 
+    /// The rules that apply to a channel.
+    pub(crate) async fn of_channel(&self, name: &ChannelName, known: &Known) -> Rules {
+        let own = self.own(name);
+        self.load();
+        drop(self.schedule(None).await);
+        Rules::of(name, &self.state().scheduler, &own, known)
+    }
+
+    /// The rules from the API.
+    pub(crate) fn stored(&self) -> Vec<Rule> {
+        rules_in(&self.raft.tables())
+    }
+
+    /// The rules from the API that name exactly the stream of a channel.
+    pub(crate) fn own(&self, name: &ChannelName) -> Vec<Rule> {
+        let (mut rules, path) = (self.stored(), name.path());
+        rules.retain(|it| it.about.streams.only() == Some(&path));
+        rules
+    }
+
+    /// See [`Scheduler::host_to_confirm`].
+    pub(crate) fn host_to_confirm(&self, definition: &Definition) -> Option<String> {
+        let rule = Rule::new(definition.clone())
+            .and_then(Rule::check_new)
+            .ok()?;
+        let state = self.state();
+        Some(state.scheduler.host_to_confirm(&rule.about)?.name.clone())
+    }
+
     /// Stores a rule. Returns its name.
     pub(crate) async fn add(&self, definition: Definition) -> Result<String, Status> {
         let rule = Rule::new(definition).and_then(Rule::check_new);
@@ -357,10 +388,7 @@ impl Service {
 
     fn load(&self) {
         let tables = self.raft.tables();
-        let rules = tables
-            .rows::<Row>()
-            .filter_map(|(_, row)| Rule::new(row.0).ok());
-        let rules: Vec<_> = rules.collect();
+        let rules = rules_in(&tables);
         let names = rules.iter().map(|it| &it.about.name);
         let paused = names.filter(|name| is_paused(&tables, name));
         let scheduler = &mut self.state().scheduler;
@@ -486,6 +514,11 @@ impl State {
             .get(name)
             .is_some_and(|it| it.commands.same_channel(link))
     }
+}
+
+fn rules_in(tables: &Tables) -> Vec<Rule> {
+    let rows = tables.rows::<Row>();
+    rows.filter_map(|(_, row)| Rule::new(row.0).ok()).collect()
 }
 
 /// A push is paused if its row was last written before a restore. The cluster of the backup may still send to its destination.

@@ -19,10 +19,12 @@ use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
+use super::compat::Withheld;
 use crate::hub::Hub;
 use crate::limits::HELLO_TIMEOUT;
 use crate::now;
 use crate::outbox::{LinkEnd, Outbox};
+use crate::raft::RaftHandle;
 use crate::recorder::Recorder;
 use session::Session;
 use writer::Writer;
@@ -33,6 +35,7 @@ pub struct Service {
     id: OriginId,
     hub: Arc<Hub>,
     recorder: Recorder,
+    raft: RaftHandle,
 }
 
 /// The links of edges in this process.
@@ -42,8 +45,18 @@ type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
     /// The service of the origin `id`.
-    pub(crate) const fn new(id: OriginId, hub: Arc<Hub>, recorder: Recorder) -> Self {
-        Self { id, hub, recorder }
+    pub(crate) const fn new(
+        id: OriginId,
+        hub: Arc<Hub>,
+        recorder: Recorder,
+        raft: RaftHandle,
+    ) -> Self {
+        Self {
+            id,
+            hub,
+            recorder,
+            raft,
+        }
     }
 
     pub(crate) fn server(self) -> MediaServer<Self> {
@@ -61,7 +74,11 @@ impl Service {
         }) = calls.recv().await
         {
             while links.try_join_next().is_some() {}
-            let opened = self.open(Box::pin(ReceiverStream::new(requests).map(Ok)), true);
+            let opened = self.open(
+                Box::pin(ReceiverStream::new(requests).map(Ok)),
+                true,
+                Withheld::default(),
+            );
             let mut outgoing =
                 opened.unwrap_or_else(|status| Box::pin(tokio_stream::once(Err(status))));
             links.spawn(node::task::boxed(async move {
@@ -80,13 +97,20 @@ impl Service {
         &self,
         incoming: Messages<ToOrigin>,
         is_direct: bool,
+        withheld: Withheld,
     ) -> Result<Messages<ToEdge>, Status> {
         let outbox = Arc::new(Outbox::new(self.hub.limits().control_per_link));
         let links = self.hub.links();
         let link = links.add(Arc::clone(&outbox)).map_err(Status::from)?;
         let span = tracing::info_span!(target: node::telemetry::UNTRACED, "link", link = link.0, edge = tracing::field::Empty);
         let shared = (Arc::clone(&self.hub), self.recorder.clone());
-        let session = Session::new(self.id.clone(), shared, (link, is_direct), outbox.clone());
+        let session = Session::new(
+            self.id.clone(),
+            shared,
+            (link, is_direct),
+            outbox.clone(),
+            withheld,
+        );
         // The task ends with the link: dropping the writer ends the outbox.
         node::task::spawn(read(session, Arc::clone(&outbox), incoming).instrument(span));
         let writer = Writer::new(self.id.clone(), Arc::clone(&self.hub), link, outbox);
@@ -102,7 +126,8 @@ impl Media for Service {
         &self,
         request: Request<Streaming<ToOrigin>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        self.open(Box::pin(request.into_inner()), false)
+        let withheld = Withheld::from(&self.raft, request.extensions());
+        self.open(Box::pin(request.into_inner()), false, withheld)
             .map(Response::new)
     }
 }

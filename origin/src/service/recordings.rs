@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::compat::Withheld;
 use crate::hub::Hub;
 use crate::limits::{PIECES_READ, file_calls};
 use crate::raft::RaftHandle;
@@ -169,8 +170,9 @@ impl Recordings for Service {
         &self,
         request: Request<RecordingQuery>,
     ) -> Result<Response<Self::ListStream>, Status> {
-        let query = request.into_inner();
+        let (_, call, query) = request.into_parts();
         let key = key(query.key.clone())?;
+        Withheld::from(&self.raft, &call).check(&key)?;
         Ok(answer(self.lists(&key, &query).await?.into_iter()))
     }
 
@@ -227,7 +229,9 @@ impl Recordings for Service {
         &self,
         request: Request<PieceQuery>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        let (key, piece) = piece(request.into_inner())?;
+        let (_, call, query) = request.into_parts();
+        let (key, piece) = piece(query)?;
+        Withheld::from(&self.raft, &call).check(&key)?;
         let place = self.reads.clone().acquire_owned().await;
         let film = match self.recorder.films() {
             Some(films) => films.read(&key, piece).await,

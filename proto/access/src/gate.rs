@@ -1,7 +1,7 @@
 //! The one access decision for every protocol.
 //!
 //! ```text
-//!  Request ─▶ ban ▶ rate limit ▶ rules, keys, tokens ▶ webhook ▶ script ▶ quota ─▶ Grant
+//!  Request ─▶ ban ▶ rate limit ▶ private channel, or rules, keys, tokens ▶ webhook ▶ script ▶ quota ─▶ Grant
 //! ```
 //!
 //! [`Gate::admit`] returns a [`Step`]. If only another party can answer, the step holds the request as [`Pending`].
@@ -12,6 +12,7 @@
 //! changed. The gate fails closed: what it cannot decide yet waits, and is refused after [`Settings::wait`].
 
 mod bans;
+mod channels;
 mod disclosure;
 mod grant;
 mod guesses;
@@ -31,6 +32,7 @@ use std::time::Duration;
 use model::{AppInstance, AppName, StreamKey};
 
 use self::bans::Bans;
+pub use self::channels::{Channel, Suffixes};
 pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
 pub use self::grant::{Grant, Sharing};
@@ -84,6 +86,8 @@ pub struct Gate {
     knowledge: Knowledge,
     /// The applications with a script; `None` until an origin has reported them.
     scripts: Option<BTreeSet<String>>,
+    /// `None` until an origin has reported the rules for renditions.
+    suffixes: Option<Vec<Suffixes>>,
     bans: Bans,
     publishes: Option<Rates<IpAddr, Duration>>,
     guesses: Guesses,
@@ -103,6 +107,7 @@ impl Gate {
             issued: IssuedKeys::default(),
             knowledge: Knowledge::None,
             scripts: None,
+            suffixes: None,
             bans: Bans::default(),
             publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
             guesses: Guesses::new(settings.guesses_per_second),
@@ -240,7 +245,7 @@ impl Gate {
             }
             Err(_) => match case.webhook.clone() {
                 None => return Ok(Need::Webhook),
-                Some(Ok(stream)) => grant::Terms::of_webhook(stream),
+                Some(Ok(stream)) => self.by_webhook(&case.asked, stream, now)?,
                 Some(Err(refusal)) => {
                     // A webhook that is down says nothing about its secrets, but the rules have refused the keys.
                     let has_keys = !case.asked.caller.keys.is_empty()
@@ -270,6 +275,19 @@ impl Gate {
             }
         }
         Ok(Need::Nothing(Box::new(terms)))
+    }
+
+    /// The terms for the stream that the webhook has named. It cannot open a private channel under another name.
+    fn by_webhook(
+        &self,
+        asked: &Asked,
+        stream: StreamKey,
+        now: Now,
+    ) -> Result<grant::Terms, Refusal> {
+        let terms = grant::Terms::of_webhook(stream);
+        let played = terms.stream.as_ref().filter(|_| asked.wanted.is_play());
+        let decided = played.and_then(|it| self.by_channel(&asked.caller, it, now));
+        decided.unwrap_or(Ok(terms))
     }
 
     fn check_bans(&self, case: &Case, now: Now) -> Result<(), Refusal> {
@@ -333,6 +351,7 @@ impl Gate {
                 .any(|key| self.issued.find(key).is_some())
         };
         let lacks_keys = match (self.knowledge, wanted) {
+            (_, Wanted::Play(stream)) if self.is_privacy_unknown(stream) => true,
             (Knowledge::Confirmed, _) | (_, Wanted::Delete(_)) => false,
             // The name of the stream may be a key, which must not become public.
             (_, Wanted::Publish(_)) => true,
@@ -352,9 +371,7 @@ impl Gate {
             // It has the rights of a client without that key until the keys are confirmed.
             Wanted::Connect(_) => return Ok(false),
             Wanted::Play(_) if self.by_rules(&case.asked, now).is_ok() => return Ok(false),
-            Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {
-                "The server cannot check keys, because no origin with a majority has answered yet. Try again later."
-            }
+            Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => channels::UNCONFIRMED,
         };
         Err(Refusal::new(Cause::Unavailable, "origin_unreachable", why))
     }
@@ -423,6 +440,11 @@ impl Gate {
             return Err(Refusal::kicked());
         }
         let before = &mut granted.terms;
+        let played = before.stream.as_ref();
+        let played = played.filter(|_| granted.asked.wanted.is_play());
+        if let Some(decided) = played.and_then(|it| self.by_channel(caller, it, now)) {
+            return decided.map(|terms| before.renew(terms, now));
+        }
         if before.basis == Basis::Webhook {
             return Ok(());
         }

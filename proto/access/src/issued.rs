@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 
+use crate::channel::{self, Role};
 use crate::{Pattern, Verb};
 
 /// SHA-256 of a key's secret. The secret is random, so it cannot be found by its hash.
@@ -49,6 +50,7 @@ impl Presented {
     pub fn allows(&self, verb: Verb, path: &str, now: Duration) -> bool {
         self.key.may.contains(&verb)
             && self.key.on.has(path)
+            && channel::is_in_scope(&self.key.name, path)
             && self.until.is_none_or(|until| now < until)
     }
 }
@@ -69,20 +71,21 @@ impl IssuedKey {
 }
 
 impl IssuedKeys {
-    /// Adds a key, or replaces the one of this name. Returns whether there was another, so that somebody may have
-    /// lost access.
+    /// Adds a key, or replaces the one of this name. Returns whether somebody may have lost access: there was
+    /// another key, or this one makes a channel private.
     pub fn insert(&mut self, key: IssuedKey) -> bool {
         if self.by_name.get(&key.name).is_some_and(|it| **it == key) {
             return false;
         }
         let had_other = self.revoke(&key.name);
+        let closes = matches!(Role::of(&key.name), Some((_, Role::Private)));
         self.for_connections += usize::from(key.is_for_connections());
         let key = Arc::new(key);
         for (secret, _) in &key.secrets {
             self.by_secret.insert(*secret, key.clone());
         }
         self.by_name.insert(key.name.clone(), key);
-        had_other
+        had_other || closes
     }
 
     /// Removes a key. Returns whether there was one.
@@ -112,6 +115,11 @@ impl IssuedKeys {
     /// The names of all keys.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
+    }
+
+    /// The key that has a role for a channel.
+    pub(crate) fn of_channel(&self, channel: &str, role: Role<'_>) -> Option<&IssuedKey> {
+        self.by_name.get(&role.key_name(channel)).map(Arc::as_ref)
     }
 
     /// The streams that keys stand for.

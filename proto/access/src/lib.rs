@@ -27,6 +27,7 @@
 //! ```
 
 pub mod ask;
+pub mod channel;
 pub mod coding;
 mod deletion;
 #[cfg(feature = "fuzzing")]

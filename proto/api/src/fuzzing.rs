@@ -1,4 +1,4 @@
-//! The entry point of the fuzz target.
+//! The entry points of the fuzz targets.
 
 use crate::Request;
 use crate::sessions::SessionRequest;
@@ -27,8 +27,24 @@ pub fn request(input: &[u8]) {
                     | Request::RemoveRule(_)
                     | Request::RestartRule(_)
                     | Request::Backup(crate::Backup::Begin)
-            ) || matches!(&request, Request::Session(_, it) if !matches!(it, SessionRequest::Get(_)));
+            ) || matches!(&request, Request::Session(_, it) if !matches!(it, SessionRequest::Get(_)))
+                || matches!(&request, Request::Channel(_, it) if !it.is_read());
             assert_eq!(is_change, matches!(method, "POST" | "PUT" | "DELETE"));
         }
+    }
+}
+
+/// The input is the file of a poster.
+///
+/// # Panics
+/// A file is accepted that a browser could take for a document, or its chunks are not the file.
+pub fn poster(input: &[u8]) {
+    use ledger::tables::Schema as _;
+    if let Ok(poster) = crate::channels::Poster::inspect(input, 0, 0) {
+        assert!(matches!(input[0], 0x89 | 0xff | b'R'));
+        assert!((1..=4_096).contains(&poster.width) && (1..=4_096).contains(&poster.height));
+        let file = bytes::Bytes::copy_from_slice(input);
+        let chunks: Vec<_> = poster.chunks(&file).map(|(_, it)| it.encode()).collect();
+        assert_eq!(chunks.concat(), input);
     }
 }

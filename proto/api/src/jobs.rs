@@ -38,6 +38,16 @@ pub fn list(scheduler: &Scheduler, known: &Known) -> Value {
     json!({"rules": rules.filter(is_shown).collect::<Vec<_>>()})
 }
 
+/// The body of the refusal of a rule that would be accepted with `confirm_host`.
+#[must_use]
+pub fn unconfirmed(host: &str) -> Value {
+    let message = format!(
+        "{host} is not in jobs.hosts. If this server shall connect to it, confirm the host: \
+         add --confirm-host to the command, or \"confirm_host\": true to the request"
+    );
+    json!({"error": {"code": "refused", "message": message, "confirm_host": host}})
+}
+
 /// `problems` are those of the job's stream.
 fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Value {
     let mut status = listed.status.cloned().unwrap_or_else(|| Status {

@@ -7,6 +7,7 @@
 
 pub mod apps;
 pub mod backup;
+pub mod channels;
 pub mod cluster;
 mod compat;
 pub mod events;

@@ -1,6 +1,7 @@
 //! What a method, a path, a query and a body ask for.
 
 mod backup;
+mod channels;
 mod fields;
 mod sessions;
 #[cfg(test)]
@@ -8,6 +9,7 @@ mod tests;
 
 use std::fmt;
 
+use access::channel::{ChannelName, Role};
 use jobs::ladder::{Renditions, Rung};
 use jobs::{Definition, Kind};
 use model::{StreamKey, VhostName, url};
@@ -15,6 +17,7 @@ use recording::Piece;
 
 pub use self::backup::Backup;
 use self::fields::{Body, Query};
+use crate::channels::ChannelRequest;
 use crate::recordings::ImportPosition;
 use crate::sessions::SessionRequest;
 use crate::{Error, KeyChange, NewKey, Page};
@@ -54,6 +57,12 @@ pub enum Request {
     Bans,
     /// Ends the ban of a network or a key.
     LiftBan(String),
+    /// The channels.
+    Channels(Page),
+    /// Something about one channel.
+    Channel(ChannelName, ChannelRequest),
+    /// The platforms that a destination can name instead of a URL.
+    Presets,
     /// The issued keys.
     Keys,
     /// Issues, rotates or revokes a key.
@@ -221,6 +230,12 @@ impl Request {
             ("POST", "kicks", _) => Body::read(body, kick)?,
             ("GET", "bans", _) => Self::Bans,
             ("DELETE", "bans", _) => Self::LiftBan(name()?),
+            (_, "channels", _) => channels::parse(method, rest, &mut query, body)?,
+            ("GET", "presets", _) => Self::Presets,
+            (_, "keys", Some(_)) if Role::of(&name()?).is_some() => {
+                let why = "this key belongs to a channel, and is changed there";
+                return Err(Error::Refused(why.to_owned()));
+            }
             ("GET", "keys", _) => Self::Keys,
             ("POST", "keys", None) => Body::read(body, new_key)?,
             ("POST", "keys", Some(_)) => Body::read(body, |body| rotation(name()?, body))?,
@@ -304,6 +319,8 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
     Some(match (kind, rest, action) {
         (_, Some(""), _) => return None,
         ("backup", Some(rest), _) => return Backup::methods(rest),
+        ("channels", _, _) => return channels::methods(rest),
+        ("presets", None, _) => "GET",
         (
             "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings"
             | "segments" | "problems" | "event-log",
@@ -361,10 +378,13 @@ fn kick(body: &mut Body) -> Result<Request, Error> {
 fn new_key(body: &mut Body) -> Result<Request, Error> {
     let at_once = body.number("at_once", 1..=100)?.unwrap_or_default();
     let may = body.words("may", &["publish", "play", "read", "write", "peer"])?;
+    let name = body.text("name")?;
+    let name = name.ok_or_else(|| invalid("name is missing"))?;
+    if Role::of(&name).is_some() {
+        return Err(invalid("name: expected one without a colon"));
+    }
     Ok(Request::ChangeKey(KeyChange::Issue(NewKey {
-        name: body
-            .text("name")?
-            .ok_or_else(|| invalid("name is missing"))?,
+        name,
         may: may.map_or_else(|| "publish".to_owned(), |may| may.join(",")),
         on: body.text("on")?.unwrap_or_default(),
         public: body.text("as")?.unwrap_or_default(),
@@ -423,6 +443,11 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
             "streams: expected a stream such as live/a, not a URL",
         ));
     }
+    Ok(Request::AddRule(Box::new(definition(body, kind, streams)?)))
+}
+
+/// The other fields of a rule.
+fn definition(body: &mut Body, kind: Option<Kind>, streams: String) -> Result<Definition, Error> {
     let mut urls = Vec::from_iter(body.secret("url")?);
     let fallback = body.list("fallback")?;
     if !fallback.is_empty() && (urls.is_empty() || kind != Some(Kind::Pull)) {
@@ -432,7 +457,7 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
     }
     urls.extend(fallback.into_iter().map(model::Secret::new));
     let rungs = body.objects("transcode", rung)?;
-    Ok(Request::AddRule(Box::new(Definition {
+    Ok(Definition {
         kind: kind.ok_or_else(|| invalid("kind: expected push, pull, renditions or fallback"))?,
         name: body.text("name")?.unwrap_or_default(),
         streams,
@@ -464,7 +489,8 @@ fn new_rule(body: &mut Body) -> Result<Request, Error> {
             suffixes: body.list("suffixes")?,
             languages: body.list("languages")?,
         },
-    })))
+        is_confirmed: body.option("confirm_host")?,
+    })
 }
 
 fn rung(body: &mut Body) -> Result<Rung, Error> {

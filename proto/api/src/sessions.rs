@@ -123,7 +123,7 @@ pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Value {
     })
 }
 
-/// Checks that no node in the response to `GET /nodes` would ignore a hidden, deleted or stopped session.
+/// Checks that no node in the response to `GET /nodes` would ignore a hidden, deleted or stopped session, or a channel.
 ///
 /// Last needed for release 0.3.0.
 ///

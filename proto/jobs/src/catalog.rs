@@ -29,7 +29,7 @@ impl Catalog {
             .rules
             .iter()
             .filter(|it| it.kind == kind && it.streams.has(path));
-        matching.max_by_key(|it| (it.streams.only().is_some(), it.streams.as_str().len()))
+        matching.max_by_key(|it| it.streams.precedence())
     }
 
     /// [`Self::rule_for`] of every stream that a rule names without a pattern, in one pass over the rules.
@@ -72,6 +72,19 @@ impl Catalog {
             let source = sources.find(is_own)?;
             Some((rule, source, &path[source.len()..]))
         })
+    }
+
+    /// The publishes that are renditions of other streams, for the gate.
+    #[must_use]
+    pub fn suffixes(rules: &[About]) -> Vec<access::gate::Suffixes> {
+        let rules = rules.iter().filter(|it| !it.renditions.suffixes.is_empty());
+        let suffixes = rules.filter_map(|it| {
+            Some(access::gate::Suffixes {
+                of: it.streams.as_str().parse().ok()?,
+                suffixes: it.renditions.suffixes.clone(),
+            })
+        });
+        suffixes.collect()
     }
 
     /// The rule that would run again if a job with this history published a stream ([`Kind::Push`]) or played it

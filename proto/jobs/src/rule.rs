@@ -70,6 +70,9 @@ pub struct Definition {
     /// For [`Kind::Fallback`].
     #[serde(skip_serializing_if = "fallback::Settings::is_empty")]
     pub slate: fallback::Settings,
+    /// An operator has confirmed its hosts, which need not be in `jobs.hosts` then. A worker of 0.3.0 ignores this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_confirmed: bool,
 }
 
 /// A valid rule.
@@ -96,6 +99,9 @@ pub struct About {
     pub target: String,
     /// The hosts of all its URLs.
     pub hosts: Vec<Host>,
+    /// See [`Definition::is_confirmed`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confirmed: bool,
     /// See [`Definition::on_demand`].
     pub on_demand: bool,
     /// All streams would be pushed to one URL, so only one of them is at a time.
@@ -289,6 +295,7 @@ impl Rule {
                 .or_else(|| is_fallback.then(|| definition.slate.target()))
                 .unwrap_or_default(),
             hosts: endpoints.iter().map(|it| it.host.clone()).collect(),
+            is_confirmed: definition.is_confirmed,
             on_demand: definition.on_demand,
             is_single: is_push && !is_per_stream,
             needs_ffmpeg: endpoints.iter().any(is_external)
@@ -362,6 +369,7 @@ impl About {
             },
             target: String::new(),
             hosts: Vec::new(),
+            is_confirmed: false,
             on_demand: false,
             is_single: false,
             needs_ffmpeg: false,
@@ -437,6 +445,12 @@ impl Streams {
     #[must_use]
     pub fn only(&self) -> Option<&str> {
         self.pattern.is_none().then_some(&self.text)
+    }
+
+    /// Of several rules that match a stream, the one with the greatest value applies.
+    #[must_use]
+    pub fn precedence(&self) -> impl Ord + use<> {
+        (self.pattern.is_none(), self.text.len())
     }
 
     /// As it is written.

@@ -307,6 +307,15 @@ impl Scheduler {
         first.filter(|_| !about.hosts.is_empty() && reasons.all(|it| it.is_some()))
     }
 
+    /// The host that keeps a rule from running, if a worker would run it once an operator has confirmed that host.
+    #[must_use]
+    pub fn host_to_confirm<'a>(&self, about: &'a About) -> Option<&'a crate::endpoint::Host> {
+        self.refuses_hosts(about)?;
+        let mut reports = self.edges.values().map(|it| &it.report);
+        let worker = reports.find(|it| it.is_worker && it.takes_confirmed)?;
+        worker.refused_host(about)
+    }
+
     /// All jobs, in the order of their rules.
     #[must_use]
     pub fn list(&self) -> Vec<Listed<'_>> {
@@ -665,6 +674,8 @@ impl Job {
 const NO_WORKER: &str = "no edge with jobs.worker = true answers";
 
 fn unlisted(report: &Report, about: &About) -> Option<String> {
-    let host = about.hosts.iter().find(|it| !it.is_in(&report.hosts))?;
-    Some(format!("{host} is not in jobs.hosts of any worker"))
+    let host = report.refused_host(about)?;
+    Some(format!(
+        "{host} is not in jobs.hosts of any worker: add it to that list in the workers' configuration"
+    ))
 }

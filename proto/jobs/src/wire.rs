@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::endpoint::Host;
 use crate::fallback::Memo;
 use crate::via::Via;
 use crate::{About, Definition};
@@ -33,6 +34,8 @@ pub struct Report {
     pub transcodes: usize,
     /// The hosts that rules from the API may name.
     pub hosts: Vec<String>,
+    /// Whether they may also name any host that an operator has confirmed.
+    pub takes_confirmed: bool,
     /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
     /// The rules for fallbacks. They are apart from `rules`, because an origin of 0.3.0 could not read the report otherwise.
@@ -58,6 +61,15 @@ pub struct Report {
     pub routes: BTreeMap<String, Via>,
     /// The jobs that it was offered.
     pub jobs: Vec<Status>,
+}
+
+impl Report {
+    /// The first host of a rule from the API that this edge does not connect to.
+    #[must_use]
+    pub fn refused_host<'a>(&self, about: &'a About) -> Option<&'a Host> {
+        let unlisted = about.hosts.iter().find(|it| !it.is_in(&self.hosts));
+        unlisted.filter(|_| !(about.is_confirmed && self.takes_confirmed))
+    }
 }
 
 /// A rule and a stream.

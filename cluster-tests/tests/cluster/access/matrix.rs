@@ -38,6 +38,7 @@ mechanisms! {
     BanOfPublisher => ban_of_a_publisher,
     Revocation => revocation,
     Expiry => expiry,
+    ShareLink => share_link,
     Quota => quota,
     Guessing => guessing,
 }
@@ -57,6 +58,17 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
         (Route::Deletion | Route::Objects(_) | Route::Thumbnail | Route::ConsoleData, M::Quota) => {
             "a quota counts streams that are published or played"
         }
+        (Route::ChannelTexts | Route::ChannelPoster, M::Quota) => {
+            "the page asks for them beside its player"
+        }
+        (
+            Route::Publish(_)
+            | Route::SrtPublish
+            | Route::Objects(_)
+            | Route::VodFile
+            | Route::Deletion,
+            M::ShareLink,
+        ) => "a private channel limits who plays its stream and its recording",
         (Route::SrtPublish | Route::SrtPlay, M::WebOrigin) => "an SRT caller runs on no page",
         _ => return None,
     })
@@ -255,7 +267,7 @@ fn refuse(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> String
 fn key(column: &Column) {
     let (right, wrong) = (Visitor::with("key=right"), Visitor::with("key=wrong"));
     column.tells_apart(
-        &Stage::start(""),
+        &Stage::with_channels(""),
         &rule(&format!("{ALL}\nkey = 'right'")),
         &right,
         &wrong,
@@ -269,7 +281,7 @@ fn password(column: &Column) {
     });
     let settings =
         rule("may = ['publish', 'play', 'read', 'write']\nuser = 'amy'\npassword = 'right'");
-    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
 }
 
 fn signed_token(column: &Column) {
@@ -281,11 +293,11 @@ fn signed_token(column: &Column) {
     .map(|claims| Visitor::with(format!("token={}", token(&format!("{{{may},{claims}}}")))));
     let about = ALL.replace("may", "about");
     let settings = format!("[access.tokens]\n{about}\nkey_file = 'FOLDER/tokens.key'");
-    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
 }
 
 fn network(column: &Column) {
-    let (stage, from) = (Stage::start(""), |network| {
+    let (stage, from) = (Stage::with_channels(""), |network| {
         rule(&format!("{ALL}\nfrom = ['{network}']"))
     });
     let edge = stage.edge(1, &from("127.0.0.0/8"));
@@ -300,7 +312,7 @@ fn web_origin(column: &Column) {
         ..Visitor::default()
     });
     let settings = rule(&format!("{ALL}\npage = ['https://www.example.com']"));
-    column.tells_apart(&Stage::start(""), &settings, &right, &wrong);
+    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
 }
 
 fn authorization_webhook(column: &Column) {
@@ -310,7 +322,7 @@ fn authorization_webhook(column: &Column) {
     );
     let (right, wrong) = (Visitor::with("pass=right"), Visitor::with("pass=wrong"));
     column.tells_apart(
-        &Stage::start(""),
+        &Stage::with_channels(""),
         &format!("{ANY_GUESSES}[access.ask]\n{ask}"),
         &right,
         &wrong,
@@ -318,14 +330,14 @@ fn authorization_webhook(column: &Column) {
 }
 
 fn script(column: &Column) {
-    let stage = Stage::start(
+    let stage = Stage::with_channels(
         "application.onConnect = function (client) { return client.uri.indexOf('ok=1') > 0; };",
     );
     column.tells_apart(&stage, "", &Visitor::with("ok=1"), &Visitor::with("ok=0"));
 }
 
 fn ban(column: &Column) {
-    let stage = Stage::start("");
+    let stage = Stage::with_channels("");
     let edge = stage.edge(1, &rule(ALL));
     column.ends(&stage, &edge, &Visitor::default(), || {
         drop(stage.tell("kick 127.0.0.1 --for 1h"));
@@ -334,7 +346,7 @@ fn ban(column: &Column) {
 
 /// The publisher is at another edge than the other sessions of its address.
 fn ban_of_a_publisher(column: &Column) {
-    let stage = Stage::start("");
+    let stage = Stage::with_channels("");
     let edge = stage.edge(1, &rule(ALL));
     column.ends(&stage, &edge, &Visitor::default(), || {
         let mut publisher = Raw::connect(stage.cluster.edges[0].addr, "live").unwrap();
@@ -346,7 +358,7 @@ fn ban_of_a_publisher(column: &Column) {
 
 /// Ends the sessions of an issued key with a command.
 fn ends_with(column: &Column, command: &str) {
-    let stage = Stage::start("");
+    let stage = Stage::with_channels("");
     let edge = stage.edge(1, &rule(&format!("{ALL}\nkey = 'other'")));
     stage.issue(&edge, "amy", "");
     let visitor = Visitor::with(format!("key={}", secret("amy")));
@@ -362,8 +374,38 @@ fn expiry(column: &Column) {
     ends_with(column, "key rotate amy --grace 2s");
 }
 
+/// The rule would let everybody in.
+fn share_link(column: &Column) {
+    let stage = Stage::with_channels("");
+    let edge = stage.edge(1, &rule(ALL));
+    let tell_both = |command: &str| {
+        ["a", "rec"].map(|name| {
+            let said = stage.tell(&format!("channel {command} {name} --json"));
+            serde_json::from_str::<serde_json::Value>(&said).unwrap()
+        })
+    };
+    column.ends(&stage, &edge, &Visitor::default(), || {
+        drop(tell_both("set --private"));
+    });
+    let links = tell_both("link new");
+    let [live, recorded] = links.each_ref().map(|it| it["key"].as_str().unwrap());
+    let invited = Visitor::with(format!("key={live}&key={recorded}"));
+    column.ends(&stage, &edge, &invited, || {
+        // While the sessions of the link last, so that nobody rides on them.
+        for query in ["", "key=wrong"] {
+            column.refuses(&stage, &edge, &Visitor::with(query));
+        }
+        for (name, link) in ["a", "rec"].into_iter().zip(&links) {
+            stage.tell(&format!(
+                "channel link revoke {name} {}",
+                link["id"].as_str().unwrap()
+            ));
+        }
+    });
+}
+
 fn quota(column: &Column) {
-    let stage = Stage::start("");
+    let stage = Stage::with_channels("");
     let keys = (0..column.routes.len())
         .map(|index| format!("[[access.allow]]\n{ALL}\nat_once = 1\nkey = 'k{index}'\n"));
     let settings = format!("publish.timeout = '60s'\n{}", keys.collect::<String>());
@@ -386,7 +428,7 @@ fn quota(column: &Column) {
 }
 
 fn guessing(column: &Column) {
-    let stage = Stage::start("");
+    let stage = Stage::with_channels("");
     let rules = ["first", "second"].map(|key| format!("[[access.allow]]\n{ALL}\nkey = '{key}'\n"));
     let settings = format!(
         "shards = 1\nlimits.guesses_per_second = 1\n{}",

@@ -22,6 +22,8 @@ pub(crate) struct Stage {
     admin: SocketAddr,
     pub publisher: Process,
     folder: TempDir,
+    /// The query with which the stage itself reads its channels.
+    previews: String,
     /// The origin reads its file again when it is restarted.
     _settings: [Settings; 2],
 }
@@ -73,6 +75,7 @@ impl Stage {
             admin,
             publisher,
             folder,
+            previews: String::new(),
             _settings: [origin, edge],
         };
         stage.tell(&format!(
@@ -82,6 +85,22 @@ impl Stage {
         for path in ["/live/a/live.m3u8", "/recordings/vod/film.flv"] {
             until(path, PLAYER, || stage.get(path).is_some());
         }
+        stage
+    }
+
+    /// Like [`Self::start`], with the channels `a`, which has a poster, and `rec`.
+    pub(crate) fn with_channels(script: &str) -> Self {
+        let mut stage = Self::start(script);
+        let previews = ["a", "rec"].map(|name| {
+            stage.tell(&format!("channel new {name}"));
+            let url = stage.tell(&format!("channel preview {name}"));
+            url.trim().split_once('?').unwrap().1.to_owned()
+        });
+        stage.previews = format!("?{}", previews.join("&"));
+        stage.tell(&format!(
+            "channel poster set a {}",
+            crate::channels::poster_file("png")
+        ));
         stage
     }
 
@@ -139,6 +158,7 @@ impl Stage {
         let (folder, _) = playlist.rsplit_once('/').unwrap();
         until_some(playlist, PLAYER, || {
             let text = self.get(playlist)?;
+            let text = text.replace(&self.previews, "");
             let name = text
                 .lines()
                 .rev()
@@ -153,7 +173,9 @@ impl Stage {
     fn get(&self, path: &str) -> Option<String> {
         // A ban of the clients is not about this address.
         let socket = dial_from_elsewhere(self.cluster.edges[0].addr).ok()?;
-        let (head, socket) = Request::new("GET", path).begin(socket, "1.0").ok()?;
+        let (head, socket) = Request::new("GET", &format!("{path}{}", self.previews))
+            .begin(socket, "1.0")
+            .ok()?;
         let body = head.finish(socket).ok()?.into_success().ok()?;
         Some(String::from_utf8_lossy(&body).into_owned())
     }

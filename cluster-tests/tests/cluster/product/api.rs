@@ -274,6 +274,9 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
     let _encoder = publish_fast(Fixture::LongGop, &site.cluster.url(0, "live", "a"));
     api.must(r#"POST /recordings/live/a {"record":true}"#);
     api.must(r#"POST /keys {"name":"amy","as":"live/amy","seconds":3600}"#);
+    api.must(r#"POST /channels {"name":"main"}"#);
+    api.must("POST /channels/main/links");
+    api.must("POST /channels/main/fallback");
     let _visitor = Raw::connect(site.public(0), "chat").unwrap();
     let set = [
         "so",
@@ -313,7 +316,7 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
     python.args(options.split_whitespace());
     let done = Process::spawn("schemathesis", &python).wait(PLAYER * 4);
     assert!(
-        done.status.success() && done.stdout.contains("Tested: 47"),
+        done.status.success() && done.stdout.contains("Tested: 69"),
         "{}{}",
         done.stdout,
         done.stderr

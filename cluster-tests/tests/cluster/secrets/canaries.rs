@@ -17,19 +17,24 @@ use crate::jobs::stage::with_ffmpeg;
 const MARKS: [&str; 2] = ["cnry", "636e7279"];
 
 /// Settings and API fields whose names sound like secrets, but that hold none.
-const PUBLIC: [&str; 6] = [
+const PUBLIC: [&str; 7] = [
     "admin.trace_url",
     "http.public_url",
     "link.secret_optional",
     // The name of a VOD file.
     "fallback.0.file",
     "/jobs file",
+    "/channels/{name}/fallback file",
     // The name of a key.
     "/kicks key",
 ];
 
 /// The API fields that `running` gives a canary.
-pub(super) const FIELDS: [&str; 4] = [
+pub(super) const FIELDS: [&str; 8] = [
+    "/channels/{name}/camera key",
+    "/channels/{name}/camera url",
+    "/channels/{name}/destinations key",
+    "/channels/{name}/destinations url",
     "/jobs key",
     "/jobs url",
     "/keys key",

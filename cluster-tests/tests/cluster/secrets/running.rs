@@ -98,7 +98,16 @@ fn use_api(canaries: &Canaries, api: &Api, server: SocketAddr) {
     let (secret, key) = (canary("api"), "cnry-key!(1),*$~");
     let pull = format!("rtsps://amy:{secret}@{server}/silent?token={secret}");
     let push = format!("rtmp://{server}/live?token={secret}");
+    api.must(r#"POST /channels {"name":"idle"}"#);
     for (path, body) in [
+        (
+            "/channels/idle/destinations",
+            json!({"url": push, "key": secret}),
+        ),
+        (
+            "/channels/idle/camera",
+            json!({"url": push, "key": secret, "on_demand": true}),
+        ),
         (
             "/jobs",
             json!({"kind": "pull", "streams": "live/silent", "url": pull}),
@@ -128,7 +137,8 @@ fn use_api(canaries: &Canaries, api: &Api, server: SocketAddr) {
                 let mut slip = body.clone();
                 slip[name] = value.clone();
                 // A URL is valid in these fields, and in those of a key it is a name like any other.
-                let takes_url = path != "/jobs" || ["url", "key"].contains(&name.as_str());
+                let takes_url =
+                    path.starts_with("/keys") || ["url", "key"].contains(&name.as_str());
                 if !(takes_url && *value == pull) {
                     slips.push(slip.to_string());
                 }
@@ -148,6 +158,7 @@ fn use_api(canaries: &Canaries, api: &Api, server: SocketAddr) {
         answer["key"] = Value::Null;
         canaries.are_not_in(path, &answer.to_string());
     }
+    canaries.are_not_in("a channel", &api.must("GET /channels/idle").to_string());
 }
 
 /// Searches the response of each operation that reads and has no parameter in its path.

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use api::channels::Row as Channel;
 use model::StreamKey;
 use recording::manifest::Held;
 use recording::retention::{self, is_due, is_roomy, takes_space};
@@ -42,8 +43,15 @@ impl Repair {
         retention::trusted_now(&peers.iter().map(clock).chain([own]).collect::<Vec<_>>())
     }
 
+    /// The age at which a stream's segments are removed; 0 keeps them. Its channel takes precedence over the configuration.
+    pub(crate) fn max_age(&self, key: &StreamKey) -> Duration {
+        let setup = &self.0.setup;
+        let of_channel = Channel::of(&setup.raft.tables(), key).and_then(|it| it.keep_seconds);
+        of_channel.map_or(setup.rules.of(key).max_age, Duration::from_secs)
+    }
+
     pub(super) fn expired_before(&self, key: &StreamKey, trusted_now: Option<u64>) -> u64 {
-        retention::expired_before(trusted_now, millis(self.0.setup.rules.of(key).max_age))
+        retention::expired_before(trusted_now, millis(self.max_age(key)))
     }
 
     async fn time_of_cluster(&self) -> Option<u64> {
@@ -82,7 +90,11 @@ impl Repair {
     async fn retain(&self, now_ms: Option<u64>) -> Result<(), Status> {
         let (setup, mut result, mut room) = (&self.0.setup, Ok(()), None);
         let max_size = setup.settings.max_size;
-        if setup.rules.any(|rule| !rule.max_age.is_zero()) {
+        let is_limited = |(_, channel): (&str, Channel)| channel.keep_seconds > Some(0);
+        let has_ages = setup.rules.any(|rule| !rule.max_age.is_zero())
+            || setup.raft.tables().rows().any(is_limited);
+        // An origin that is behind may not know that a channel keeps its recording for longer.
+        if has_ages && setup.raft.barrier().await.is_ok() {
             result = self
                 .remove_before(|key| self.expired_before(key, now_ms))
                 .await;

@@ -27,6 +27,7 @@ use crate::hub::{Hub, Refusal};
 use crate::limits::PAST_MS_MAX;
 use crate::outbox::Outbox;
 use crate::recorder::Recorder;
+use crate::service::compat::Withheld;
 use crate::stream::{Claimed, Grant, LinkId, OnLink, PublishEnd, SharedStream, SubscribeRequest};
 
 /// One link's reading half.
@@ -44,6 +45,7 @@ pub(super) struct Session {
     subscriptions: HashMap<u32, Subscription>,
     /// Subscriptions that a limit has refused. Edges repeat each of them every second.
     refused: node::rate::Counter,
+    withheld: Withheld,
 }
 
 struct Subscription {
@@ -56,6 +58,7 @@ impl Session {
         (hub, recorder): (Arc<Hub>, Recorder),
         (link, is_direct): (LinkId, bool),
         outbox: Arc<Outbox>,
+        withheld: Withheld,
     ) -> Self {
         Self {
             id,
@@ -64,6 +67,7 @@ impl Session {
             link,
             is_direct,
             outbox,
+            withheld,
             life: None,
             publications: HashMap::new(),
             subscriptions: HashMap::new(),
@@ -415,6 +419,10 @@ impl Session {
                 return Ok(());
             }
         };
+        if self.withheld.has(&key) {
+            self.refuse_subscription(id);
+            return Ok(());
+        }
         let parent = SpanPlace::parse(subscribe.traceparent.as_bytes());
         let mut phase = Phase::child("origin.subscribe", Kind::Server, parent);
         phase.show("selvage.stream.key", &key);

@@ -319,6 +319,10 @@ fn decoded(caller: &Caller, stream: StreamKey) -> StreamKey {
 }
 
 impl Wanted {
+    pub(super) const fn is_play(&self) -> bool {
+        matches!(self, Self::Play(_))
+    }
+
     /// The verb of a request to publish or play, and its stream.
     pub(super) const fn media(&self) -> Option<(Verb, &StreamKey)> {
         match self {

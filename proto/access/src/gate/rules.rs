@@ -40,7 +40,9 @@ impl Gate {
                 Err(Refusal::new(Cause::Denied, KEY_AS_NAME_CODE, KEY_AS_NAME))
             }
             Wanted::Publish(stream) => self.media(caller, Verb::Publish, stream, now),
-            Wanted::Play(stream) => self.media(caller, Verb::Play, stream, now),
+            Wanted::Play(stream) => self
+                .by_channel(caller, stream, now)
+                .unwrap_or_else(|| self.media(caller, Verb::Play, stream, now)),
             Wanted::Delete(stream) => {
                 let allowed = self
                     .policy
@@ -56,7 +58,9 @@ impl Gate {
 
     pub(super) fn has_webhook(&self, wanted: &Wanted) -> bool {
         let media = wanted.media();
-        media.is_some_and(|(verb, _)| self.policy.webhook.contains(&verb))
+        media.is_some_and(|(verb, stream)| {
+            self.policy.webhook.contains(&verb) && !(wanted.is_play() && self.needs_link(stream))
+        })
     }
 
     pub(super) fn has_only_webhook(&self, wanted: &Wanted) -> bool {
@@ -217,7 +221,7 @@ impl Gate {
     }
 
     /// The issued key with this secret, if it is valid.
-    fn find(&self, secret: &str, now: Now) -> Option<Presented> {
+    pub(super) fn find(&self, secret: &str, now: Now) -> Option<Presented> {
         let found = self.issued.find(secret)?;
         let is_suspended = self.bans.is_suspended(&found.key.name, now.uptime);
         (self.knowledge == Knowledge::Confirmed && !is_suspended).then_some(found)
@@ -342,6 +346,6 @@ fn sharing(rule: &Rule) -> Sharing {
 }
 
 /// The uptime at a time since 1970.
-fn uptime_at(unix: Duration, now: Now) -> Duration {
+pub(super) fn uptime_at(unix: Duration, now: Now) -> Duration {
     now.uptime.saturating_add(unix.saturating_sub(now.unix))
 }

@@ -1,5 +1,7 @@
 //! The gate on a virtual clock. `fuzzing::gate` compares it with a model, in any order of events.
 
+mod channels;
+
 use std::net::SocketAddr;
 
 use model::{AppInstance, VhostName};
@@ -125,6 +127,7 @@ fn waiting<A>(step: Step<A>) -> Pending<A> {
 #[test]
 fn nobody_passes_before_the_scripts_are_known() {
     let mut gate = starting(Policy::default());
+    gate.learn_keys(Knowledge::Confirmed);
     let [early, late] = [(); 2].map(|()| waiting(gate.admit(play(FAR, ""), at(0))));
     assert_eq!(word(&gate.resume(late, at(7_000))), "Unavailable");
     gate.learn_scripts(BTreeSet::from(["live".to_owned()]));

@@ -194,6 +194,30 @@ impl Body {
         title.map_err(|why| Error::Invalid(format!("{name}: {why}")))
     }
 
+    /// A text of several lines and at most `most` characters. `null` is the empty text.
+    pub(super) fn lines(&mut self, name: &str, most: usize) -> Result<Option<String>, Error> {
+        let what = format!("a text of at most {most} characters, without control characters");
+        self.take(name, &what, |value| {
+            let text = value.as_str().or(value.is_null().then_some(""))?;
+            let text = text.trim().replace("\r\n", "\n");
+            let is_plain = !text.contains(|it: char| it.is_control() && !"\n\t".contains(it));
+            (is_plain && text.chars().count() <= most).then_some(text)
+        })
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    pub(super) fn or_default(&mut self, name: &str, value: impl Into<Value>) {
+        self.0.entry(name).or_insert(value.into());
+    }
+
+    /// Takes a field if it is `null`, and returns whether it was.
+    pub(super) fn take_null(&mut self, name: &str) -> bool {
+        self.0.get(name).is_some_and(Value::is_null) && self.0.remove(name).is_some()
+    }
+
     pub(super) fn number(
         &mut self,
         name: &str,

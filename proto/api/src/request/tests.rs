@@ -45,6 +45,32 @@ fn a_refusal_names_its_cause() {
             "\"for\" is unknown",
         ),
         ("POST /keys name=a", 400, "JSON"),
+        (r#"POST /keys {"name":"a:private"}"#, 400, "colon"),
+        ("DELETE /keys/a%3Aprivate", 409, "belongs to a channel"),
+        (r#"POST /channels {"name":"live/a"}"#, 400, "such as main"),
+        ("GET /channels/a%2Fb", 404, "no channel"),
+        ("DELETE /channels/a/links/", 404, "no route"),
+        (r#"POST /channels/a {"title":"a\nb"}"#, 400, "one line"),
+        (
+            r#"POST /channels/a {"description":"\u001b"}"#,
+            400,
+            "control",
+        ),
+        (
+            r#"POST /channels/a/destinations {"preset":"twitch"}"#,
+            400,
+            "a key",
+        ),
+        (
+            r#"POST /channels/a/destinations {"preset":"x","key":"k"}"#,
+            400,
+            "youtube, twitch",
+        ),
+        (
+            r#"POST /channels/a/camera {"url":"rtsp://c/a","streams":"live/b"}"#,
+            400,
+            "unknown",
+        ),
         ("POST /recordings/live/a", 400, "record: expected true"),
         (
             r#"POST /keys {"name":"a","key":"two words"}"#,
@@ -132,6 +158,14 @@ proptest! {
     fn get_and_head_change_nothing(
         path in "/(keys|kicks|bans|apps|recordings|segments|sessions|tickets|streams|clients)(/(log|stop|9|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?(stream=live/a|\\PC{0,12}))?",
         body in r#"\PC{0,8}|\{"(name|key|record|grace|title|hidden)":(true|1|"a")\}"#,
+    ) {
+        crate::fuzzing::request(format!("{path}\n{body}").as_bytes());
+    }
+
+    #[test]
+    fn get_and_head_change_no_channel(
+        path in "/channels(/(a|%FF|))?(/(card|poster|key|links|preview|destinations|camera|qualities|fallback|a|)){0,2}",
+        body in r#"|\{"(name|title|private|keep_seconds|url)":(true|null|1|"a")\}"#,
     ) {
         crate::fuzzing::request(format!("{path}\n{body}").as_bytes());
     }

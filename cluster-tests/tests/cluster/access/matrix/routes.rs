@@ -46,6 +46,8 @@ pub(crate) enum Route {
     HlsVariant,
     Thumbnail,
     ConsoleData,
+    ChannelTexts,
+    ChannelPoster,
     RecordingPlaylist,
     RecordingSegment,
     RecordingFile,
@@ -104,6 +106,8 @@ impl Route {
             Self::HlsVariant,
             Self::Thumbnail,
             Self::ConsoleData,
+            Self::ChannelTexts,
+            Self::ChannelPoster,
             Self::RecordingPlaylist,
             Self::RecordingSegment,
             Self::RecordingFile,
@@ -138,6 +142,8 @@ impl Route {
             | Self::HlsVariant => &["/{*path}"],
             Self::Thumbnail => &["/selvage/pictures/{*path}"],
             Self::ConsoleData => &["/selvage/cluster"],
+            Self::ChannelTexts => &["/selvage/channel/{*path}"],
+            Self::ChannelPoster => &["/selvage/poster/{*path}"],
             Self::RecordingPlaylist
             | Self::RecordingSegment
             | Self::RecordingFile
@@ -194,6 +200,8 @@ impl Route {
                     .then_some(Session::Requests)
                     .ok_or(io::Error::other("not listed"))
             }),
+            Self::ChannelTexts => fetch("/selvage/channel/live/a"),
+            Self::ChannelPoster => fetch("/selvage/poster/live/a"),
             Self::RecordingPlaylist => fetch("/recordings/live/rec/index.m3u8"),
             Self::RecordingSegment => fetch(&stage.newest("/recordings/live/rec/index.m3u8")),
             Self::RecordingFile => fetch("/recordings/live/rec.flv"),
@@ -245,6 +253,8 @@ impl Route {
             | Self::HlsVariant
             | Self::Thumbnail
             | Self::ConsoleData
+            | Self::ChannelTexts
+            | Self::ChannelPoster
             | Self::RecordingPlaylist
             | Self::RecordingSegment
             | Self::RecordingFile

@@ -1,0 +1,55 @@
+//! Channels, through the admin API and `selvage channel`. `access::matrix` has the share links on every route.
+
+mod cluster;
+mod server;
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::lab::http::{Request, Response};
+use serde_json::Value;
+
+use crate::product::site::Api;
+
+/// The path of an image of 48 x 32 pixels: `png`, `jpeg` or `webp`.
+pub(crate) fn poster_file(kind: &str) -> String {
+    format!(
+        "{}/../proto/fuzz/corpus/poster/{kind}",
+        env!("CARGO_MANIFEST_DIR")
+    )
+}
+
+/// A PNG file of this length. Decoders ignore what follows its last chunk.
+pub(crate) fn png_of(bytes: usize) -> Vec<u8> {
+    let file = std::fs::read(poster_file("png")).unwrap();
+    file.into_iter()
+        .chain((0..=250).cycle())
+        .take(bytes)
+        .collect()
+}
+
+fn upload(api: &Api, file: &[u8]) -> Response {
+    let headers = [
+        format!("Authorization: Bearer {}", api.token),
+        "Content-Type: text/html".to_owned(),
+    ];
+    let request = Request::new("PUT", "/api/v1/channels/main/poster");
+    request.headers(&headers).body(file).send(api.addr).unwrap()
+}
+
+/// What a browser gets from an edge.
+fn view(edge: SocketAddr, path: &str) -> Response {
+    let request = Request::new("GET", path).headers(&["Accept: text/html"]);
+    request.send(edge).unwrap()
+}
+
+/// `query` may be empty.
+#[track_caller]
+fn texts(edge: SocketAddr, query: &str) -> Value {
+    let body = view(edge, &format!("/selvage/channel/live/main?{query}")).into_success();
+    serde_json::from_slice(&body.unwrap()).unwrap()
+}
+
+/// The query of a link or a preview.
+fn query_of(link: &Value) -> String {
+    format!("key={}", link["key"].as_str().unwrap())
+}

@@ -1,0 +1,141 @@
+//! Private channels.
+
+use super::*;
+use crate::channel::Role;
+
+/// Returns whether grants must be reviewed. The secret of a link or a preview is its ID.
+fn mark(gate: &mut Gate, channel: &str, role: Role<'_>, until: Option<Duration>) -> bool {
+    let secret = match role {
+        Role::Link(id) | Role::Preview(id) => hash(id),
+        Role::Revision | Role::Private => Default::default(),
+    };
+    gate.issued().insert(IssuedKey {
+        name: role.key_name(channel),
+        may: vec![Verb::Play],
+        on: format!("live/{channel}").parse().unwrap(),
+        public: None,
+        secrets: vec![(secret, until)],
+        at_once: None,
+    })
+}
+
+/// The private channel `a` with the link `link`.
+fn private(mut gate: Gate) -> Gate {
+    for role in [Role::Revision, Role::Private, Role::Link("link")] {
+        mark(&mut gate, "a", role, None);
+    }
+    gate
+}
+
+fn plays(gate: &mut Gate, path: &str, query: &str) -> String {
+    word(&gate.admit(Request::play(caller(FAR, query), stream(path)), at(0)))
+}
+
+fn with_webhook() -> Policy {
+    Policy {
+        webhook: vec![Verb::Play],
+        ..Policy::default()
+    }
+}
+
+#[test]
+fn only_its_links_and_previews_open_a_private_channel() {
+    let ruled = rules([from("0.0.0.0/0"), keyed(Verb::Play, "file")]);
+    for policy in [Policy::default(), ruled, with_webhook()] {
+        for (path, query, expected) in [
+            ("live/a", "key=link", "granted"),
+            ("live/a", "key=preview", "granted"),
+            ("live/a", "", "Denied"),
+            ("live/a", "key=file", "Denied"),
+            ("live/a", "key=issued", "Denied"),
+            ("live/a", "key=other", "Denied"),
+            ("live/_definst_/a", "", "Denied"),
+            ("live/mp4:a", "", "Denied"),
+            ("live/a.flv", "", "Denied"),
+        ] {
+            let mut gate = private(running(policy.clone()));
+            issue(&mut gate, Verb::Play, None);
+            mark(&mut gate, "a", Role::Preview("preview"), None);
+            mark(&mut gate, "b", Role::Link("other"), None);
+            assert_eq!(plays(&mut gate, path, query), expected, "{path}?{query}");
+        }
+    }
+    let mut gate = private(running(Policy::default()));
+    assert!(
+        gate.playable(&caller(HERE, ""), [&stream("live/a")], at(0))
+            .is_empty()
+    );
+    let grant = granted(gate.admit(play(FAR, "key=link"), at(0)));
+    assert_eq!(grant.sharing(), Sharing::Private);
+}
+
+#[test]
+fn a_link_opens_no_other_stream() {
+    let mut gate = private(running(rules([keyed(Verb::Play, "file")])));
+    assert_eq!(plays(&mut gate, "live/a/b", "key=link"), "Denied");
+}
+
+#[test]
+fn a_play_ends_with_its_link_and_when_the_channel_becomes_private() {
+    let mut gate = running(Policy::default());
+    mark(&mut gate, "a", Role::Link("link"), None);
+    mark(&mut gate, "a", Role::Link("brief"), Some(at(9_000).unix));
+    let [mut stranger, mut invited, mut brief] =
+        ["", "key=link", "key=brief"].map(|it| granted(gate.admit(play(FAR, it), at(0))));
+    assert!(mark(&mut gate, "a", Role::Private, None));
+    assert!(gate.review(&mut stranger, at(1)).is_err());
+    assert!(gate.review(&mut invited, at(1)).is_ok() && !invited.is_unconditional());
+    assert!(gate.review(&mut brief, at(1)).is_ok());
+    assert_eq!(brief.review_at(), Some(at(9_000).uptime));
+    assert!(gate.review(&mut brief, at(9_000)).is_err());
+    gate.issued().revoke(&Role::Link("link").key_name("a"));
+    assert!(gate.review(&mut invited, at(9_000)).is_err());
+}
+
+#[test]
+fn a_webhook_cannot_open_a_private_channel_under_another_name() {
+    let mut gate = running(with_webhook());
+    let [mut early, mut late] = [(); 2].map(|()| {
+        let request = Request::play(caller(FAR, ""), stream("live/alias"));
+        let Step::Webhook(pending) = gate.admit(request, at(0)) else {
+            panic!("the webhook is not asked");
+        };
+        pending
+    });
+    early.handle_webhook(Ok(stream("live/a")));
+    late.handle_webhook(Ok(stream("live/a")));
+    let mut early = granted(gate.resume(early, at(0)));
+    let mut gate = private(gate);
+    assert!(gate.review(&mut early, at(1)).is_err());
+    assert_eq!(word(&gate.resume(late, at(1))), "Denied");
+}
+
+#[test]
+fn a_new_edge_plays_no_channel_before_a_majority_has_confirmed_the_keys() {
+    let mut gate = starting(Policy::default());
+    gate.learn_scripts(BTreeSet::new());
+    assert_eq!(plays(&mut gate, "live/b", ""), "wait 7000");
+    assert_eq!(plays(&mut gate, "vod/b", ""), "granted");
+    mark(&mut gate, "a", Role::Revision, None);
+    gate.learn_keys(Knowledge::Unconfirmed);
+    assert_eq!(plays(&mut gate, "live/b", ""), "granted");
+    assert_eq!(gate.channel(&stream("live/a")), Channel::Unknown);
+    let [early, late] = [(); 2].map(|()| waiting(gate.admit(play(FAR, ""), at(0))));
+    assert_eq!(word(&gate.resume(late, at(7_000))), "Unavailable");
+    gate.learn_keys(Knowledge::Confirmed);
+    assert_eq!(word(&gate.resume(early, at(7_000))), "granted");
+}
+
+#[test]
+fn a_publish_that_is_a_rendition_is_as_private_as_its_source() {
+    let mut gate = private(running(Policy::default()));
+    assert_eq!(plays(&mut gate, "live/a.low", ""), "wait 7000");
+    assert_eq!(plays(&mut gate, "live/b.low", ""), "granted");
+    gate.learn_suffixes(vec![Suffixes {
+        of: "live/*".parse().unwrap(),
+        suffixes: vec![".low".to_owned()],
+    }]);
+    assert_eq!(plays(&mut gate, "live/a.low", ""), "Denied");
+    assert_eq!(plays(&mut gate, "live/a.low", "key=link"), "granted");
+    assert_eq!(plays(&mut gate, "live/a2", ""), "granted");
+}
