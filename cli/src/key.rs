@@ -20,7 +20,7 @@ pub(crate) enum Command {
     New {
         /// Name of the key, to revoke it later.
         name: String,
-        /// What it allows: publish, play, read (shared objects), write and peer (RTMFP), separated by commas.
+        /// What it allows: publish, play, read, write, increment, append and presence (shared objects), and peer (RTMFP), separated by commas.
         #[arg(long, value_name = "WHAT", default_value = "publish")]
         may: String,
         /// Streams or objects that it is about, such as live or live/cam* [default: all].

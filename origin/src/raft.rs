@@ -15,6 +15,7 @@
 
 mod changes;
 mod commits;
+mod compat;
 mod driver;
 mod expulsion;
 mod founding;
@@ -47,6 +48,7 @@ pub use leadership::{Leadership, MemberState};
 
 pub(crate) use changes::unix_seconds;
 pub(crate) use commits::Commits;
+pub(crate) use compat::enable_rooms;
 pub(crate) use founding::{Discovery, ask};
 pub(crate) use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
 pub(crate) use peers::{AddressBook, Connector};

@@ -32,6 +32,11 @@
 //! * A name has one holder in each epoch, and epochs increase. In the end it has none.
 //! * A temporary object is removed when no client uses it.
 //!
+//! # Rooms
+//!
+//! The ledger's world once more, with guests that increment, append, are present and follow messages while they change
+//! edges. The module `rooms` has the rules.
+//!
 //! # Broadcasts
 //!
 //! Streams go from encoders to viewers, through the machines of edges (`relay`) and the hub of origins.
@@ -73,10 +78,12 @@ mod clock;
 mod dice;
 mod disk;
 mod durable;
+mod guest;
 mod hls;
 mod locks;
 mod net;
 mod publisher;
+mod rooms;
 mod truth;
 mod world;
 
@@ -85,6 +92,7 @@ use std::time::Duration;
 pub use client::Tally;
 pub use dice::Dice;
 pub use durable::Durable;
+pub use rooms::RoomCounts;
 pub use world::World;
 
 /// What is simulated.
@@ -114,6 +122,8 @@ pub enum Worlds {
     All,
     /// Only the ledger.
     Ledger,
+    /// Only rooms.
+    Rooms,
     /// Only broadcasts.
     Broadcast,
     /// Only HLS.
@@ -129,11 +139,12 @@ impl std::str::FromStr for Worlds {
         match text {
             "all" => Ok(Self::All),
             "ledger" => Ok(Self::Ledger),
+            "rooms" => Ok(Self::Rooms),
             "broadcast" => Ok(Self::Broadcast),
             "hls" => Ok(Self::Hls),
             "durable" => Ok(Self::Durable),
             other => Err(format!(
-                "unknown world {other:?}: use all, ledger, broadcast, hls or durable"
+                "unknown world {other:?}: use all, ledger, rooms, broadcast, hls or durable"
             )),
         }
     }
@@ -201,6 +212,8 @@ pub struct Report {
     pub hls_files: u64,
     /// Leases and recordings.
     pub durable: Durable,
+    /// Rooms.
+    pub rooms: RoomCounts,
     /// A hash of all events: the same for the same seed.
     pub fingerprint: u64,
 }
@@ -212,7 +225,17 @@ pub struct Report {
 pub fn run(options: Options) -> Result<Report, String> {
     let mut report = Report::default();
     if matches!(options.worlds, Worlds::All | Worlds::Ledger) {
-        report = play_ledger(options)?;
+        report = play(World::new(options), options, "ledger")?;
+    }
+    // Presence takes many seconds to end, so only some seeds play rooms beside the other worlds.
+    if options.worlds == Worlds::Rooms || (options.worlds == Worlds::All && options.seed % 4 == 1) {
+        let options = Options {
+            clients: 0,
+            ..options
+        };
+        let played = play(World::new(options).with_guests(), options, "rooms")?;
+        report.rooms = played.rooms;
+        report.fingerprint ^= played.fingerprint;
     }
     if matches!(options.worlds, Worlds::All | Worlds::Broadcast) {
         let counts = broadcast::run(options.seed, options.trouble, options.trace);
@@ -249,8 +272,7 @@ pub fn run(options: Options) -> Result<Report, String> {
     Ok(report)
 }
 
-fn play_ledger(options: Options) -> Result<Report, String> {
-    let mut world = World::new(options);
+fn play(mut world: World, options: Options, name: &str) -> Result<Report, String> {
     world.run().map_err(|error| {
         format!(
             "seed {} ({} origins, {} edges, {} clients), at {:?}: {error} -- {}",
@@ -259,7 +281,7 @@ fn play_ledger(options: Options) -> Result<Report, String> {
             options.edges,
             options.clients,
             world.time(),
-            again(options, "ledger"),
+            again(options, name),
         )
     })
 }
@@ -296,6 +318,7 @@ impl Report {
         self.frames += other.frames;
         self.hls_files += other.hls_files;
         self.durable.add(&other.durable);
+        self.rooms.add(&other.rooms);
         self.fingerprint ^= other.fingerprint;
     }
 }

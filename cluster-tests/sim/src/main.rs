@@ -41,7 +41,7 @@ fn main() -> ExitCode {
             "--first" => first = true,
             other => {
                 eprintln!(
-                    "unknown: {other}\nusage: sim [--world all|ledger|broadcast|hls|durable] [--seed N [--trace]] [--from N] [--seeds N] [--seconds S] [--first]"
+                    "unknown: {other}\nusage: sim [--world all|ledger|rooms|broadcast|hls|durable] [--seed N [--trace]] [--from N] [--seeds N] [--seconds S] [--first]"
                 );
                 return ExitCode::from(64);
             }

@@ -82,7 +82,10 @@ impl Truth {
     fn fold(&mut self, effect: &Effect) -> Result<(), String> {
         match effect {
             Effect::Object(object::Effect::Changed {
-                key, epoch, change, ..
+                key,
+                epoch,
+                by,
+                change,
             }) => match change {
                 ObjectChange::Slots {
                     version,
@@ -114,7 +117,9 @@ impl Truth {
                             slots: now,
                         },
                     );
-                    for (_, value) in slots {
+                    // The values of operations are not unique, and a clear sets presence slots again.
+                    let is_written = |slot| by.is_some() && !object::is_presence_slot(slot);
+                    for (_, value) in slots.iter().filter(|(slot, _)| is_written(slot)) {
                         let Some(value) = value else { continue };
                         let written = (key.clone(), *version);
                         if let Some(before) = self.written.insert(value.clone(), written) {

@@ -4,6 +4,7 @@ mod clients;
 mod edges;
 mod events;
 mod faults;
+mod guests;
 mod operator;
 mod origins;
 mod safety;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use consensus::{About, Membership};
-use ledger::replica::{Replica, SubscriberId};
+use ledger::replica::{Pace, Pacer, Replica, SubscriberId};
 use member::{Member, Restored};
 use model::{
     AppInstance, Epoch, LogIndex, NodeId, ObjectKey, ObjectKind, ObjectName, Policy, StreamKey,
@@ -26,8 +27,10 @@ use super::client::{Client, Habits, Subject, Verdict};
 use super::clock::Clock;
 use super::dice::Dice;
 use super::disk::{Disk, Saved};
+use super::guest::{Call, Guest};
 use super::net::{Host, Net};
 use super::publisher::Publisher;
+use super::rooms::Rooms;
 use super::truth::Truth;
 use super::{Options, Report};
 
@@ -36,6 +39,13 @@ const QUIET_WITHIN: Duration = Duration::from_secs(60);
 
 /// The longest time between two faults.
 const FAULTS_EVERY: Duration = Duration::from_millis(1500);
+
+/// Two guests are a crowd.
+const PACE: Pace = Pace {
+    crowd: 2,
+    per_subscriber: Duration::from_millis(20),
+    longest: Duration::from_millis(120),
+};
 
 /// Steps at one point in time: more than the events that wait for a paused process.
 const STILL_MAX: u32 = 100_000;
@@ -52,6 +62,8 @@ pub struct World {
     origins: Vec<Origin>,
     edges: Vec<Edge>,
     clients: Vec<Client>,
+    guests: Vec<Guest>,
+    rooms: Rooms,
     conns: BTreeMap<u64, Conn>,
     next_conn: u64,
     next_subscriber: u64,
@@ -112,6 +124,10 @@ struct Edge {
     holes: u64,
     /// The newest entry that it had seen when it attached.
     seen: LogIndex,
+    /// Holds the updates for guests.
+    pacer: Pacer,
+    /// When the log last counted one of its lives as lost.
+    lost_at: Duration,
 }
 
 /// One attachment of an edge to an origin.
@@ -163,6 +179,10 @@ enum Event {
     Connect { client: usize },
     /// A client acts.
     Act { client: usize },
+    /// A guest acts.
+    Guest { guest: usize },
+    /// A guest's call arrives at an edge.
+    Call { line: guests::Line, call: Box<Call> },
     /// Publishers begin and end.
     Publishers,
     /// The operator continues the changes of the membership.
@@ -260,6 +280,8 @@ impl World {
             origins,
             edges,
             clients,
+            guests: Vec::new(),
+            rooms: Rooms::new(&at),
             conns: BTreeMap::new(),
             next_conn: 0,
             next_subscriber: 0,
@@ -334,6 +356,7 @@ impl World {
             }
         }
         self.judge()?;
+        self.report.rooms = self.rooms.counts;
         self.report.entries = self.truth.entries();
         for client in &self.clients {
             let (all, one) = (&mut self.report.tally, client.tally);
@@ -425,7 +448,7 @@ impl World {
                 return Err(format!("{key} is held without a publisher: {state:?}"));
             }
         }
-        Ok(())
+        self.check_guests()
     }
 
     fn heal(&mut self) {
@@ -490,7 +513,11 @@ impl World {
         }
         for (place, edge) in self.edges.iter().enumerate() {
             if let (Some(replica), None) = (&edge.replica, &edge.paused)
-                && let Some(deadline) = replica.deadline()
+                && let Some(deadline) = replica
+                    .deadline()
+                    .into_iter()
+                    .chain(edge.pacer.deadline())
+                    .min()
             {
                 let at = edge.clock.when(deadline);
                 if due.is_none_or(|(first, _)| at < first) {
@@ -519,6 +546,7 @@ impl World {
                         if let Some(replica) = &mut self.edges[place].replica {
                             replica.handle_timeout(now);
                         }
+                        self.edges[place].pacer.handle_timeout(now);
                         self.drain_edge(place)?;
                     }
                 }
@@ -571,6 +599,8 @@ impl Edge {
             clock,
             holes: 0,
             seen: LogIndex(0),
+            pacer: Pacer::new(PACE),
+            lost_at: Duration::ZERO,
         }
     }
 }

@@ -51,6 +51,15 @@ fn two_hundred_seeds_break_no_rule() {
         it.ready,
     ];
     assert!(durable.iter().all(|count| *count > 0), "{total:?}");
+    let it = total.rooms;
+    let rooms = [
+        it.increments,
+        it.messages,
+        it.switches,
+        it.departures,
+        it.batches,
+    ];
+    assert!(rooms.iter().all(|count| *count > 0), "{total:?}");
     assert!(total.hls_files > 0, "{total:?}");
     assert!(happened.iter().all(|count| *count > 0), "{total:?}");
 }

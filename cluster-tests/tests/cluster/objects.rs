@@ -6,5 +6,6 @@ mod linear;
 mod multi;
 mod outcomes;
 mod peers;
+mod rooms;
 mod tracer;
 mod wire;

@@ -415,7 +415,13 @@ impl Addresses {
     fn asked(&self, verb: Verb, about: About) -> &Address {
         let first = match verb {
             Verb::Play => self.play.as_ref(),
-            Verb::Publish | Verb::Read | Verb::Write | Verb::Peer => None,
+            Verb::Publish
+            | Verb::Read
+            | Verb::Write
+            | Verb::Peer
+            | Verb::Increment
+            | Verb::Append
+            | Verb::Presence => None,
         };
         let again = match about {
             About::Again { .. } => self.again.as_ref(),

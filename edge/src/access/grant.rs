@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
 use access::gate::{self, Disclosure, Redaction, Sharing};
+use access::operations::{Allowed, Identity, Wanted};
 use access::{AtOnce, Refused, Verb};
 use api::live::{FALLBACK, PULL};
 use futures_util::StreamExt as _;
@@ -227,6 +228,20 @@ impl Grant<Connect> {
         let folders = granted.ruled_folders(Verb::Read);
         folders
             .is_none_or(|folders| gate::is_in_folders(object, folders.iter().map(String::as_str)))
+    }
+
+    /// See [`gate::Grant::may_operate`].
+    pub(crate) fn may_operate(
+        &self,
+        wanted: Wanted<'_>,
+        unruled: &[String],
+    ) -> Result<Allowed, String> {
+        lock(&self.0.granted).may_operate(wanted, unruled)
+    }
+
+    /// See [`gate::Grant::identity`].
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        lock(&self.0.granted).identity().cloned()
     }
 
     /// See [`gate::Grant::may_peer`].

@@ -268,6 +268,9 @@ fn issued(key: AccessKey) -> Result<IssuedKey, String> {
         (4, Verb::Read),
         (8, Verb::Write),
         (16, Verb::Peer),
+        (32, Verb::Increment),
+        (64, Verb::Append),
+        (128, Verb::Presence),
     ];
     let may = bits.into_iter().filter(|(bit, _)| key.may & bit != 0);
     let on = match key.on.as_str() {

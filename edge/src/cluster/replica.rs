@@ -9,6 +9,7 @@
 //! in it, because their numbers begin with the shard's index.
 
 mod attach;
+mod delivery;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,25 +20,25 @@ use ledger::Replica;
 use ledger::effect::StreamState;
 use ledger::object;
 use ledger::replica::{
-    Access, CallId, CallResult, ClaimOutcome, Output, Recipients, Setup, Subscriber, SubscriberId,
+    Access, CallId, CallResult, ClaimOutcome, Operated, Pacer, Recipients, Setup, Subscriber,
+    SubscriberId,
 };
 use ledger::wire::ToEdge;
 use model::object::{ObjectStatus, ObjectUpdate};
-use model::{ObjectKey, ObjectName, Policy, SessionId, StreamKey};
+use model::{ObjectKey, ObjectKind, ObjectName, Policy, SessionId, StreamKey};
 use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace, is_traced};
 use relay::PublicationId;
 use relay::placement::ToLog;
-use session::object::{ObjectRequest, Position};
+use session::object::{Follow, ObjectRequest, Position};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use self::attach::{Attach, AttachEvent};
 use crate::cluster::link::LinkSetup;
 use crate::limits::INBOX_BATCH;
 use crate::observe::trace::DeliverySpan;
-use crate::runtime::ids::{is_place, shard_of};
 use crate::runtime::mailbox::Shards;
 use crate::runtime::timer::sleep_until;
 
@@ -90,6 +91,15 @@ pub(crate) enum Request {
         call: CallId,
         /// Trace context, or empty.
         trace: Bytes,
+    },
+    /// A client increments, appends, or sets its presence.
+    Operation {
+        /// The client.
+        by: Subscriber,
+        /// Identifies the response, [`ClientEvent::Operated`].
+        call: CallId,
+        /// The operation.
+        operation: Box<ledger::room::Operation>,
     },
     /// A client has disconnected.
     Left(SubscriberId),
@@ -151,10 +161,30 @@ pub(crate) enum ClientEvent {
         to: Recipients,
         /// The update.
         update: Arc<ObjectUpdate>,
-        /// Its position among the object's messages.
-        position: Position,
+        /// The position of each message or confirmation in it.
+        positions: Vec<Position>,
         /// Counts the clients, if the change is traced.
         span: Option<Arc<DeliverySpan>>,
+    },
+    /// Followers of an object's messages are told how far they are.
+    Marked {
+        /// Clients of all shards.
+        to: Arc<[SubscriberId]>,
+        /// The object.
+        name: ObjectName,
+        /// Its kind.
+        kind: ObjectKind,
+        /// The position up to which they have all messages; `None` if some may be missing.
+        passed: Option<Position>,
+    },
+    /// The response to [`Request::Operation`].
+    Operated {
+        /// The client.
+        client: SubscriberId,
+        /// The request.
+        call: CallId,
+        /// Its result.
+        result: Operated,
     },
     /// A limit refuses a request. The client gets a status that cannot name the limit.
     Limited {
@@ -178,6 +208,8 @@ pub(crate) enum ClientEvent {
     },
     /// The numbers of this client's requests cannot be continued: it must reconnect.
     Dismiss(SubscriberId),
+    /// The cluster has forgotten the client's session.
+    SessionLost(SubscriberId),
 }
 
 /// What the placement of streams learns from the log.
@@ -219,13 +251,14 @@ pub(crate) struct Receivers {
     pub(crate) clients: Shards<ClientEvent>,
     /// The placement of streams.
     pub(crate) streams: mpsc::UnboundedSender<StreamEvent>,
-    /// Claims of places, see [`is_place`].
+    /// Claims of places, see [`is_place`](crate::runtime::ids::is_place).
     pub(crate) places: Box<dyn Fn(StreamEvent) + Send>,
 }
 
 /// The task of the replica.
 pub(crate) struct Task {
     replica: Replica,
+    pacer: Pacer,
     attach: Attach,
     inbox: mpsc::UnboundedReceiver<Request>,
     receivers: Receivers,
@@ -248,6 +281,7 @@ impl Task {
     ) -> Self {
         Self {
             replica: Replica::new(setup, Instant::now().into()),
+            pacer: Pacer::default(),
             attach: Attach::new(link, addresses),
             inbox,
             receivers,
@@ -263,7 +297,8 @@ impl Task {
         let mut until = None;
         loop {
             self.carry_out();
-            let deadline = self.replica.deadline().map(Instant::from);
+            let deadline = [self.replica.deadline(), self.pacer.deadline()];
+            let deadline = deadline.into_iter().flatten().min().map(Instant::from);
             tokio::select! {
                 count = self.inbox.recv_many(&mut batch, INBOX_BATCH), if until.is_none() => {
                     if count == 0 {
@@ -275,7 +310,10 @@ impl Task {
                     }
                 }
                 event = self.attach.next_event(&mut self.ready) => self.handle_attachment(event),
-                () = sleep_until(deadline) => self.replica.handle_timeout(now()),
+                () = sleep_until(deadline) => {
+                    self.replica.handle_timeout(now());
+                    self.pacer.handle_timeout(now());
+                }
                 () = sleep_until(until) => return,
             }
         }
@@ -295,6 +333,7 @@ impl Task {
                     read: request.access.read,
                     write: request.access.write,
                 };
+                let follow = request.follow.map(|follow| (key.clone(), follow));
                 replica.handle_ask(
                     by,
                     key,
@@ -306,7 +345,19 @@ impl Task {
                     trace,
                     now,
                 );
+                if let Some((key, follow)) = follow {
+                    let since = match follow {
+                        Follow::FromNow => None,
+                        Follow::After(position) => Some(delivery::from_client(position)),
+                    };
+                    replica.handle_follow(by.id, &key, since);
+                }
             }
+            Request::Operation {
+                by,
+                call,
+                operation,
+            } => replica.handle_operation(by, call, *operation, now),
             Request::Resume {
                 client,
                 session,
@@ -388,109 +439,6 @@ impl Task {
         self.ready.clear();
         self.replica.handle_detached(now());
         self.attach.leave();
-    }
-
-    fn carry_out(&mut self) {
-        while let Some(output) = self.replica.poll_output() {
-            match output {
-                Output::ToOrigin(message) => self.ready.push(message.encode()),
-                Output::Update {
-                    to,
-                    update,
-                    position,
-                    ..
-                } => {
-                    let position = Position {
-                        log: position.log.0,
-                        index: position.index.0,
-                        ordinal: position.ordinal,
-                    };
-                    self.update(to, &update, position);
-                }
-                Output::Limited {
-                    subscriber,
-                    key,
-                    why,
-                } => {
-                    let limited = ClientEvent::Limited {
-                        client: subscriber,
-                        name: key.name,
-                        status: ObjectStatus::CreationFailed,
-                        why,
-                    };
-                    self.receivers.clients.send_to(subscriber.0, limited);
-                }
-                Output::CallAnswer {
-                    subscriber,
-                    call,
-                    result,
-                } => {
-                    let called = ClientEvent::Called {
-                        client: subscriber,
-                        call,
-                        result,
-                    };
-                    self.receivers.clients.send_to(subscriber.0, called);
-                }
-                Output::Dismiss(client) => {
-                    let dismiss = ClientEvent::Dismiss(client);
-                    self.receivers.clients.send_to(client.0, dismiss);
-                }
-                Output::Claim {
-                    publication,
-                    outcome,
-                } => self.report(StreamEvent::Claim {
-                    publication: PublicationId(publication),
-                    outcome,
-                }),
-                Output::Challenged { publication } => self.report(StreamEvent::Challenged {
-                    publication: PublicationId(publication),
-                }),
-                Output::Stream { key, state } => self.report(StreamEvent::State { key, state }),
-                Output::Reattach => {
-                    if self.attach.has_choice() {
-                        debug!("attaching to another origin");
-                        self.detach();
-                    }
-                }
-            }
-        }
-    }
-
-    fn report(&self, event: StreamEvent) {
-        if let StreamEvent::Claim { publication, .. } | StreamEvent::Challenged { publication } =
-            &event
-            && is_place(publication.0)
-        {
-            return (self.receivers.places)(event);
-        }
-        let _ = self.receivers.streams.send(event);
-    }
-
-    /// Sends an update to each shard that has recipients.
-    fn update(&self, to: Recipients, update: &Arc<ObjectUpdate>, position: Position) {
-        let send = |shard, to| {
-            let (update, span) = (update.clone(), self.span.clone());
-            let updated = ClientEvent::Updated {
-                to,
-                update,
-                position,
-                span,
-            };
-            self.receivers.clients.send(shard, updated);
-        };
-        match &to {
-            Recipients::One(one) => send(shard_of(one.0), to),
-            Recipients::Many { subscribers, .. } => {
-                // In ascending order, and so by shard.
-                let mut rest = &subscribers[..];
-                while let Some(first) = rest.first() {
-                    let shard = shard_of(first.0);
-                    rest = &rest[rest.partition_point(|one| shard_of(one.0) == shard)..];
-                    send(shard, to.clone());
-                }
-            }
-        }
     }
 }
 

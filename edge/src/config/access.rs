@@ -5,7 +5,7 @@ mod bitrate;
 
 use std::path::{Path, PathBuf};
 
-use access::{Key, Network, Page, Pattern, Policy, Rule, Verb};
+use access::{Key, Network, OperationLimits, Page, Pattern, Policy, Rule, Verb};
 use node::config::{Invalid, Secret};
 use serde::{Deserialize, Serialize};
 
@@ -104,6 +104,14 @@ pub struct Allow {
     pub at_once: Option<u32>,
     /// How much a publisher may send.
     pub bitrate: Option<Bitrate>,
+    /// The slots that may be incremented or appended to; all if there is none.
+    pub slots: Vec<String>,
+    /// The greatest amount of an increment, which must then be positive.
+    pub step: Option<u32>,
+    /// The maximum length of lists that clients append to, whatever they ask for.
+    pub keep: Option<u32>,
+    /// How many increments, appends and changes of presence one connection may make per second.
+    pub rate: Option<u32>,
 }
 
 /// What a rule allows.
@@ -120,6 +128,12 @@ pub enum May {
     Write,
     /// Connect to other clients, over RTMFP.
     Peer,
+    /// Add to numbers in shared objects.
+    Increment,
+    /// Add to lists in shared objects.
+    Append,
+    /// Have a presence slot in shared objects.
+    Presence,
     /// Delete recordings, over HTTP.
     Delete,
 }
@@ -133,6 +147,9 @@ impl May {
             Self::Read => Some(Verb::Read),
             Self::Write => Some(Verb::Write),
             Self::Peer => Some(Verb::Peer),
+            Self::Increment => Some(Verb::Increment),
+            Self::Append => Some(Verb::Append),
+            Self::Presence => Some(Verb::Presence),
             Self::Delete => None,
         };
         may.iter().filter_map(verb).collect()
@@ -245,7 +262,7 @@ impl Access {
 
 impl Allow {
     fn rule(&self, keys_of: impl Fn(&Path) -> Vec<Key>) -> Result<Rule, Invalid> {
-        let expected = "at least one of publish, play, read, write, peer and delete";
+        let expected = "at least one of publish, play, read, write, increment, append, presence, peer and delete";
         if self.may.is_empty() {
             return Err(Invalid::new("may", "[]", expected));
         }
@@ -255,7 +272,8 @@ impl Allow {
             parsed.map_err(|()| Invalid::new("on", on, "a path such as live or live/cam*"))
         });
         let on = on.transpose()?;
-        let is_about_objects = may.contains(&Verb::Read) || may.contains(&Verb::Write);
+        let is_about_objects =
+            (may.iter()).any(|it| !matches!(it, Verb::Publish | Verb::Play | Verb::Peer));
         if is_about_objects && on.as_ref().is_some_and(Pattern::has_star_in_object) {
             let expected = "a * only for the application and its instance, as in chat/*/messages";
             return Err(Invalid::new(
@@ -319,6 +337,47 @@ impl Allow {
             name: self.name.clone(),
             at_once: self.at_once,
             bitrate: self.bitrate.map(|bitrate| bitrate.0),
+            operations: self.operation_limits()?,
+        })
+    }
+
+    fn operation_limits(&self) -> Result<OperationLimits, Invalid> {
+        use May::{Append, Increment, Presence};
+        let slots = (!self.slots.is_empty()).then_some(1);
+        let limits: [(_, _, &[May], _); 4] = [
+            ("slots", slots, &[Increment, Append], "increment or append"),
+            ("step", self.step, &[Increment], "increment"),
+            ("keep", self.keep, &[Append], "append"),
+            (
+                "rate",
+                self.rate,
+                &[Increment, Append, Presence],
+                "increment, append or presence",
+            ),
+        ];
+        for (key, value, limited, names) in limits {
+            let Some(value) = value else { continue };
+            if self.may.contains(&May::Write) || !limited.iter().any(|it| self.may.contains(it)) {
+                let expected =
+                    format!("{names} without write beside {key}, which limits nothing else");
+                return Err(Invalid::new(
+                    "may",
+                    format!("{:?}", self.may).to_lowercase(),
+                    expected,
+                ));
+            }
+            if value == 0 {
+                return Err(Invalid::new(key, value, "at least 1"));
+            }
+        }
+        if let Some(keep) = self.keep.filter(|keep| *keep > session::room::LENGTH_MAX) {
+            return Err(Invalid::new("keep", keep, "1 to 4096"));
+        }
+        Ok(OperationLimits {
+            slots: self.slots.clone(),
+            step: self.step.map(f64::from),
+            keep: self.keep,
+            rate: self.rate,
         })
     }
 }

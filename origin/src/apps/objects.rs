@@ -348,8 +348,11 @@ impl Task {
                     result,
                 } => self.tell(subscriber, News::Called(call, result)),
                 Output::Dismiss(id) => self.tell(id, News::Dismissed),
-                // No streams are claimed or followed here, and there is no other origin to attach to.
+                // Scripts claim no streams, follow nothing and make no operations, and there is no other origin to attach to.
                 Output::Claim { .. }
+                | Output::Mark { .. }
+                | Output::SessionLost(_)
+                | Output::Operated { .. }
                 | Output::Challenged { .. }
                 | Output::Stream { .. }
                 | Output::Reattach => debug!("ignored"),

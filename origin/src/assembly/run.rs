@@ -101,6 +101,7 @@ impl Origin {
             raft.clone(),
             lead.clone(),
         )));
+        enabling.spawn(node::task::boxed(crate::raft::enable_rooms(raft.clone())));
         let recorder =
             Recorder::start(&config, &hub, &raft, &lead, &problems).map_err(RunError::Recorder)?;
         metrics::of_copies(&metrics, recorder.repair().clone());

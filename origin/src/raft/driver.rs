@@ -455,11 +455,14 @@ impl Driver {
                     self.raft.set_access(self.member.ledger().access());
                     self.questions.restored(self.member.ledger(), &self.raft);
                 }
+                Output::RoomsWanted => self.raft.rooms_wanted().notify_one(),
                 Output::Read(number) => self.questions.answer(number, Answer::Reached),
                 Output::Membership(membership) => self.handle_membership(membership),
                 Output::Role { role, term, leader } => self.handle_role(role, term, leader),
             }
         }
+        let has_rooms = self.member.ledger().rooms_enabled().is_some();
+        self.raft.set_has_rooms(has_rooms);
         self.traces.end(*self.lead.borrow());
     }
 

@@ -1,7 +1,7 @@
 //! The handle through which services reach this origin's member of the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fabric::v1;
@@ -13,7 +13,7 @@ use ledger::watchers::AttachId;
 use member::{Snapshot, State};
 use model::{LogIndex, NodeId, StreamKey};
 use node::metrics::Timed;
-use tokio::sync::{Mutex, broadcast, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, Notify, broadcast, mpsc, oneshot, watch};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -180,6 +180,8 @@ struct Inner {
     book: AddressBook,
     dial: Connector,
     rivals: Rivals,
+    has_rooms: AtomicBool,
+    rooms_wanted: Notify,
 }
 
 impl RaftHandle {
@@ -205,6 +207,8 @@ impl RaftHandle {
             book,
             dial,
             rivals: Rivals::default(),
+            has_rooms: AtomicBool::new(false),
+            rooms_wanted: Notify::new(),
         }))
     }
 
@@ -234,6 +238,20 @@ impl RaftHandle {
 
     pub(crate) fn rivals(&self) -> &Rivals {
         &self.0.rivals
+    }
+
+    /// Whether operations on shared objects are enabled.
+    pub(super) fn has_rooms(&self) -> bool {
+        self.0.has_rooms.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_has_rooms(&self, is_enabled: bool) {
+        self.0.has_rooms.store(is_enabled, Ordering::Relaxed);
+    }
+
+    /// Notified while an edge waits for them.
+    pub(super) fn rooms_wanted(&self) -> &Notify {
+        &self.0.rooms_wanted
     }
 
     /// A new number for an attachment.

@@ -37,6 +37,8 @@ pub(crate) enum Question {
     Keep(Keep),
     /// See [`Observer::handle_contact`]. It has no answer.
     Contact(String, LogIndex),
+    /// Proposes [`ledger::room::Entry::Enable`]. It has no answer.
+    EnableRooms,
 }
 
 /// Its answer.
@@ -79,6 +81,9 @@ impl Questions {
         if member.role().2.is_none() {
             return;
         }
+        if matches!(question, Question::EnableRooms) {
+            return member.handle_proposal(&Command::Room(ledger::room::Entry::Enable));
+        }
         if let Some(answer) = answer {
             if self.waiting.len() == self.waiting.capacity() {
                 self.waiting.retain(|_, waiting| !waiting.is_closed());
@@ -89,7 +94,7 @@ impl Questions {
         }
         let command = match question {
             Question::Barrier => return member.handle_read(number),
-            Question::Contact(..) => return,
+            Question::Contact(..) | Question::EnableRooms => return,
             Question::Write(write) => Command::Tables(tables::Entry { number, write }),
             Question::Keep(keep) => {
                 let leases = member.ledger().leases();
@@ -199,10 +204,7 @@ impl RaftHandle {
 
     /// See [`Observer::handle_contact`]. A contact is dropped while the log is busy; the next one follows within a second.
     pub(crate) fn note_contact(&self, node: String, since: LogIndex) {
-        if let Ok((_, inputs)) = self.running() {
-            let (question, answer) = ((0, Question::Contact(node, since)), None);
-            let _ = inputs.try_send(Input::Ask { question, answer });
-        }
+        self.tell_log(Question::Contact(node, since));
     }
 
     /// Waits for tables and leases. A new cluster, or one with the data of 0.2.0 or older, [enables](enable) them as soon as
@@ -251,6 +253,14 @@ impl RaftHandle {
             check_disk(DiskFault::undecided)?;
             Err(Status::unavailable("no majority of the origins answers"))
         })
+    }
+
+    /// Passes on a question that has no answer. It is dropped while the log is busy.
+    pub(super) fn tell_log(&self, question: Question) {
+        if let Ok((_, inputs)) = self.running() {
+            let (question, answer) = ((0, question), None);
+            let _ = inputs.try_send(Input::Ask { question, answer });
+        }
     }
 
     /// The name of another member that answers with an incompatible release, and the reason.

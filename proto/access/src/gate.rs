@@ -42,8 +42,9 @@ pub use self::pending::{Pending, Step};
 pub use self::refusal::{Cause, Refusal};
 use self::request::{Asked, Wanted};
 pub use self::request::{Caller, Connect, Connecting, Delete, Play, Publish, Request};
-pub use self::script::{ScriptAccess, is_in_folders};
+pub use self::script::ScriptAccess;
 use crate::issued::IssuedKeys;
+pub use crate::pattern::is_in_folders;
 use crate::{Network, Policy, Rates};
 
 /// The two clocks of the gate.

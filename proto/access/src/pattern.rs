@@ -80,6 +80,17 @@ impl FromStr for Pattern {
     }
 }
 
+/// Whether a name is one of these folders, or below one. An empty text is no folder.
+pub fn is_in_folders<'a>(name: &str, mut folders: impl Iterator<Item = &'a str>) -> bool {
+    folders.any(|folder| !folder.is_empty() && is_within(name, folder))
+}
+
+pub(crate) fn is_within(inner: &str, outer: &str) -> bool {
+    let (inner, outer) = (inner.trim_matches('/'), outer.trim_matches('/'));
+    let rest = inner.strip_prefix(outer);
+    outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty())
 }

@@ -20,12 +20,18 @@ pub enum Verb {
     Write,
     /// Connect to other clients directly, over RTMFP.
     Peer,
+    /// Add to a number in a shared object.
+    Increment,
+    /// Add to a list in a shared object.
+    Append,
+    /// Have a presence slot in a shared object.
+    Presence,
 }
 
 impl Verb {
     /// Whether it is decided for a whole connection, and not for one stream.
     pub(crate) const fn is_of_connection(self) -> bool {
-        matches!(self, Self::Read | Self::Write | Self::Peer)
+        !matches!(self, Self::Publish | Self::Play)
     }
 }
 
@@ -54,6 +60,21 @@ pub struct Rule {
     pub at_once: Option<u32>,
     /// Bits per second that a publisher may send.
     pub bitrate: Option<u64>,
+    /// Limits of increments, appends and presence.
+    pub operations: OperationLimits,
+}
+
+/// What a rule limits about operations. Absent limits allow everything.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OperationLimits {
+    /// The slots that may be incremented or appended to.
+    pub slots: Vec<String>,
+    /// The greatest amount of an increment, which must then be positive.
+    pub step: Option<f64>,
+    /// The maximum length of lists, in place of the client's.
+    pub keep: Option<u32>,
+    /// Operations per second of one connection.
+    pub rate: Option<u32>,
 }
 
 /// The greatest useful [`AtOnce::most`]: places are looked for one after the other.
@@ -486,6 +507,9 @@ impl fmt::Display for Verb {
             Self::Read => "read",
             Self::Write => "write",
             Self::Peer => "connect to other clients",
+            Self::Increment => "increment",
+            Self::Append => "append",
+            Self::Presence => "be present",
         })
     }
 }

@@ -377,7 +377,19 @@ fn kick(body: &mut Body) -> Result<Request, Error> {
 
 fn new_key(body: &mut Body) -> Result<Request, Error> {
     let at_once = body.number("at_once", 1..=100)?.unwrap_or_default();
-    let may = body.words("may", &["publish", "play", "read", "write", "peer"])?;
+    let may = body.words(
+        "may",
+        &[
+            "publish",
+            "play",
+            "read",
+            "write",
+            "peer",
+            "increment",
+            "append",
+            "presence",
+        ],
+    )?;
     let name = body.text("name")?;
     let name = name.ok_or_else(|| invalid("name is missing"))?;
     if Role::of(&name).is_some() {

@@ -7,12 +7,15 @@ use crate::v1::access_change::Change;
 use crate::v1::{AccessChange, AccessKey, IssueKey, RotateKey};
 
 /// What a key allows, with its bit in [`AccessKey::may`].
-const VERBS: [(u32, &str); 5] = [
+const VERBS: [(u32, &str); 8] = [
     (1, "publish"),
     (2, "play"),
     (4, "read"),
     (8, "write"),
     (16, "peer"),
+    (32, "increment"),
+    (64, "append"),
+    (128, "presence"),
 ];
 
 /// Asks for a new key. `may` names what it allows, separated by commas.
@@ -26,14 +29,14 @@ pub fn issue(
     (seconds, at_once): (Option<u64>, u32),
 ) -> Result<AccessChange, String> {
     let words = may.split([',', ' ']).filter(|word| !word.is_empty());
-    let bits = words.map(|word| {
+    let mut bits = words.map(|word| {
         let verb = VERBS
             .iter()
             .find(|(_, verb)| verb.eq_ignore_ascii_case(word));
         verb.map(|(bit, _)| bit)
-            .ok_or_else(|| format!("a key allows publish, play, read, write and peer, not {word}"))
+            .ok_or_else(|| format!("a key allows publish, play, read, write, peer, increment, append and presence, not {word}"))
     });
-    let may = bits.sum::<Result<u32, _>>()?;
+    let may = bits.try_fold(0, |all, bit| bit.map(|bit| all | bit))?;
     Ok(change(Change::Issue(IssueKey {
         name,
         hash: Bytes::copy_from_slice(&hash),

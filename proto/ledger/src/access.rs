@@ -63,7 +63,7 @@ pub enum Change {
 pub struct Key {
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
-    /// What it allows: [`PUBLISH`], [`PLAY`], [`READ`], [`WRITE`] and [`PEER`].
+    /// What it allows: [`PUBLISH`], [`PLAY`], [`READ`], [`WRITE`] and [`PEER`]. Only edges interpret the bits, and they know more.
     pub may: u32,
     /// The streams or objects that it is about, or empty.
     pub on: String,

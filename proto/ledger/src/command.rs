@@ -5,7 +5,7 @@ use model::{AppInstance, EdgeLife, ObjectKey, OriginId, SessionId};
 
 use crate::codec::{Coded as _, Error, FORMAT, Reader, decode, encode, layout};
 use crate::limits::{COMMAND_BYTES_MAX, TRACE_BYTES_MAX};
-use crate::{access, claim, edge, lease, object, tables};
+use crate::{access, claim, edge, lease, object, room, tables};
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub enum Command {
     /// A node renews, acquires or releases leases. It may be proposed only once tables are
     /// [enabled](tables::Tables::enabled).
     Lease(lease::Entry),
+    /// An origin enables operations, which all origins must know, or ends the presence of a lost edge's clients.
+    Room(room::Entry),
 }
 
 /// What this release knows of the log, which origins tell each other. An origin skips entries that it does not know,
@@ -39,7 +41,8 @@ pub enum Command {
 ///
 /// * 1: [`Command::Access`]
 /// * 2: [`Command::Tables`], [`Command::Lease`] and [`Request::Fenced`]
-pub const KNOWN: u32 = 2;
+/// * 3: [`Command::Room`] and [`Request::Room`]
+pub const KNOWN: u32 = 3;
 
 /// A numbered request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +73,8 @@ pub enum Request {
     Object(object::Request),
     /// A publisher claims a stream's name, or gives it back.
     Claim(claim::Request),
+    /// Operations of an edge's clients.
+    Room(room::Request),
     /// A request of a lease's holder. After the lease has ended it is like [`Self::Void`].
     Fenced {
         /// The lease.
@@ -143,15 +148,17 @@ layout! {
         4 => Access(entry),
         5 => Tables(entry),
         6 => Lease(entry),
+        7 => Room(entry),
     }
     struct Proposal { session, seq, edge, durable, trace: bytes(TRACE_BYTES_MAX), request }
     enum Request {
         8 => Home { at, origin },
         13 => Void,
         14 => Fenced { fence, request },
-        // New types have tags from 15 on.
+        // New types have tags from 16 on.
         _ => Edge(edge::Request),
         _ => Object(object::Request),
         _ => Claim(claim::Request),
+        _ => Room(room::Request),
     }
 }

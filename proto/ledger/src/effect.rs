@@ -8,7 +8,7 @@ use model::{EdgeLife, LogIndex, SessionId};
 use crate::codec::layout;
 use crate::limits::{LIMIT_NAMES, MESSAGE_BYTES_MAX, TRACE_BYTES_MAX};
 use crate::outcome::Outcome;
-use crate::{access, claim, edge, lease, object, tables};
+use crate::{access, claim, edge, lease, object, room, tables};
 
 pub use crate::claim::{Decision, StreamState};
 pub use crate::object::{ObjectChange, ObjectSync};
@@ -100,6 +100,8 @@ pub enum Answer {
     Object(object::Answer),
     /// Results that only requests about claims have.
     Claim(claim::Answer),
+    /// The verdicts of operations.
+    Room(room::Answer),
 }
 
 /// For types that have no answers of their own.
@@ -138,9 +140,10 @@ layout! {
         13 => Forgotten,
         14 => UnknownEdge,
         16 => Nothing,
-        // New types have tags from 17 on.
+        // New types have tags from 18 on.
         _ => Edge(edge::Answer),
         _ => Object(object::Answer),
         _ => Claim(claim::Answer),
+        _ => Room(room::Answer),
     }
 }

@@ -12,10 +12,13 @@ use model::{EdgeLife, ObjectKey};
 use crate::command::Command;
 use crate::effect::{Answer, Applied, Effect};
 use crate::ledger::Ledger;
-use crate::{edge, object};
+use crate::{edge, object, room};
 
 /// How long an edge may be without contact.
 pub const EDGE_LEASE: Duration = Duration::from_secs(5);
+
+/// How long the clients of a lost edge stay present: they notice a frozen edge, and reconnect at another.
+pub const ORPHANS_KEPT: Duration = Duration::from_secs(10);
 
 /// After this a proposed end is proposed again: the proposal may have been lost.
 pub const AGAIN: Duration = Duration::from_secs(1);
@@ -27,6 +30,7 @@ pub struct Expiry {
     leader: bool,
     edges: BTreeMap<EdgeLife, Instant>,
     locks: BTreeMap<(ObjectKey, u64), Instant>,
+    orphans: BTreeMap<EdgeLife, Instant>,
 }
 
 impl Expiry {
@@ -38,6 +42,7 @@ impl Expiry {
             leader: false,
             edges: BTreeMap::new(),
             locks: BTreeMap::new(),
+            orphans: BTreeMap::new(),
         }
     }
 
@@ -56,6 +61,8 @@ impl Expiry {
         self.leader = leader;
         self.edges.clear();
         self.locks.clear();
+        self.orphans.clear();
+        self.handle_orphans(ledger, now);
         if leader {
             self.edges = ledger
                 .edges()
@@ -65,6 +72,17 @@ impl Expiry {
                 .locks()
                 .map(|(key, token, lease_ms)| ((key.clone(), token), now + millis(lease_ms)))
                 .collect();
+        }
+    }
+
+    /// Follows the lost edges whose clients are still present. Call this after each entry.
+    pub fn handle_orphans(&mut self, ledger: &Ledger, now: Instant) {
+        let orphans = ledger.orphans();
+        self.orphans.retain(|edge, _| orphans.contains(edge));
+        for edge in orphans.iter().filter(|_| self.leader) {
+            self.orphans
+                .entry(edge.clone())
+                .or_insert(now + ORPHANS_KEPT);
         }
     }
 
@@ -127,6 +145,10 @@ impl Expiry {
                 });
             }
         }
+        for (edge, end) in self.orphans.iter_mut().filter(|(_, end)| **end <= now) {
+            *end = now + AGAIN;
+            over.push(Command::Room(room::Entry::Expire(edge.clone())));
+        }
         over
     }
 
@@ -136,6 +158,7 @@ impl Expiry {
         self.edges
             .values()
             .chain(self.locks.values())
+            .chain(self.orphans.values())
             .min()
             .copied()
     }

@@ -17,9 +17,10 @@ use crate::lease::Leases;
 use crate::limits::EDGES_MAX;
 use crate::name::LogName;
 use crate::object::{Event, Events, Objects};
+use crate::room::Rooms;
 use crate::session::{Kept, Place, Sessions};
 use crate::tables::Tables;
-use crate::{edge, object};
+use crate::{edge, object, room};
 pub use snapshot::Snapshot;
 
 /// The state that every origin has.
@@ -37,6 +38,7 @@ pub struct Ledger {
     access: Access,
     tables: Tables,
     leases: Leases,
+    rooms: Rooms,
 }
 
 /// The number of rows of each kind.
@@ -112,6 +114,11 @@ impl Ledger {
             }
             Command::Tables(entry) => effects.push(self.tables.apply(entry, index).into()),
             Command::Lease(entry) => effects.push(self.leases.apply(entry, index).into()),
+            Command::Room(entry) => {
+                let mut events = Events::new(index);
+                self.rooms.apply(entry, &mut self.objects, &mut events);
+                self.report(events, &mut effects);
+            }
         }
         Applied {
             index,
@@ -252,6 +259,18 @@ impl Ledger {
         &self.leases
     }
 
+    /// The entry that has enabled [operations](room).
+    #[must_use]
+    pub const fn rooms_enabled(&self) -> Option<LogIndex> {
+        self.rooms.enabled()
+    }
+
+    /// The lost edges whose clients are still present in objects.
+    #[must_use]
+    pub const fn orphans(&self) -> &BTreeSet<EdgeLife> {
+        self.rooms.orphans()
+    }
+
     /// No publish of the stream has a greater epoch yet, and every later one will.
     #[must_use]
     pub fn epoch_bound(&self, key: &StreamKey) -> Epoch {
@@ -352,6 +371,12 @@ impl Ledger {
             Request::Claim(request) => {
                 let apply = |own: &mut _| self.claims.apply(request, edge, index, own);
                 Some(pass_on(effects, apply).into())
+            }
+            Request::Room(room::Request::Operate(operations)) => {
+                let (mut events, objects) = (Events::new(index), &mut self.objects);
+                let verdicts = self.rooms.operate(operations, edge, objects, &mut events);
+                self.report(events, effects);
+                Some(room::Answer::Operated(verdicts).into())
             }
             Request::Edge(edge::Request::Register) => {
                 self.sessions.set_own(*session);

@@ -12,6 +12,7 @@
 //! * [`edge`], [`object`], [`claim`] and [`access`] are the replicated types: edges, shared objects, who
 //!   publishes which stream, and the keys that operators have issued. Each has its requests, answers and effects, their encoding, its state
 //!   and its part of a snapshot. No type imports another or the ledger.
+//! * [`room`] changes objects by operations: increments, appends and presence.
 //! * [`tables`] has rows of settings and jobs, and [`lease`] decides which node does a job.
 //! * [`Request`], [`Answer`] and [`Effect`] have a variant for each type. [`command`] has the
 //!   entries of the log, and [`effect`] what an applied entry did.
@@ -47,6 +48,7 @@ mod name;
 pub mod object;
 mod outcome;
 pub mod replica;
+pub mod room;
 mod session;
 mod table;
 pub mod tables;

@@ -45,6 +45,30 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// reconnect at another. At ten thousand a second, minutes.
 pub const DETACHED_ENTRIES: u64 = 2_000_000;
 
+/// Operations of one entry.
+pub const OPERATIONS_MAX: usize = 1024;
+
+/// Verdicts of operations that are remembered for repetitions, of all clients. A client usually has one.
+pub const VERDICTS_MAX: usize = 1024 * 1024;
+
+/// AMF values in a list that an append writes. Clients refuse a slot with more.
+pub const LIST_VALUES_MAX: usize = 16 * 1024;
+
+/// The nesting depth of such a list. Clients refuse a deeper slot.
+pub const LIST_DEPTH_MAX: usize = 32;
+
+/// Clients that are present in one object: less than half of its slots.
+pub const PRESENT_MAX: usize = 2_000;
+
+/// Bytes of their slots.
+pub const PRESENCE_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
+
+/// Messages of one object that an origin keeps for clients that have missed them.
+pub const RECALLED_MAX: usize = 4096;
+
+/// Their bytes. A client that is sent all of them at once stays within its buffer.
+pub const RECALLED_BYTES_MAX: usize = 1024 * 1024;
+
 /// Requests that wait for one object's lock.
 pub const LOCK_QUEUE_MAX: usize = 256;
 
@@ -136,7 +160,7 @@ pub const HELD_MAX: usize = 65_536;
 
 /// The limits that [`Answer::Full`](crate::Answer::Full) can name. They are encoded by their
 /// place, so a new name goes to the end.
-pub const LIMIT_NAMES: [&str; 17] = [
+pub const LIMIT_NAMES: [&str; 18] = [
     "a limit",
     "edges",
     "objects",
@@ -154,6 +178,7 @@ pub const LIMIT_NAMES: [&str; 17] = [
     "homes",
     "objects of the instance",
     "bytes of the instance",
+    "presence in the object",
 ];
 
 const _: () = assert!(PART_BYTES + ITEM_BYTES_MAX + 1024 <= MESSAGE_BYTES_MAX);

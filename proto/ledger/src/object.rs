@@ -18,6 +18,22 @@ use crate::outcome::{Audience, Outcome};
 pub(crate) use kept::Kept;
 pub(crate) use objects::{Objects, Saved};
 
+/// Begins the name of a presence slot. The client's public ID follows.
+const PRESENCE: &str = "selvage.presence:";
+
+/// The slot that a present client has.
+#[must_use]
+pub fn presence_slot(client: SessionId) -> SlotName {
+    let name = SlotName::new(&format!("{PRESENCE}{client}"));
+    name.unwrap_or_else(|_| unreachable!("the name has 49 bytes"))
+}
+
+/// Whether only presence can change this slot.
+#[must_use]
+pub fn is_presence_slot(slot: &SlotName) -> bool {
+    slot.as_str().starts_with(PRESENCE)
+}
+
 /// What is requested of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -124,7 +140,7 @@ pub enum Effect {
         epoch: Epoch,
         /// The request that changed it; its answer is in the same
         /// [`Applied`](crate::Applied). A request that waited for a lock is answered when
-        /// it is applied.
+        /// it is applied. `None` for [operations](crate::room).
         by: Option<(SessionId, u64)>,
         /// The change.
         change: ObjectChange,

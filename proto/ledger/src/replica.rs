@@ -40,7 +40,7 @@
 //!
 //! Messages to all that are applied while an edge is not attached reach its clients when it
 //! attaches, if the origin still remembers them; the ledger itself keeps slots, not messages. The
-//! sender gets its answer in any case.
+//! sender gets its answer in any case. A [follower](Replica::handle_follow) gets the missing messages, or a notice.
 //!
 //! A log may be lost with all its origins. The edge then attaches to one with another name, and
 //! everything that it has seen is void: it registers there, opens the objects that its clients use,
@@ -49,13 +49,17 @@
 mod answers;
 mod applied;
 mod barriers;
+mod compat;
 mod departed;
 mod events;
+mod following;
 mod interface;
 mod life;
 mod limited;
 pub mod limits;
 mod object;
+mod operations;
+mod pacer;
 mod parts;
 mod publications;
 mod requests;
@@ -65,9 +69,10 @@ mod subscriptions;
 mod timers;
 
 pub use interface::{
-    Access, CallId, CallResult, ClaimOutcome, Misbehaviour, Output, Position, Recipients, Setup,
-    Subscriber, SubscriberId,
+    Access, CallId, CallResult, ClaimOutcome, Mark, Misbehaviour, Operated, Output, Position,
+    Recipients, Setup, Subscriber, SubscriberId,
 };
+pub use pacer::{Batch, Pace, Paced, Pacer};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -83,7 +88,8 @@ use crate::command::Request;
 use crate::edge;
 use crate::effect::StreamState;
 use crate::name::LogName;
-use crate::wire::ToEdge;
+use crate::room::Operation;
+use crate::wire::{ROOMS_PROBE, ToEdge};
 use barriers::Barriers;
 use departed::Departed;
 use life::Random;
@@ -136,6 +142,9 @@ pub struct Replica {
     timers: Timers,
     outputs: VecDeque<Output>,
     parts: Parts,
+    support: compat::Support,
+    operations: operations::Operations,
+    recalls: following::Recalls,
 }
 
 /// How the edge is attached.
@@ -161,6 +170,8 @@ struct Client {
     limited: Option<&'static str>,
     /// Another connection has taken its session, and it has not resumed since.
     is_evicted: bool,
+    /// The objects in which it may be present: whether it may reconnect, and the operation that ends its presence.
+    present: BTreeMap<ObjectKey, (bool, Operation)>,
 }
 
 impl Replica {
@@ -196,6 +207,9 @@ impl Replica {
             closing: BTreeSet::new(),
             unopened: VecDeque::new(),
             parts: Parts::default(),
+            support: compat::Support::default(),
+            operations: operations::Operations::default(),
+            recalls: following::Recalls::default(),
             uses_waiting: 0,
             uses_asked: 0,
             barriers: Barriers::default(),
@@ -266,9 +280,16 @@ impl Replica {
     pub fn handle_detached(&mut self, _now: Instant) {
         self.link = Link::Detached;
         self.leader = None;
+        self.forget_attachment();
+        self.timers.cancel(&Timer::Reattach);
+    }
+
+    /// Questions to the origin get no answers any more.
+    fn forget_attachment(&mut self) {
         self.parts = Parts::default();
         self.barriers.interrupted();
-        self.timers.cancel(&Timer::Reattach);
+        self.support.interrupted();
+        self.recalls.is_asking = false;
     }
 
     /// A message from the origin.
@@ -316,6 +337,22 @@ impl Replica {
                 let applied = self.whole(applied);
                 self.applied(applied, now)
             }
+            ToEdge::Rooms { is_enabled, index } => {
+                self.probed(Some((is_enabled, index)), now);
+                Ok(())
+            }
+            ToEdge::Barrier { id: ROOMS_PROBE } => {
+                self.probed(None, now);
+                Ok(())
+            }
+            ToEdge::Recalled {
+                after,
+                complete_after,
+                messages,
+            } => {
+                self.recalled(after, complete_after, &messages);
+                Ok(())
+            }
             ToEdge::Barrier { id } => self.barrier_passed(id, now),
             ToEdge::Leader(leader) => {
                 self.leader_is(leader, now);
@@ -342,6 +379,8 @@ impl Replica {
                 Timer::Uses(key) => self.give_up_uses(&key, now),
                 Timer::Linger(key) => self.close_unused(*key, now),
                 Timer::Departed(session) => self.end_departed(session, now),
+                Timer::Operations => self.tick_operations(now),
+                Timer::Mark => self.renew_marks(now),
             }
         }
     }
@@ -394,6 +433,7 @@ impl Replica {
                 version,
                 events,
             }),
+            is_operation: false,
         });
     }
 }

@@ -9,7 +9,7 @@ use crate::codec::{Coded, Error, Reader, put_several};
 use crate::effect::Answer;
 use crate::limits::{ANSWER_BYTES_MAX, DETACHED_ENTRIES, EDGES_MAX, SESSIONS_MAX, WINDOW};
 use crate::table::Table;
-use crate::{claim, object};
+use crate::{claim, object, room};
 
 /// All sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +51,7 @@ pub(crate) enum Kept {
     Forgotten,
     Object(object::Kept),
     Claim(claim::Answer),
+    Room(Box<[room::Verdict]>),
 }
 
 // Each session has up to `WINDOW` of them.
@@ -249,6 +250,7 @@ impl Kept {
                 object::Kept::of(answer, opened).map_or(Self::Done, Self::Object)
             }
             Answer::Claim(answer) => Self::Claim(*answer),
+            Answer::Room(room::Answer::Operated(all)) => Self::Room(all.as_slice().into()),
             Answer::Full { limit } => Self::Full(limit),
             Answer::Nothing => Self::Nothing,
             // All but the first are about requests that were not applied.
@@ -270,6 +272,7 @@ impl Kept {
             Self::Forgotten => Answer::Forgotten,
             Self::Object(kept) => kept.answer()?.into(),
             Self::Claim(answer) => (*answer).into(),
+            Self::Room(all) => room::Answer::Operated(all.to_vec()).into(),
         })
     }
 
@@ -277,6 +280,8 @@ impl Kept {
     fn bytes(&self) -> usize {
         match self {
             Self::Object(kept) => kept.bytes(),
+            // A fixed size, because all origins must count alike.
+            Self::Room(all) => 24 * all.len(),
             Self::Waits
             | Self::Done
             | Self::Full(_)
@@ -316,7 +321,7 @@ impl Coded for Kept {
             Self::Waits => to.push(0),
             Self::Forgotten => to.push(4),
             Self::Object(kept) => kept.put(to),
-            Self::Done | Self::Full(_) | Self::Nothing | Self::Claim(_) => {
+            Self::Done | Self::Full(_) | Self::Nothing | Self::Claim(_) | Self::Room(_) => {
                 to.push(3);
                 self.answer().unwrap_or(Answer::Done).put(to);
             }
@@ -338,7 +343,8 @@ impl Coded for Kept {
                 | Answer::Full { .. }
                 | Answer::Nothing
                 | Answer::Object(_)
-                | Answer::Claim(_)) => Self::of(&answer, None),
+                | Answer::Claim(_)
+                | Answer::Room(_)) => Self::of(&answer, None),
             },
             4 => Self::Forgotten,
             tag => return Err(Error::Tag { of: "Kept", tag }),

@@ -7,6 +7,7 @@
 
 mod attaching;
 mod barriers;
+mod messages;
 mod parts;
 mod recent;
 
@@ -22,7 +23,7 @@ use self::parts::Holds;
 use crate::command::Command;
 use crate::effect::{Applied, Audience};
 use crate::ledger::Ledger;
-use crate::wire::{ToEdge, ToOrigin};
+use crate::wire::{ROOMS_PROBE, ToEdge, ToOrigin};
 
 /// How long an edge may take for its first message.
 pub const HELLO_WAIT: Duration = Duration::from_secs(5);
@@ -62,6 +63,8 @@ pub enum Output {
         /// To be passed back. Unique in this process only: make it unique in the cluster.
         ctx: u64,
     },
+    /// An edge waits for [operations](crate::room). Propose [`Enable`](crate::room::Entry::Enable) if all origins know them.
+    RoomsWanted,
     /// End the attachment. [`handle_detach`](Watchers::handle_detach) need not be called.
     Refuse {
         /// Which attachment.
@@ -102,6 +105,7 @@ pub struct Watchers {
     followers: BTreeMap<StreamKey, BTreeSet<AttachId>>,
     barriers: Barriers,
     recent: recent::Recent,
+    messages: messages::Messages,
     applied: LogIndex,
     leader: Option<NodeId>,
     leaving: bool,
@@ -191,6 +195,24 @@ impl Watchers {
                 reported.extend(objects, streams)
             }
             ToOrigin::Propose(command) => self.propose(id, command),
+            ToOrigin::Barrier { id: ROOMS_PROBE } => {
+                let is_enabled = ledger.rooms_enabled().is_some();
+                let index = ledger.applied();
+                self.answer(id, &ToEdge::Rooms { is_enabled, index })
+            }
+            ToOrigin::EnableRooms => {
+                self.outputs.push_back(Output::RoomsWanted);
+                Ok(())
+            }
+            ToOrigin::Recall { key, after } => {
+                let (complete_after, messages) = self.messages.recall(&key, after, self.applied);
+                let recalled = ToEdge::Recalled {
+                    after,
+                    complete_after,
+                    messages,
+                };
+                self.answer(id, &recalled)
+            }
             ToOrigin::Barrier { id: number } => self.barrier(id, number, now),
             ToOrigin::Follow(key) => self.follow(id, key, ledger),
             ToOrigin::Unfollow(key) => self.unfollow(id, &key),
@@ -207,6 +229,7 @@ impl Watchers {
         if !applied.effects.is_empty() {
             self.recent.push(applied);
         }
+        self.messages.push(applied);
         self.send_effects(ledger, applied);
         self.handle_progress(ledger);
     }
@@ -223,6 +246,7 @@ impl Watchers {
     /// so every edge must attach again and is sent the difference.
     pub fn handle_restored(&mut self, ledger: &Ledger) {
         self.recent.restart(ledger.applied());
+        self.messages.restart(ledger.applied());
         let ids: Vec<AttachId> = self.attached.values().copied().collect();
         for id in ids {
             self.refuse(id, Refusal::Restored);
@@ -266,8 +290,9 @@ impl Watchers {
         self.attached.keys().cloned().collect()
     }
 
-    /// Handles what is due.
+    /// Handles what is due. Old messages have no [deadline](Self::deadline): they are dropped by the calls for other timers.
     pub fn handle_timeout(&mut self, now: Instant) {
+        self.messages.expire(now);
         let late: Vec<(AttachId, Refusal)> = self
             .attachments
             .iter()
@@ -316,6 +341,18 @@ impl Watchers {
     }
 
     // ----- requests
+
+    fn answer(&mut self, id: AttachId, answer: &ToEdge) -> Result<(), Refusal> {
+        match self.attachments.get(&id) {
+            Some(Attachment::Attached { .. }) => {
+                self.send(id, answer);
+                Ok(())
+            }
+            Some(Attachment::New { .. } | Attachment::Waiting { .. }) | None => {
+                Err(Refusal::NotAttached)
+            }
+        }
+    }
 
     fn propose(&mut self, id: AttachId, command: Bytes) -> Result<(), Refusal> {
         let Some(Attachment::Attached { edge, .. }) = self.attachments.get(&id) else {

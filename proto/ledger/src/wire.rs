@@ -11,6 +11,27 @@ use model::{EdgeLife, Epoch, LogIndex, NodeId, ObjectKey, StreamKey, Version};
 use crate::effect::{Applied, ObjectSync, StreamState};
 use crate::name::LogName;
 
+/// The ID of a [barrier](ToOrigin::Barrier) that asks for [`ToEdge::Rooms`].
+pub const ROOMS_PROBE: u64 = u64::MAX;
+
+/// A place in the sequence of an object's messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The entry of the log.
+    pub index: LogIndex,
+    /// Counts the object's messages in that entry, from 1.
+    pub ordinal: u32,
+}
+
+impl Place {
+    /// The place after all messages of an entry.
+    #[must_use]
+    pub const fn end_of(index: LogIndex) -> Self {
+        let ordinal = u32::MAX;
+        Self { index, ordinal }
+    }
+}
+
 /// From an edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToOrigin {
@@ -47,6 +68,15 @@ pub enum ToOrigin {
     Follow(StreamKey),
     /// Do not send it any longer.
     Unfollow(StreamKey),
+    /// A client wants to use [operations](crate::room): enable them if all origins know them. Only after [`ToEdge::Rooms`].
+    EnableRooms,
+    /// Send [`ToEdge::Recalled`]. Only after [`ToEdge::Rooms`].
+    Recall {
+        /// The object.
+        key: ObjectKey,
+        /// The edge lacks the messages after this place.
+        after: Place,
+    },
 }
 
 /// To an edge.
@@ -103,4 +133,20 @@ pub enum ToEdge {
     Leader(Option<NodeId>),
     /// This origin shuts down: attach to another.
     Leaving,
+    /// The answer to [`ROOMS_PROBE`].
+    Rooms {
+        /// Whether edges may propose operations.
+        is_enabled: bool,
+        /// The effects of all entries up to this one have been sent.
+        index: LogIndex,
+    },
+    /// The answer to [`ToOrigin::Recall`]. It includes all entries whose effects have been sent.
+    Recalled {
+        /// As in the request.
+        after: Place,
+        /// Messages up to this place may be missing.
+        complete_after: Place,
+        /// In order.
+        messages: Vec<(Place, Bytes)>,
+    },
 }

@@ -50,7 +50,8 @@ const fn is_of_a_client(request: &Request) -> bool {
     match request {
         Request::Object(object::Request::Open { .. } | object::Request::Close { .. })
         | Request::Edge(_)
-        | Request::Claim(_) => false,
+        | Request::Claim(_)
+        | Request::Room(_) => false,
         Request::Object(_) | Request::Fenced { .. } | Request::Void | Request::Home { .. } => true,
     }
 }

@@ -88,7 +88,8 @@ pub(crate) fn accepted(
         .with(
             "data",
             Value::ecma_array([("version", Value::from(version))]),
-        );
+        )
+        .with(crate::room::FEATURE, 1.0);
     (Value::object(properties), status)
 }
 

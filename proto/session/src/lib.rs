@@ -133,6 +133,7 @@ mod outbox;
 mod ping;
 mod refusal;
 mod requests;
+pub mod room;
 pub mod roster;
 pub mod server;
 pub mod status;

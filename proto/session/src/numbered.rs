@@ -26,6 +26,9 @@ pub const ATTACH: &str = "selvage.attach";
 /// The client's call that carries a response.
 pub const ANSWER: &str = "selvage.answer";
 
+/// The status after which a client's requests about objects have no numbers, so it must not repeat them in this session.
+pub const SESSION_LOST: &str = "NetConnection.Connect.SessionLost";
+
 const SESSION: &str = "selvageSession";
 const ANNOUNCES: &str = "selvageCalls";
 const POSITIONS: &str = "selvagePositions";

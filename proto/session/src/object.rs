@@ -25,8 +25,9 @@ use model::object::ObjectAsk;
 use model::{ObjectKind, ObjectName, Version};
 
 pub use collapse::{Collapse, Pressure};
-pub use position::Position;
-pub use update::{body, body_with_positions, from_message, is_positioned};
+pub use position::{Follow, Position};
+pub use update::{body, body_with_positions, from_message, is_positioned, mark_body};
+pub(crate) use value::is_readable;
 pub use value::{decode as decode_value, encode as encode_value};
 pub use wire::{Bounds, ObjectMessage, WireEvent};
 
@@ -44,6 +45,8 @@ pub struct ObjectRequest {
     pub access: ObjectAccess,
     /// The requests, in order.
     pub asks: Vec<ObjectAsk>,
+    /// Whether the subscription among them wants every message.
+    pub follow: Option<Follow>,
 }
 
 /// What a client may do with an object.

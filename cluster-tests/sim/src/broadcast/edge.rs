@@ -355,7 +355,10 @@ impl Edge {
             FromLog::Update { .. }
             | FromLog::Limited { .. }
             | FromLog::CallAnswer { .. }
-            | FromLog::Dismiss(_) => {}
+            | FromLog::Dismiss(_)
+            | FromLog::Mark { .. }
+            | FromLog::Operated { .. }
+            | FromLog::SessionLost(_) => {}
         }
     }
 

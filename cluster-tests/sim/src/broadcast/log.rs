@@ -105,6 +105,7 @@ impl World {
         let now = self.instant();
         while let Some(output) = self.log.member.poll_output() {
             match output {
+                Output::RoomsWanted => panic!("no client makes operations"),
                 Output::Persist { ticket, .. } => self.log.member.handle_persisted(ticket, now),
                 Output::SaveSnapshot { state } => {
                     self.log.member.handle_snapshot_saved(state.index());

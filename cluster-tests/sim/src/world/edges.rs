@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ledger::replica::{Output as ToShell, Replica, Setup as ReplicaSetup};
+use ledger::replica::{Output as ToShell, Pacer, Replica, Setup as ReplicaSetup};
 use ledger::watchers::AttachId;
 use ledger::wire::ToOrigin;
 use model::EdgeId;
 
-use super::{Conn, Event, Outcome, World};
+use super::{Conn, Event, Outcome, PACE, World};
 use crate::net::Host;
 
 impl World {
@@ -38,6 +38,12 @@ impl World {
         edge.paused = None;
         edge.dialling = false;
         edge.publishers.clear();
+        edge.pacer = Pacer::new(PACE);
+        for guest in &mut self.guests {
+            if guest.connection.is_some_and(|(at, _)| at == place) {
+                guest.handle_lost();
+            }
+        }
         if let Some(conn) = edge.conn.take() {
             self.at(Duration::from_millis(1), Event::Break { conn });
         }
@@ -171,7 +177,14 @@ impl World {
             .as_mut()
             .and_then(Replica::poll_output)
         {
+            if !self.guests.is_empty() {
+                let now = self.instant(Host::Edge(place));
+                self.edges[place].pacer.handle_output(output.clone(), now);
+            }
             match output {
+                ToShell::Mark { .. } | ToShell::Operated { .. } => {
+                    self.trace(format_args!("e{place} tells a guest {output:?}"));
+                }
                 ToShell::ToOrigin(message) => {
                     self.trace(format_args!("e{place} sends {message:?}"));
                     if let ToOrigin::Attach { seen, .. } = &message {
@@ -221,7 +234,7 @@ impl World {
                         )?;
                     }
                 }
-                ToShell::Stream { .. } | ToShell::Limited { .. } => {}
+                ToShell::Stream { .. } | ToShell::Limited { .. } | ToShell::SessionLost(_) => {}
                 ToShell::Claim {
                     publication,
                     outcome,
@@ -261,6 +274,6 @@ impl World {
                 }
             }
         }
-        Ok(())
+        self.drain_pacer(place)
     }
 }

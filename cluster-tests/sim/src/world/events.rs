@@ -21,7 +21,9 @@ impl World {
             | Event::StateSaved { origin, .. }
             | Event::StateSent { origin, .. } => Some(Host::Origin(*origin)),
             Event::Dial { edge, .. } => Some(Host::Edge(*edge)),
+            Event::Call { line, .. } => Some(Host::Edge(line.edge)),
             Event::Break { .. }
+            | Event::Guest { .. }
             | Event::Connect { .. }
             | Event::Act { .. }
             | Event::Publishers
@@ -165,6 +167,8 @@ impl World {
                     self.at(pause, Event::Act { client });
                 }
             }
+            Event::Guest { guest } => self.guest_acts(guest),
+            Event::Call { line, call } => self.handle_call(line, *call)?,
             Event::Publishers => self.publish()?,
             Event::Operate => self.operate()?,
             Event::Fault => {

@@ -25,6 +25,7 @@ impl World {
         let member = Member::new(setup, origin.disk.restored(), now);
         let member = member.unwrap_or_else(|error| panic!("o{place}: {error}"));
         origin.membership = Some(member.status().log.membership);
+        self.rooms.restored = self.rooms.restored.max(member.ledger().applied());
         origin.member = Some(member);
         origin.syncing = false;
         origin.remembers = None;
@@ -81,6 +82,11 @@ impl World {
                 let state = state.map(|state| Saved::of(&state));
                 self.origins[place].disk.write(ticket, write, state);
             }
+            Output::RoomsWanted => {
+                if let Some(member) = &mut self.origins[place].member {
+                    member.handle_proposal(&ledger::Command::Room(ledger::room::Entry::Enable));
+                }
+            }
             Output::Discarded(_) | Output::Read(_) => {}
             Output::SaveSnapshot { state } => {
                 let saved = Saved::of(&state);
@@ -112,6 +118,7 @@ impl World {
                 let who = format_args!("o{place}");
                 if self.truth.handle_applied(who, &applied, self.now)? {
                     self.check_decided(place, applied.index)?;
+                    self.check_rooms(&applied)?;
                 }
                 // Several entries are applied at once. The state is that after the last one.
                 let member = self.origins[place].member.as_ref();
@@ -122,6 +129,7 @@ impl World {
             Output::Restored { index } => {
                 self.trace(format_args!("o{place} restores the state as of {index}"));
                 self.origins[place].remembers = Some(index);
+                self.rooms.restored = self.rooms.restored.max(index);
                 self.compare_states(place)?;
             }
             Output::Membership(membership) => {

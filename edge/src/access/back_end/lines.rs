@@ -31,7 +31,13 @@ impl Line {
     pub(super) fn of(question: &Question) -> Self {
         match question.verb {
             Verb::Publish => Self::Publishers(question.path.clone()),
-            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => Self::Viewer(question.client),
+            Verb::Play
+            | Verb::Read
+            | Verb::Write
+            | Verb::Peer
+            | Verb::Increment
+            | Verb::Append
+            | Verb::Presence => Self::Viewer(question.client),
         }
     }
 }

@@ -409,6 +409,9 @@ impl State {
         {
             let why = "The key or token does not allow to read this shared object any more.";
             self.expel(own, Fault::new("not_allowed", why), now);
+        } else if !self.may_stay_present(own, &grant) {
+            let why = "The key or token of this client's presence is not valid any more.";
+            self.expel(own, Fault::new("not_allowed", why), now);
         }
     }
 

@@ -4,6 +4,7 @@
 //! socket does not keep up, updates of each object are merged until there is room ([`Collapse`]), so that a
 //! slow client does not delay others.
 
+mod operations;
 mod updates;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use ledger::replica::{Access, CallId, Subscriber, SubscriberId};
 use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SessionId, Version};
-use session::object::{Collapse, ObjectAccess, ObjectRequest, Pressure};
+use session::object::{Collapse, ObjectAccess, ObjectRequest, Position, Pressure};
 use session::{Connect, Reply, RequestId};
 use tracing::info;
 
@@ -56,6 +57,9 @@ pub(super) struct Objects {
     uses: BTreeMap<ObjectName, Access>,
     /// Updates that wait for room.
     behind: BTreeMap<ObjectName, Collapse>,
+    /// The positions that the client is told after those updates.
+    passed: BTreeMap<ObjectName, (ObjectKind, Position)>,
+    operations: operations::Operations,
 }
 
 struct InFlight {
@@ -91,6 +95,8 @@ impl Objects {
             resumes: (RESUMES_MAX, None),
             uses: BTreeMap::new(),
             behind: BTreeMap::new(),
+            passed: BTreeMap::new(),
+            operations: operations::Operations::default(),
         }
     }
 
@@ -274,6 +280,7 @@ impl State {
         if request.asks.is_empty() {
             return;
         }
+        request.follow = request.follow.filter(|_| self.objects.wants_positions);
         self.explain_write_access(own, &request);
         for ask in &request.asks {
             let mut begin = |broadcast| {
@@ -293,6 +300,8 @@ impl State {
                 ObjectAsk::Release => {
                     self.objects.uses.remove(&request.name);
                     self.objects.behind.remove(&request.name);
+                    self.objects.passed.remove(&request.name);
+                    self.objects.operations.present.remove(&request.name);
                 }
                 ObjectAsk::Write(_) => begin(None),
                 ObjectAsk::Send(payload) => begin(Some(payload.clone())),
@@ -416,13 +425,16 @@ impl State {
     /// Sends merged updates while there is room.
     pub(super) fn flush_objects(&mut self) {
         while self.transport.queued() < OBJECTS_HIGH_WATER
-            && let Some((_, mut behind)) = self.objects.behind.pop_first()
+            && let Some((name, mut behind)) = self.objects.behind.pop_first()
         {
             let mut positions = behind.take_positions().into_iter();
             for update in behind.take() {
                 self.session
                     .handle_object_at(&update, &mut positions, Instant::now());
                 self.write_messages();
+            }
+            if let Some((kind, position)) = self.objects.passed.remove(&name) {
+                self.send_mark(&name, kind, Some(position));
             }
         }
     }
@@ -459,6 +471,7 @@ impl State {
                 write: false,
             },
             asks: vec![ObjectAsk::Use],
+            follow: None,
         };
         own.context.replica.send(Request::Object {
             by: self.subscriber(own),

@@ -168,6 +168,7 @@ impl State {
             return self.tell_door(own, request, now);
         }
         if self.call_object(own, (request, name, args), now)
+            || self.call_operation(own, request, name, args, now)
             || self.call_application(own, (request, name, args), now)
         {
             return;

@@ -25,7 +25,13 @@ const UNKNOWN_CALL_EVERY: Duration = Duration::from_millis(100);
 pub(super) const CONTEXT: &str = "traceparent";
 
 /// Known methods. Other names are not used as an attribute with few values.
-const METHODS: [&str; 2] = ["selvage.lock", "selvage.unlock"];
+const METHODS: [&str; 5] = [
+    "selvage.lock",
+    "selvage.unlock",
+    session::room::INCREMENT,
+    session::room::APPEND,
+    session::room::PRESENCE,
+];
 
 /// Bytes kept of the name of an unknown method.
 const METHOD_SHOWN: usize = 64;

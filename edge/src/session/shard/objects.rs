@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ledger::replica::Recipients;
+use ledger::replica::{Recipients, SubscriberId};
 use model::object::ObjectUpdate;
 use session::object::Position;
 
@@ -20,9 +20,30 @@ impl Shard {
             ClientEvent::Updated {
                 to,
                 update,
-                position,
+                positions,
                 span,
-            } => self.update(&to, update, position, span),
+            } => self.update(&to, update, positions, span),
+            ClientEvent::Marked {
+                to,
+                name,
+                kind,
+                passed,
+            } => {
+                for client in self.own_of(&to).filter_map(|one| self.client(one.0)) {
+                    client.handle_mark(&name, kind, passed);
+                    flush_later(client, &self.updated);
+                }
+            }
+            ClientEvent::Operated {
+                client,
+                call,
+                result,
+            } => {
+                if let Some(client) = self.client(client.0) {
+                    client.handle_operated(call, result);
+                    flush_later(client, &self.answered);
+                }
+            }
             ClientEvent::Limited {
                 client,
                 name,
@@ -42,6 +63,11 @@ impl Shard {
                     client.handle_call_result(call, result);
                 }
             }
+            ClientEvent::SessionLost(client) => {
+                if let Some(client) = self.client(client.0) {
+                    client.report_lost_session();
+                }
+            }
             ClientEvent::Dismiss(client) => {
                 if let Some(client) = self.client(client.0) {
                     client.dismiss();
@@ -55,14 +81,14 @@ impl Shard {
         &self,
         to: &Recipients,
         update: Arc<ObjectUpdate>,
-        position: Position,
+        positions: Vec<Position>,
         span: Option<Arc<DeliverySpan>>,
     ) {
         let (mut count, mut bytes) = (0, 0);
         match to {
             Recipients::One(one) => {
                 if let Some(client) = self.client(one.0) {
-                    client.handle_response(&update, position);
+                    client.handle_response(&update, positions.first().copied().unwrap_or_default());
                     flush_later(client, &self.answered);
                     count = 1;
                 }
@@ -71,16 +97,10 @@ impl Shard {
                 subscribers,
                 except,
             } => {
-                let encoded = EncodedUpdate::new(update);
-                let index = self.handle.index();
-                let first = subscribers.partition_point(|one| shard_of(one.0) < index);
-                let own = subscribers[first..]
-                    .iter()
-                    .take_while(|one| shard_of(one.0) == index)
-                    .filter(|one| Some(**one) != *except);
-                for one in own {
+                let encoded = EncodedUpdate::new(update, positions);
+                for one in self.own_of(subscribers).filter(|one| Some(*one) != *except) {
                     if let Some(client) = self.client(one.0) {
-                        client.handle_update(&encoded, position);
+                        client.handle_update(&encoded);
                         flush_later(client, &self.updated);
                         count += 1;
                     }
@@ -92,6 +112,14 @@ impl Shard {
             span.add(count, bytes);
             self.deliveries.borrow_mut().push(span);
         }
+    }
+
+    /// The subscribers on this shard, of a list in ascending order.
+    fn own_of<'a>(&self, all: &'a [SubscriberId]) -> impl Iterator<Item = SubscriberId> + use<'a> {
+        let index = self.handle.index();
+        let first = all.partition_point(|one| shard_of(one.0) < index);
+        let rest = all[first..].iter().copied();
+        rest.take_while(move |one| shard_of(one.0) == index)
     }
 
     /// Writes to each client with updates, once.

@@ -17,7 +17,7 @@ pub(super) fn request(asked: &Question) -> Body {
         "ip": asked.ip(),
         "action": match asked.verb {
             Verb::Publish => "publish",
-            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => "read",
+            Verb::Play | Verb::Read | Verb::Write | Verb::Peer | Verb::Increment | Verb::Append | Verb::Presence => "read",
         },
         "path": asked.path,
         "protocol": asked.protocol_family("hls"),

@@ -43,7 +43,13 @@ pub(super) fn request(asked: &Question, about: About) -> Body {
     if about == About::Begin {
         fields.extend(match asked.verb {
             Verb::Publish => vec![("type", asked.publish_type)],
-            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => {
+            Verb::Play
+            | Verb::Read
+            | Verb::Write
+            | Verb::Peer
+            | Verb::Increment
+            | Verb::Append
+            | Verb::Presence => {
                 vec![("start", "4294966296"), ("duration", "0"), ("reset", "0")]
             }
         });

@@ -23,7 +23,7 @@ pub(super) fn request(asked: &Question, about: About, now: Duration) -> Body {
         "request": {
             "direction": match asked.verb {
                 Verb::Publish => "incoming",
-                Verb::Play | Verb::Read | Verb::Write | Verb::Peer => "outgoing",
+                Verb::Play | Verb::Read | Verb::Write | Verb::Peer | Verb::Increment | Verb::Append | Verb::Presence => "outgoing",
             },
             "protocol": asked.protocol_family("llhls"),
             // OvenMediaEngine never asks again: the first question is the nearest that its back ends know.

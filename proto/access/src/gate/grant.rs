@@ -8,6 +8,8 @@ use model::StreamKey;
 
 use super::request::{Asked, Wanted};
 use super::{Caller, Connect, Now, Play, Publish, ScriptAccess};
+use crate::operations::{self, Allowed, Identity, Rights};
+use crate::pattern::is_in_folders;
 use crate::{AtOnce, Key, Refused, Verb};
 
 /// The right to do the action `A`. Only the gate makes one, and everything that opens a stream, a recording or shared
@@ -40,6 +42,7 @@ pub(super) struct Terms {
     /// The folders of shared objects; `None` if no rule limits them.
     pub(super) read: Option<Vec<String>>,
     pub(super) write: Option<Vec<String>>,
+    pub(super) operations: Rights,
     /// Why the client is not introduced to RTMFP peers.
     pub(super) not_introduced: Option<Refused>,
 }
@@ -165,6 +168,38 @@ impl Grant<Connect> {
             &terms.read
         };
         folders.as_deref()
+    }
+
+    /// The terms of an increment, an append or presence. `unruled` are the folders that clients may write by default.
+    ///
+    /// # Errors
+    /// Why it is not allowed, for people.
+    pub fn may_operate(
+        &self,
+        wanted: operations::Wanted<'_>,
+        unruled: &[String],
+    ) -> Result<Allowed, String> {
+        let covers = |all: &[String]| is_in_folders(wanted.object, all.iter().map(String::as_str));
+        let script = self.caller().script.as_ref();
+        if script.is_some_and(|it| !covers(&it.narrow(Verb::Write, &["/".to_owned()]))) {
+            return Err("The application does not let this client write here.".to_owned());
+        }
+        let rights = &self.granted.terms.operations;
+        let by_default = (!rights.ruled.contains(&wanted.verb)).then_some(unruled);
+        match self
+            .ruled_folders(Verb::Write)
+            .or(by_default)
+            .is_some_and(covers)
+        {
+            true => Ok(Allowed::default()),
+            false => rights.decide(wanted),
+        }
+    }
+
+    /// The name that the client has proved.
+    #[must_use]
+    pub fn identity(&self) -> Option<&Identity> {
+        self.granted.terms.operations.identity.as_ref()
     }
 
     /// Whether the client may be introduced to other RTMFP clients.

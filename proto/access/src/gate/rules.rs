@@ -11,6 +11,7 @@ use super::request::{Asked, Wanted};
 use super::{Caller, Cause, Connecting, Gate, Grant, Knowledge, Now, Refusal, Sharing};
 use crate::issued::{Hash, Presented, hash};
 use crate::login::{self, Login, login};
+use crate::operations::Rights;
 use crate::{Client, Key, Refused, Rule, Verb};
 
 const NO_DELETION: &str =
@@ -168,6 +169,7 @@ impl Gate {
             until: next_end.map(|end| uptime_at(end, now)),
             read: folders(Verb::Read),
             write: folders(Verb::Write),
+            operations: Rights::of(policy, at.app.as_str(), at.instance.as_str(), &client),
             not_introduced: not_introduced.flatten(),
             user,
             ..Terms::default()

@@ -4,6 +4,7 @@ use model::{AppInstance, InstanceName, StreamKey};
 
 use super::{Cause, Refusal};
 use crate::Verb;
+use crate::pattern::{is_in_folders, is_within};
 
 /// The answer of a script that has accepted a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,20 +99,9 @@ pub(super) fn owners(stream: &StreamKey) -> Result<Vec<AppInstance>, Refusal> {
     Ok(instances.into_iter().map(owner).collect())
 }
 
-/// Whether a name is one of these folders, or below one. An empty text is no folder.
-pub fn is_in_folders<'a>(name: &str, mut folders: impl Iterator<Item = &'a str>) -> bool {
-    folders.any(|folder| !folder.is_empty() && is_within(name, folder))
-}
-
 fn folders(list: &str) -> impl Iterator<Item = &str> {
     let folders = list.split([';', ',']).map(str::trim);
     folders.filter(|folder| !folder.is_empty())
-}
-
-fn is_within(inner: &str, outer: &str) -> bool {
-    let (inner, outer) = (inner.trim_matches('/'), outer.trim_matches('/'));
-    let rest = inner.strip_prefix(outer);
-    outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]

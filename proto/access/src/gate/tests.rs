@@ -356,9 +356,13 @@ fn traces_learn_the_name_of_a_stream_unless_it_may_be_a_key() {
     let shown = |gate: &Gate, verb, path: &str, query: &str| {
         let disclosure = match verb {
             Verb::Publish => gate.disclose(&Request::publish(caller(FAR, query), stream(path))),
-            Verb::Play | Verb::Read | Verb::Write | Verb::Peer => {
-                gate.disclose(&Request::play(caller(FAR, query), stream(path)))
-            }
+            Verb::Play
+            | Verb::Read
+            | Verb::Write
+            | Verb::Peer
+            | Verb::Increment
+            | Verb::Append
+            | Verb::Presence => gate.disclose(&Request::play(caller(FAR, query), stream(path))),
         };
         disclosure.stream.map_or_else(String::new, |it| it.path())
     };

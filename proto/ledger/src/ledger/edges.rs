@@ -111,6 +111,7 @@ impl Ledger {
         }
         let mut events = Events::new(self.applied);
         self.objects.lose(life, &mut events);
+        self.rooms.lose(life);
         self.report(events, effects);
         pass_on(effects, |own| self.claims.lose(life, self.applied, own));
     }

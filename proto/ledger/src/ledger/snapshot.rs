@@ -21,6 +21,7 @@ use crate::edge::{self, Edges};
 use crate::lease::Leases;
 use crate::name::LogName;
 use crate::object::{self, Objects};
+use crate::room::{self, Rooms};
 use crate::session::{Session, Sessions};
 use crate::table::Table;
 use crate::tables::Tables;
@@ -40,6 +41,9 @@ const TABLES: u8 = 2;
 /// Begins the leases.
 const LEASES: u8 = 3;
 
+/// Begins the state of operations.
+const ROOMS: u8 = 4;
+
 /// The state as of one entry. See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
@@ -52,6 +56,7 @@ pub struct Snapshot {
     access: Access,
     tables: Tables,
     leases: Leases,
+    rooms: room::Saved,
 }
 
 impl Snapshot {
@@ -79,6 +84,10 @@ impl Snapshot {
         if !self.leases.is_empty() {
             out.byte(LEASES);
             self.leases.write(&mut out)?;
+        }
+        if self.rooms.enabled.is_some() {
+            out.byte(ROOMS);
+            self.rooms.write(&mut out)?;
         }
         out.byte(END);
         out.flush()
@@ -153,6 +162,10 @@ impl Snapshot {
             read.leases = Leases::read(&mut from)?;
             tag = from.byte()?;
         }
+        if tag == ROOMS {
+            read.rooms = room::Saved::read(&mut from)?;
+            tag = from.byte()?;
+        }
         if tag != END {
             return Err(Error::Tag { of: "state", tag });
         }
@@ -176,6 +189,7 @@ impl Ledger {
             access: self.access.clone(),
             tables: self.tables.clone(),
             leases: self.leases.clone(),
+            rooms: self.rooms.save(),
         }
     }
 
@@ -216,7 +230,10 @@ impl Ledger {
                 edge.sessions.insert(*id);
             }
         }
-        let objects = Objects::restored(read.objects);
+        let mut objects = Objects::restored(read.objects);
+        if read.rooms.enabled.is_some() {
+            objects.reserve_presence_slots();
+        }
         if objects.edges().any(|life| edges.get(life).is_none()) {
             return Err(Error::Contradiction("opened by an unknown edge"));
         }
@@ -231,6 +248,7 @@ impl Ledger {
             access: read.access,
             tables: read.tables,
             leases: read.leases,
+            rooms: Rooms::restored(read.rooms, |life| edges.get(life).is_some()),
             edges,
             sessions,
         })

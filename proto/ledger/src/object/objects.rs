@@ -1,5 +1,7 @@
 //! All objects, and their requests.
 
+mod direct;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{EdgeLife, Epoch, ObjectKey, ObjectKind, SessionId, SlotName, SlotValue, Version};
@@ -27,6 +29,8 @@ pub(crate) struct Objects {
     /// Bytes of all objects.
     bytes: usize,
     quotas: Quotas,
+    /// Whether the names of presence slots are reserved. Entries from before that treat them as ordinary slots.
+    has_presence: bool,
 }
 
 /// The limit on the bytes of all objects, as the objects name it.
@@ -141,8 +145,7 @@ impl Objects {
         }
     }
 
-    /// The edge does not have the object open any more. An object that no edge has open is
-    /// removed, unless it is persistent and has slots.
+    /// The edge does not have the object open any more.
     fn close(&mut self, key: &ObjectKey, edge: &EdgeLife, events: &mut Events) {
         let Some(keys) = self.by_edge.get_mut(edge) else {
             return;
@@ -153,10 +156,17 @@ impl Objects {
         if keys.is_empty() {
             self.by_edge.remove(edge);
         }
-        let Some(object) = self.table.get_mut(key) else {
+        if let Some(object) = self.table.get_mut(key) {
+            object.opened.remove(edge);
+        }
+        self.remove_if_unused(key, events);
+    }
+
+    /// Removes an object that no edge has open, unless it is persistent and has slots.
+    pub(crate) fn remove_if_unused(&mut self, key: &ObjectKey, events: &mut Events) {
+        let Some(object) = self.table.get(key) else {
             return;
         };
-        object.opened.remove(edge);
         let is_kept = object.kind == ObjectKind::Persistent && !object.slots.is_empty();
         if is_kept || !object.opened.is_empty() {
             return;
@@ -248,6 +258,7 @@ impl Objects {
                     policy: *policy,
                     ops,
                     room,
+                    spares_presence: self.has_presence,
                 });
                 let written = match written {
                     Ok(written) => written,

@@ -7,7 +7,7 @@ use model::{
 };
 
 use super::lock::LockQueue;
-use super::{ObjectChange, ObjectSync};
+use super::{ObjectChange, ObjectSync, is_presence_slot};
 use crate::limits::{BATCH_OPS_MAX, OBJECT_BYTES_MAX, SLOTS_MAX, TOMBSTONES_MAX, VALUE_BYTES_MAX};
 
 /// One object.
@@ -59,6 +59,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) ops: &'a [SlotOp],
     /// Bytes by which all objects together may still grow.
     pub(crate) room: usize,
+    /// Operations on presence slots are refused, and a clear keeps those slots.
+    pub(crate) spares_presence: bool,
 }
 
 /// The result of a batch.
@@ -131,6 +133,7 @@ impl Object {
             return Err("operations of the batch");
         }
         let mut refused = Vec::new();
+        let spared = self.spared_by(batch);
         let mut staged: BTreeMap<&SlotName, Staged<'_, '_>> = BTreeMap::new();
         let mut cleared = false;
         let seen = self.seen(batch);
@@ -148,6 +151,10 @@ impl Object {
                     continue;
                 }
             };
+            if batch.spares_presence && is_presence_slot(slot) {
+                refuse(&mut refused, place);
+                continue;
+            }
             if let Some(staged) = staged.get_mut(slot) {
                 (staged.place, staged.value) = (place, value);
                 continue;
@@ -167,6 +174,17 @@ impl Object {
             }
         }
         let cleared = cleared && !self.slots.is_empty();
+        for (place, (slot, value)) in (batch.ops.len()..).zip(&spared) {
+            let (value, before) = (Some(value), None);
+            staged.insert(
+                slot,
+                Staged {
+                    place,
+                    value,
+                    before,
+                },
+            );
+        }
         staged.retain(|_, staged| staged.value != staged.before.map(|slot| &slot.value));
         if staged.is_empty() && !cleared {
             return Ok(Written {
@@ -184,6 +202,17 @@ impl Object {
             refused,
             change: Some(self.commit(batch, cleared, &slots)),
         })
+    }
+
+    /// The presence slots that are set again after the batch's clear.
+    fn spared_by(&self, batch: &Batch<'_>) -> Vec<(SlotName, SlotValue)> {
+        if !batch.spares_presence || !batch.ops.contains(&SlotOp::Clear) {
+            return Vec::new();
+        }
+        let present = self.slots.iter().filter(|(name, _)| is_presence_slot(name));
+        present
+            .map(|(name, slot)| (name.clone(), slot.value.clone()))
+            .collect()
     }
 
     /// The version of this incarnation that the batch's session has seen; 0 if it names
@@ -438,6 +467,7 @@ mod tests {
             policy: Policy::Optimistic,
             ops,
             room: usize::MAX,
+            spares_presence: true,
         };
         object.write(&batch).unwrap()
     }
@@ -519,6 +549,7 @@ mod tests {
             policy: Policy::LastWriterWins,
             ops: &ops,
             room: usize::MAX,
+            spares_presence: true,
         };
         assert_eq!(object.write(&batch), Err("slots of the object"));
         assert_eq!(object, before);

@@ -214,6 +214,7 @@ impl Replica {
             | Answer::UnknownEdge
             | Answer::Object(_)
             | Answer::Claim(_)
+            | Answer::Room(_)
             | Answer::Edge(_) => ObjectStatus::Undecided,
         };
         self.notify_refused(who, content, status, CallResult::Undecided);
@@ -280,7 +281,10 @@ impl Replica {
                 }
                 let event = ObjectEvent::Send(payload);
                 let object = self.objects.get(key);
-                if object.is_some_and(|object| object.sent_to(who).is_some()) {
+                // A follower gets it in its place in the sequence.
+                if object
+                    .is_some_and(|it| it.sent_to(who).is_some() && !it.followers.contains(&who))
+                {
                     self.notify(Recipients::One(who), key, vec![event]);
                 }
                 return;
@@ -298,6 +302,7 @@ impl Replica {
             | Answer::UnknownEdge
             | Answer::Object(_)
             | Answer::Claim(_)
+            | Answer::Room(_)
             | Answer::Edge(_) => ObjectStatus::Undecided,
         };
         let content = Content::Send {
@@ -338,6 +343,7 @@ impl Replica {
                 }
                 true
             }
+            (Request::Room(_), answer) => self.operated(answer, now),
             // There is nothing left to do.
             (
                 Request::Edge(_)
@@ -387,6 +393,7 @@ impl Replica {
             | Answer::Nothing
             | Answer::Object(_)
             | Answer::Claim(_)
+            | Answer::Room(_)
             | Answer::Edge(_) => return false,
         }
         true
@@ -413,7 +420,9 @@ impl Replica {
         for session in waiting {
             self.pump(session, now);
         }
+        self.continue_following(key);
         self.settle_uses(key, now);
+        self.pump_operations(now);
     }
 
     /// The object exists with another kind than was requested.
@@ -463,6 +472,7 @@ fn locked(answer: &Answer) -> CallResult {
         | Answer::UnknownEdge
         | Answer::Object(_)
         | Answer::Claim(_)
+        | Answer::Room(_)
         | Answer::Edge(_) => CallResult::Undecided,
     }
 }
@@ -480,6 +490,7 @@ fn unlocked(answer: &Answer) -> CallResult {
         | Answer::UnknownEdge
         | Answer::Object(_)
         | Answer::Claim(_)
+        | Answer::Room(_)
         | Answer::Edge(_) => CallResult::Undecided,
     }
 }

@@ -1,6 +1,6 @@
 //! Applied entries, as the origin sends them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use model::object::{ObjectEvent, ObjectStatus};
@@ -51,7 +51,8 @@ impl Replica {
                 answer,
             } = effect
                 && *to == life
-                && changing.binary_search(&(*session, *seq)).is_ok()
+                && (matches!(answer, Answer::Room(_))
+                    || changing.binary_search(&(*session, *seq)).is_ok())
             {
                 answers.insert((*session, *seq), answer.clone());
                 return false;
@@ -86,7 +87,13 @@ impl Replica {
                         };
                         answer.map(|answer| (by, answer))
                     });
+                    let earlier = self.outputs.len();
                     self.object_changed(&key, epoch, change, answer, now)?;
+                    for output in self.outputs.range_mut(earlier..).filter(|_| by.is_none()) {
+                        if let Output::Update { is_operation, .. } = output {
+                            *is_operation = true;
+                        }
+                    }
                 }
                 Effect::Claim(claim::Effect::Stream { key, state }) => self.stream_is(key, state),
                 Effect::Claim(claim::Effect::Challenge {
@@ -166,7 +173,7 @@ impl Replica {
                 }
             }
             ObjectChange::Send { payload } => {
-                self.notify_all(key, ObjectEvent::Send(payload));
+                self.send_message(key, &payload);
                 match answer {
                     Some(((session, seq), answer)) => self.send_decided(session, seq, answer, now),
                     None => Ok(()),
@@ -210,33 +217,6 @@ impl Replica {
             | Content::Unlock { .. }
             | Content::Void { .. }
             | Content::Edge(_) => None,
-        }
-    }
-
-    /// Sends all subscribers an event that changes no slot.
-    pub(super) fn notify_all(&mut self, key: &ObjectKey, event: ObjectEvent) {
-        let Some(object) = self.objects.get_mut(key) else {
-            return;
-        };
-        if object.subscribers.is_empty() {
-            return;
-        }
-        let lagging: BTreeSet<SubscriberId> = object.lagging().collect();
-        if lagging.is_empty() {
-            let to = object.subscribers_except(None);
-            self.notify(to, key, vec![event]);
-            return;
-        }
-        let rest = object.subscribers.difference(&lagging).copied();
-        let to = Recipients::Many {
-            subscribers: rest.collect(),
-            except: None,
-        };
-        if to.iter().next().is_some() {
-            self.notify(to, key, vec![event.clone()]);
-        }
-        for who in lagging {
-            self.notify(Recipients::One(who), key, vec![event.clone()]);
         }
     }
 
@@ -343,6 +323,9 @@ impl Replica {
             let events = events::accepted(held, object.kind, waiting.version);
             object.accept(who);
             self.notify(Recipients::One(who), key, events);
+            if waiting.follows {
+                self.begin_following(who, key, waiting.since, now);
+            }
             self.release_writes(who, key, seen, now);
         }
         if self

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::object::ObjectUpdate;
-use model::{EdgeId, Epoch, LogIndex, ObjectKey, SessionId, StreamKey};
+use model::{EdgeId, Epoch, LogIndex, ObjectKey, ObjectKind, SessionId, StreamKey};
 
 use crate::effect::StreamState;
 use crate::name::LogName;
-use crate::wire::ToOrigin;
+use crate::room::Number;
+use crate::wire::{Place, ToOrigin};
 
 /// The configuration of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +101,30 @@ pub enum Output {
         update: Arc<ObjectUpdate>,
         /// How far the edge has got with the object's messages. If the update is a message, this is its position.
         position: Position,
+        /// The update has only the changes of operations, so it may be combined with later ones.
+        is_operation: bool,
+    },
+    /// Tell these followers about their sequence of messages.
+    Mark {
+        /// The followers, ascending.
+        to: Arc<[SubscriberId]>,
+        /// The object.
+        key: ObjectKey,
+        /// Its kind.
+        kind: ObjectKind,
+        /// What they are told.
+        mark: Mark,
+    },
+    /// An operation is answered. Its change has been output before.
+    Operated {
+        /// The client.
+        subscriber: SubscriberId,
+        /// The call.
+        call: CallId,
+        /// The object.
+        key: ObjectKey,
+        /// The result.
+        result: Operated,
     },
     /// A client's request about an object is refused because of a limit. The client also gets the
     /// [status](model::object::ObjectStatus::CreationFailed), which does not say which.
@@ -137,6 +162,8 @@ pub enum Output {
     /// ones or has lost its session to another connection. The last request got no answer, and further ones are ignored.
     /// Still call [`handle_left`](super::Replica::handle_left).
     Dismiss(SubscriberId),
+    /// The ledger has forgotten the session that this client numbers its requests in. The client must begin another.
+    SessionLost(SubscriberId),
     /// The state of a followed stream.
     Stream {
         /// The stream.
@@ -157,6 +184,52 @@ pub struct Position {
     pub index: LogIndex,
     /// Counts the object's messages in that entry.
     pub ordinal: u32,
+}
+
+impl Position {
+    pub(super) const fn at(log: LogName, place: Place) -> Self {
+        let Place { index, ordinal } = place;
+        Self {
+            log,
+            index,
+            ordinal,
+        }
+    }
+
+    pub(super) const fn place(self) -> Place {
+        let Self { index, ordinal, .. } = self;
+        Place { index, ordinal }
+    }
+}
+
+/// What a follower is told besides the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// It has been sent all messages up to this position.
+    Passed(Position),
+    /// Some messages may be missing for good.
+    Missed,
+}
+
+/// The result of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operated {
+    /// Applied: the new number, or the new length.
+    Number(Number),
+    /// Applied.
+    Done,
+    /// The slot has no number, or no list.
+    WrongType,
+    /// The client does not subscribe to the object.
+    NotSubscribed,
+    /// A limit was reached. The text names it.
+    Full(String),
+    /// Not all origins are known to support operations.
+    Unsupported,
+    /// Nothing happened, because there is no majority or the object is locked.
+    Unavailable,
+    /// The outcome is unknown.
+    Undecided,
 }
 
 /// The subscribers of an update.

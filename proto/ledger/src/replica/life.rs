@@ -6,7 +6,6 @@ use bytes::Bytes;
 use model::{EdgeLife, Epoch, LogIndex, NodeId, ObjectKey, SessionId, StreamKey, Version};
 
 use super::interface::{Misbehaviour, Output};
-use super::parts::Parts;
 use super::session::{Content, Session};
 use super::timers::Timer;
 use super::{Link, Replica, limits};
@@ -75,8 +74,7 @@ impl Replica {
     /// Identifies the edge and reports what it has.
     pub(super) fn attach(&mut self, again: bool, now: Instant) {
         self.link = Link::Attaching { again };
-        self.barriers.interrupted();
-        self.parts = Parts::default();
+        self.forget_attachment();
         self.timers.set(Timer::Reattach, now + limits::ATTACH_WAIT);
         let mut objects = self
             .objects
@@ -116,6 +114,10 @@ impl Replica {
         if standing == Coverage::Behind {
             return Err(Misbehaviour::Behind);
         }
+        let keys: Vec<ObjectKey> = self.objects.keys().cloned().collect();
+        for key in &keys {
+            self.interrupt(key);
+        }
         self.log = log;
         self.seen = index;
         self.link = Link::Attached;
@@ -136,10 +138,12 @@ impl Replica {
         listed.extend(objects);
         let mut streams = streams;
         streams.extend(earlier.streams);
-        let keys: Vec<ObjectKey> = self.objects.keys().cloned().collect();
         for key in keys {
             match listed.remove(&key) {
-                Some(sync) => self.catch_up(&key, sync),
+                Some(sync) => {
+                    self.catch_up(&key, sync);
+                    self.continue_following(&key);
+                }
                 None => self.reopen(&key),
             }
         }
@@ -151,6 +155,7 @@ impl Replica {
             session.rewind();
         }
         self.request_barrier();
+        self.recall_next();
         self.pump_all(now);
         Ok(())
     }
@@ -158,6 +163,7 @@ impl Replica {
     /// The log was lost, and another begins at 1: its indexes have no relation to the old ones. The
     /// held state was sent to subscribers, and is replaced when the object is opened again.
     fn log_lost(&mut self) {
+        self.lose_messages();
         for object in self.objects.values_mut() {
             if let Some(held) = &mut object.held {
                 held.epoch = Epoch(0);
@@ -191,6 +197,7 @@ impl Replica {
             session.rewind();
         }
         self.request_barrier();
+        self.recall_next();
         self.pump_all(now);
         Ok(())
     }
@@ -255,6 +262,7 @@ impl Replica {
         if self.link != Link::Detached {
             self.attach(true, now);
         }
+        self.operations_anew(now);
     }
 
     /// The ledger has forgotten the session: it continues under another ID.
@@ -266,6 +274,9 @@ impl Replica {
             // The client left. Its requests that no origin received are dropped with it.
             return;
         };
+        if session.durable {
+            self.outputs.push_back(Output::SessionLost(subscriber));
+        }
         let new = self.next_session();
         let lost = session.restart();
         if let Some(member) = self.subscribers.get_mut(&subscriber) {

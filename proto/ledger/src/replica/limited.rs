@@ -8,8 +8,8 @@ use super::session::{Content, Session, op_bytes};
 use super::{Replica, limits};
 use crate::limits::{
     BATCH_OPS_MAX, COMMAND_BYTES_MAX, INSTANCE_BYTES_MAX, INSTANCE_OBJECTS_MAX,
-    LOCK_QUEUE_BYTES_MAX, LOCK_QUEUE_MAX, OBJECT_BYTES_MAX, OBJECTS_MAX, SLOTS_MAX,
-    TOTAL_BYTES_MAX, VALUE_BYTES_MAX,
+    LOCK_QUEUE_BYTES_MAX, LOCK_QUEUE_MAX, OBJECT_BYTES_MAX, OBJECTS_MAX, PRESENCE_BYTES_MAX,
+    PRESENT_MAX, SLOTS_MAX, TOTAL_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
 /// Bytes of a command besides the client's: names, numbers, a trace.
@@ -22,7 +22,7 @@ impl Replica {
     /// Reports why the client's request about the object is refused. A limit that is reached
     /// repeatedly is reported once.
     pub(super) fn limited(&mut self, subscriber: SubscriberId, key: &ObjectKey, reached: Reached) {
-        let (what, most) = reached;
+        let (what, _) = reached;
         let member = self.subscribers.get_mut(&subscriber);
         if member.is_some_and(|member| member.limited.replace(what) == Some(what)) {
             return;
@@ -30,12 +30,19 @@ impl Replica {
         self.outputs.push_back(Output::Limited {
             subscriber,
             key: key.clone(),
-            why: if most == 0 {
-                what.to_owned()
-            } else {
-                format!("{what}: at most {most}")
-            },
+            why: text(reached),
         });
+    }
+}
+
+/// The limit and its value, for people.
+pub(super) fn text(reached: Reached) -> String {
+    match reached {
+        (what, 0) => what.to_owned(),
+        (what @ "presence in the object", most) => {
+            format!("{what}: at most {most} clients and {PRESENCE_BYTES_MAX} bytes")
+        }
+        (what, most) => format!("{what}: at most {most}"),
     }
 }
 
@@ -52,6 +59,7 @@ pub(super) fn of_ledger(limit: &'static str) -> Reached {
         "bytes waiting for the lock" => LOCK_QUEUE_BYTES_MAX,
         "objects of the instance" => INSTANCE_OBJECTS_MAX,
         "bytes of the instance" => INSTANCE_BYTES_MAX,
+        "presence in the object" => PRESENT_MAX,
         _ => 0,
     };
     (limit, most)

@@ -66,3 +66,21 @@ pub const ATTACH_WAIT: Duration = Duration::from_secs(3);
 
 /// The pause before the shell is asked again for another origin.
 pub const REATTACH_AGAIN: Duration = Duration::from_secs(5);
+
+/// Bytes of the operations that wait at one edge.
+pub const OPERATION_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// An entry takes no more operations once they have this many bytes.
+pub const ENTRY_BYTES: usize = crate::limits::COMMAND_BYTES_MAX / 2;
+
+/// Appends of one entry. Each rewrites a slot of up to 64 KiB, while the origins apply nothing else.
+pub const ENTRY_APPENDS: usize = 16;
+
+/// How often operations that wait for a lock, or for the cluster to enable them, are tried again.
+pub const OPERATIONS_TICK: Duration = Duration::from_millis(50);
+
+/// How long a client that may reconnect stays present after its connection has ended.
+pub const PRESENCE_KEPT: Duration = Duration::from_secs(5);
+
+/// How often followers are told the edge's position.
+pub const MARK_EVERY: Duration = Duration::from_secs(10);

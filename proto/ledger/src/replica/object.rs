@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use model::{Epoch, ObjectKind, SessionId, SlotName, SlotOp, SlotValue, Version};
+use model::{Epoch, LogIndex, ObjectKind, SessionId, SlotName, SlotOp, SlotValue, Version};
 
-use super::interface::{Recipients, SubscriberId};
+use super::interface::{Position, Recipients, SubscriberId};
 use crate::effect::ObjectSync;
 use crate::limits::TOMBSTONES_MAX;
+use crate::wire::Place;
 
 /// The newest change of a slot: its value, or its removal.
 pub(super) type Change = (SlotName, Option<SlotValue>);
@@ -39,6 +40,16 @@ pub(super) struct Object {
     blocked: BTreeSet<SessionId>,
     /// `subscribers`, until one joins or leaves.
     recipients: Option<Arc<[SubscriberId]>>,
+    /// The subscribers that must get every message.
+    pub(super) followers: BTreeSet<SubscriberId>,
+    /// The followers that wait for the messages after a place.
+    pub(super) behind: BTreeMap<SubscriberId, Place>,
+    /// The object has had no message since this place, as long as it is open.
+    pub(super) quiet_after: Place,
+    /// Whether the object is in the queue for the origin's messages.
+    pub(super) is_recalling: bool,
+    /// The entry that all followers were last told of.
+    pub(super) marked: LogIndex,
 }
 
 /// What a subscriber was not sent.
@@ -62,6 +73,10 @@ pub(super) struct Use {
     /// Whether the held state, or the one that is about to be opened, includes everything that was
     /// acknowledged before the client subscribed.
     pub(super) fresh: bool,
+    /// Whether the client must get every message.
+    pub(super) follows: bool,
+    /// The position that such a client has reached elsewhere.
+    pub(super) since: Option<Position>,
 }
 
 impl Object {
@@ -77,6 +92,11 @@ impl Object {
             lagging: BTreeMap::new(),
             blocked: BTreeSet::new(),
             recipients: None,
+            followers: BTreeSet::new(),
+            behind: BTreeMap::new(),
+            quiet_after: Place::default(),
+            is_recalling: false,
+            marked: LogIndex(0),
         }
     }
 
@@ -112,6 +132,8 @@ impl Object {
     /// The subscriber left the object.
     pub(super) fn release(&mut self, subscriber: SubscriberId) {
         self.lagging.remove(&subscriber);
+        self.followers.remove(&subscriber);
+        self.behind.remove(&subscriber);
         if self.subscribers.remove(&subscriber) {
             self.recipients = None;
         }
@@ -162,14 +184,16 @@ impl Object {
         lag.slots.extend(slots);
     }
 
+    /// All subscribers. The list is shared until one joins or leaves.
+    pub(super) fn subscriber_list(&mut self) -> Arc<[SubscriberId]> {
+        let list = || self.subscribers.iter().copied().collect();
+        self.recipients.get_or_insert_with(list).clone()
+    }
+
     /// All subscribers but one.
     pub(super) fn subscribers_except(&mut self, except: Option<SubscriberId>) -> Recipients {
-        let subscribers = self
-            .recipients
-            .get_or_insert_with(|| self.subscribers.iter().copied().collect())
-            .clone();
         Recipients::Many {
-            subscribers,
+            subscribers: self.subscriber_list(),
             except,
         }
     }

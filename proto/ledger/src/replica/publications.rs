@@ -222,6 +222,7 @@ impl Replica {
             | Answer::UnknownEdge
             | Answer::Nothing
             | Answer::Object(_)
+            | Answer::Room(_)
             | Answer::Edge(_) => return false,
         }
         true

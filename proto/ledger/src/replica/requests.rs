@@ -166,6 +166,9 @@ impl Replica {
                 self.finish_if_drained(id, now);
             }
         }
+        for (may_return, present) in member.present.into_values() {
+            self.depart_from(present, may_return, now);
+        }
         for key in member.keys {
             self.unsubscribe(subscriber, &key, now);
         }

@@ -87,6 +87,7 @@ impl Replica {
         for id in ids {
             self.pump(id, now);
         }
+        self.pump_operations(now);
     }
 
     /// Sends the requests of a session that may be sent.

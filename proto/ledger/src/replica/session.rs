@@ -447,7 +447,7 @@ mod tests {
         let mut session = session(false, WINDOW + 10);
         assert_eq!(send_all(&mut session), (1..=WINDOW).collect::<Vec<_>>());
         session.answered(2);
-        assert_eq!(send_all(&mut session), [], "1 holds the window");
+        assert_eq!(send_all(&mut session), [0_u64; 0], "1 holds the window");
         session.answered(1);
         assert_eq!(send_all(&mut session), [WINDOW + 1, WINDOW + 2]);
     }
@@ -459,7 +459,7 @@ mod tests {
         assert_eq!(session.gap(1), Gap::Again);
         assert_eq!(send_all(&mut session), [1, 2, 3, 4, 5]);
         assert_eq!(session.gap(1), Gap::Known);
-        assert_eq!(send_all(&mut session), []);
+        assert_eq!(send_all(&mut session), [0_u64; 0]);
         session.answered(1);
         assert_eq!(session.gap(2), Gap::Again);
         assert_eq!(send_all(&mut session), [2, 3, 4, 5]);

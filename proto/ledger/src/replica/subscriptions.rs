@@ -81,6 +81,8 @@ impl Replica {
                 // The entry that opens the object comes after everything that was acknowledged
                 // before it was proposed.
                 fresh: !exists,
+                follows: false,
+                since: None,
             });
             self.uses_waiting += 1;
         }
@@ -122,6 +124,7 @@ impl Replica {
             }
             self.unsubscribe(who, key, now);
         }
+        self.end_presence(who, key, now);
     }
 
     pub(super) fn unsubscribe(&mut self, who: SubscriberId, key: &ObjectKey, now: Instant) {
@@ -149,9 +152,9 @@ impl Replica {
         // An open that no origin received costs an entry here and nothing when the edge attaches.
         // The object may be wanted again, and opens would pile up.
         let is_asked = object.held.is_some() || self.was_given(object.open_seq);
-        if !is_asked && !self.is_connected() {
-            self.timers
-                .set(Timer::Linger(key.into()), now + self.setup.linger);
+        if (!is_asked && !self.is_connected()) || self.operations.concern(&key) {
+            let again = now + self.setup.linger.max(limits::OPERATIONS_TICK);
+            self.timers.set(Timer::Linger(key.into()), again);
             return;
         }
         let mut blocked = self.objects.remove(&key);
@@ -171,6 +174,7 @@ impl Replica {
 
     /// Opens the object in the ledger, with the version that is held.
     pub(super) fn propose_open(&mut self, key: &ObjectKey) {
+        self.interrupt(key);
         let Some(object) = self.objects.get_mut(key) else {
             return;
         };
@@ -237,6 +241,10 @@ impl Replica {
             return;
         };
         member.keys.remove(key);
+        // Presence that has begun lasts until the client leaves. Refused subscriptions must not pile up here.
+        if member.present.len() > limits::OBJECTS_PER_SUBSCRIBER_MAX {
+            member.present.remove(key);
+        }
         let session = member.session.and_then(|id| self.sessions.get_mut(&id));
         let Some(session) = session else {
             return;

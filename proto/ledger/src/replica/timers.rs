@@ -22,6 +22,10 @@ pub(super) enum Timer {
     Linger(Box<ObjectKey>),
     /// The client of the session has been gone for long enough.
     Departed(SessionId),
+    /// Operations wait.
+    Operations,
+    /// Followers are told the edge's position.
+    Mark,
 }
 
 /// Timers, each at most once.

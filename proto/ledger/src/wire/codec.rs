@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use model::LogIndex;
 
-use super::{ToEdge, ToOrigin};
+use super::{Place, ToEdge, ToOrigin};
 use crate::codec::{
     Coded as _, Error, FORMAT, Reader, decode, encode, encode_with, layout, put_bytes, put_several,
 };
 use crate::command::Command;
 use crate::effect::Effect;
-use crate::limits::{COMMAND_BYTES_MAX, MESSAGE_BYTES_MAX};
+use crate::limits::{COMMAND_BYTES_MAX, MESSAGE_BYTES_MAX, RECALLED_MAX, VALUE_BYTES_MAX};
 
 impl ToOrigin {
     /// The message as it travels.
@@ -73,7 +73,18 @@ impl ToEdge {
     }
 }
 
+/// A recalled message.
+impl crate::codec::Coded for Bytes {
+    fn put(&self, to: &mut Vec<u8>) {
+        put_bytes(to, self);
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, Error> {
+        from.bytes("message", VALUE_BYTES_MAX)
+    }
+}
+
 layout! {
+    struct Place { index, ordinal }
     enum ToOrigin {
         0 => Attach {
             edge,
@@ -90,6 +101,8 @@ layout! {
             objects: several(MESSAGE_BYTES_MAX),
             streams: several(MESSAGE_BYTES_MAX),
         },
+        6 => EnableRooms,
+        7 => Recall { key, after },
     }
     enum ToEdge {
         0 => Attached {
@@ -110,6 +123,8 @@ layout! {
             streams: several(MESSAGE_BYTES_MAX),
         },
         8 => Part(applied),
+        9 => Rooms { is_enabled, index },
+        10 => Recalled { after, complete_after, messages: several(RECALLED_MAX) },
     }
 }
 

@@ -10,5 +10,6 @@ mod corpus;
 mod golden;
 mod quota;
 mod replica;
+mod rooms;
 mod transcript;
 mod watchers;

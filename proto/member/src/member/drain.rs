@@ -137,6 +137,7 @@ impl Member {
                 message,
             }),
             watchers::Output::Propose(command) => self.queue(command),
+            watchers::Output::RoomsWanted => self.outputs.push_back(Output::RoomsWanted),
             watchers::Output::ReadIndex { ctx } => {
                 // Without a leader there is no answer, and the request is repeated.
                 let _ = self.node.handle_read(ctx);
@@ -150,12 +151,13 @@ impl Member {
 
     pub(super) fn apply(&mut self, index: LogIndex, term: u64, command: &Command, bytes: usize) {
         let applied = self.ledger.apply(index, command);
-        if self.ledger.tables().enabled() == Some(index) {
-            // A program older than 0.3.0 would skip these entries silently. It refuses a snapshot with tables.
+        if [self.ledger.tables().enabled(), self.ledger.rooms_enabled()].contains(&Some(index)) {
+            // An earlier release would skip the new entries silently, but it refuses a snapshot with their state.
             self.since_saved.0 = self.setup.snapshot_entries.saturating_sub(1);
         }
         self.watchers.handle_applied(&self.ledger, &applied);
         self.leases.handle_applied(&applied, self.lease_time());
+        self.leases.handle_orphans(&self.ledger, self.lease_time());
         if let Command::OriginRemoved(origin) = command {
             self.removed.remove(origin);
         }

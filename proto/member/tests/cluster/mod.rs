@@ -229,6 +229,7 @@ impl Cluster {
                 return;
             };
             match output {
+                Output::RoomsWanted => panic!("no client makes operations"),
                 Output::ToPeer { to, message } => {
                     self.mail.push_back((number, to.0.get(), message, None));
                 }

@@ -11,9 +11,17 @@ use crate::object::ask::Asks;
 use crate::object::{
     Bounds, Collapse, ObjectMessage, WireEvent, body, decode_value, encode_value, from_message,
 };
+use crate::room;
 
 /// Parses the bytes as a body. The first byte selects the encoding.
 pub fn object(bytes: &[u8]) {
+    if let Ok(args) = amf::amf0::read_all(bytes) {
+        for method in [room::INCREMENT, room::APPEND, room::PRESENCE] {
+            if let Some(Ok(call)) = room::Call::parse(method, &args) {
+                assert!(call.number - call.first < room::NUMBERS_MAX);
+            }
+        }
+    }
     let Some((first, rest)) = bytes.split_first() else {
         return;
     };

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use model::object::ObjectAsk;
 use model::{SlotName, SlotOp};
 
-use super::value;
 use super::wire::{ObjectMessage, WireEvent};
+use super::{Follow, status, value};
 
 /// The requests in a client's message.
 #[derive(Debug, Default)]
@@ -16,6 +16,7 @@ pub(crate) struct Asks {
     pub(crate) unreadable: Vec<SlotName>,
     /// Messages to all subscribers that cannot be decoded or are too large.
     pub(crate) unreadable_sends: usize,
+    pub(crate) follow: Option<Follow>,
 }
 
 impl Asks {
@@ -40,6 +41,9 @@ impl Asks {
                 }
                 WireEvent::Unreadable { event: 3, slot } => all.unreadable.push(slot),
                 WireEvent::Send(_) => all.unreadable_sends += 1,
+                WireEvent::Status { code, level } if &*code == status::FOLLOW => {
+                    all.follow = Some(Follow::parse(&level));
+                }
                 WireEvent::Unreadable { .. }
                 | WireEvent::Change { .. }
                 | WireEvent::Success { .. }

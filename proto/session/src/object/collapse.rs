@@ -174,10 +174,14 @@ impl Collapse {
         self.pressure()
     }
 
-    /// Records the position of an update that is pushed, for a subscriber that has asked for positions.
-    pub fn note_position(&mut self, update: &ObjectUpdate, position: Position) {
+    /// Records the positions of an update that is pushed, for a subscriber that has asked for positions.
+    pub fn note_positions(
+        &mut self,
+        update: &ObjectUpdate,
+        positions: impl Iterator<Item = Position>,
+    ) {
         let events = update.events.iter().filter(|event| is_positioned(event));
-        self.positions.extend(events.map(|_| position));
+        self.positions.extend(positions.take(events.count()));
     }
 
     /// Takes the positions that belong to the updates of [`Self::take`].

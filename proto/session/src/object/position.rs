@@ -34,7 +34,9 @@ impl Position {
         })
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    /// Reads `LOG.INDEX.ORDINAL`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
         let (log, rest) = text.split_once('.')?;
         let (index, ordinal) = rest.split_once('.')?;
         Some(Self {
@@ -42,6 +44,26 @@ impl Position {
             index: index.parse().ok()?,
             ordinal: ordinal.parse().ok()?,
         })
+    }
+}
+
+/// A client's request for every message of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Follow {
+    /// From the beginning of this subscription.
+    FromNow,
+    /// After the position that it has reached before.
+    After(Position),
+}
+
+impl Follow {
+    /// Reads the level of a [`FOLLOW`](crate::room::FOLLOW) status. An invalid position belongs to no log, so its client is told of a gap.
+    #[must_use]
+    pub fn parse(level: &str) -> Self {
+        match level {
+            "" => Self::FromNow,
+            _ => Self::After(Position::parse(level).unwrap_or_default()),
+        }
     }
 }
 

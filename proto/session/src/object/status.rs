@@ -9,6 +9,15 @@ pub const LEVEL: &str = "error";
 /// in place of the level. An extension, only for clients that number their requests.
 pub const SENT: &str = "SharedObject.Sent";
 
+/// The status with which a client asks for every message.
+pub const FOLLOW: &str = "SharedObject.Follow";
+
+/// The status that tells a follower its position.
+pub const PASSED: &str = "SharedObject.Passed";
+
+/// The status that tells a follower of a gap.
+pub const MISSED: &str = "SharedObject.Missed";
+
 /// All status codes that a server sends.
 pub const ALL: [ObjectStatus; 6] = [
     ObjectStatus::BadPersistence,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectUpdate};
-use model::{ObjectName, Version};
+use model::{ObjectKind, ObjectName, Version};
 
 use super::wire::{self, ObjectMessage, WireEvent, Writer};
 use super::{Position, position, status, value};
@@ -52,6 +52,22 @@ pub fn body_with_positions(
             ObjectEvent::Sent { seq } => out.status(status::SENT, &seq.to_string()),
             ObjectEvent::Status(what) => out.status(status::code(*what), status::LEVEL),
         }
+    }
+    out.finish()
+}
+
+/// Encodes the message that tells a follower the position that it has `passed`, or else that it may have missed messages.
+#[must_use]
+pub fn mark_body(
+    name: &ObjectName,
+    kind: ObjectKind,
+    passed: Option<Position>,
+    encoding: ObjectEncoding,
+) -> Bytes {
+    let mut out = Writer::new(encoding, name.as_str(), 0, wire::flags(kind));
+    match passed {
+        Some(position) => out.status(status::PASSED, &position.to_string()),
+        None => out.status(status::MISSED, "warning"),
     }
     out.finish()
 }

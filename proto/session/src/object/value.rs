@@ -45,6 +45,11 @@ pub(crate) fn read(bytes: &Bytes) -> Option<(SlotValue, usize)> {
     Some((SlotValue(whole.freeze()), len))
 }
 
+/// Whether a value is within the limits of a slot.
+pub(crate) fn is_readable(value: &SlotValue) -> bool {
+    read(&value.0).is_some()
+}
+
 /// Whether the payload is a valid message to all subscribers: a handler's name and its
 /// arguments. Others are dropped, because every subscriber would have to decode them.
 pub(crate) fn is_call(payload: &[u8]) -> bool {

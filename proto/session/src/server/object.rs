@@ -141,7 +141,7 @@ impl ServerSession {
         let (kind, version) = (read.kind(), Version(read.version));
         let access = self.objects.access(&name);
         let all = Asks::of(read);
-        let unreadable = all.unreadable.first().cloned();
+        let (unreadable, follow) = (all.unreadable.first().cloned(), all.follow);
         let (mut asks, refused) = all.split(self.objects.is_numbered);
         if asks.is_empty() && refused.is_empty() {
             return Ok(false);
@@ -180,6 +180,7 @@ impl ServerSession {
                     version,
                     access,
                     asks,
+                    follow,
                 })));
             }
         };
@@ -207,6 +208,19 @@ impl ServerSession {
         ]);
         self.out.command(StreamId::CONNECTION, "onStatus", [info]);
         self.out.limited(&why);
+    }
+
+    /// Sends [`SESSION_LOST`](crate::numbered::SESSION_LOST).
+    pub fn report_lost_session(&mut self) {
+        if self.is_connected() {
+            let why = "The cluster has forgotten this client's session. Connect with a new one.";
+            let info = Value::object([
+                ("level", Value::from(Level::Warning.as_str())),
+                ("code", crate::numbered::SESSION_LOST.into()),
+                ("description", why.into()),
+            ]);
+            self.out.command(StreamId::CONNECTION, "onStatus", [info]);
+        }
     }
 
     /// Refuses requests about an object with an invalid name. Such an object has no slots, so

@@ -377,7 +377,7 @@ fn messages_keep_their_positions_while_slots_are_merged() {
             version: Version(1),
             events: vec![event],
         };
-        collapse.note_position(&update, at(index));
+        collapse.note_positions(&update, std::iter::repeat(at(index)));
         match is_answer {
             true => collapse.push_answer(update),
             false => collapse.push(update),

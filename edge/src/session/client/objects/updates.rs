@@ -8,10 +8,10 @@ use std::time::Instant;
 use amf::Value;
 use bytes::Bytes;
 use ledger::replica::{CallId, CallResult};
-use model::ObjectName;
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
+use model::{ObjectKind, ObjectName};
 use session::event::ObjectEncoding;
-use session::object::{Collapse, Position, is_positioned};
+use session::object::{Collapse, Position};
 use session::{Reply, RequestId};
 
 use super::NO_RESPONSE;
@@ -47,7 +47,7 @@ impl Client {
             }
             if state.is_behind(&update.name) {
                 let pressure = state
-                    .buffer_for(update, position)
+                    .buffer_for(update, std::iter::repeat(position))
                     .push_answer(update.clone());
                 state.relieve(self, update, pressure);
             } else {
@@ -57,25 +57,40 @@ impl Client {
     }
 
     /// Handles an update for all subscribers.
-    pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate, position: Position) {
+    pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate) {
         let update = &encoded.update;
         self.update_objects(|state| {
             state.objects.end_broadcasts(update);
             state.spans.handle_update(update);
             if state.is_behind(&update.name) {
-                let pressure = state.buffer_for(update, position).push((**update).clone());
+                let buffer = state.buffer_for(update, encoded.positions.iter().copied());
+                let pressure = buffer.push((**update).clone());
                 state.relieve(self, update, pressure);
-            } else if state.objects.wants_positions && update.events.iter().any(is_positioned) {
-                state.send_update(update, position);
             } else {
                 let encoding = state.session.object_encoding();
-                let body = encoded.body(encoding);
+                let body = encoded.body(encoding, state.objects.wants_positions);
                 state
                     .session
                     .handle_object_body(body, encoding, Instant::now());
                 state.write_messages();
             }
         });
+    }
+
+    /// Tells a follower the position that it has `passed`, or else that it may have missed messages.
+    pub(crate) fn handle_mark(
+        &self,
+        name: &ObjectName,
+        kind: ObjectKind,
+        passed: Option<Position>,
+    ) {
+        let mut state = self.state.borrow_mut();
+        match passed {
+            Some(position) if state.objects.behind.contains_key(name) => {
+                state.objects.passed.insert(name.clone(), (kind, position));
+            }
+            Some(_) | None => state.send_mark(name, kind, passed),
+        }
     }
 
     /// Changes the state, and wakes the client's task if the client may be read again.
@@ -104,6 +119,11 @@ impl Client {
         let why = "too many requests of the client wait, or another connection has its session";
         self.state.borrow_mut().end(Ending::Broken(why.into()));
         self.wake.notify_one();
+    }
+
+    /// Tells a client that numbers its requests that the cluster has forgotten its numbers.
+    pub(crate) fn report_lost_session(self: &Rc<Self>) {
+        self.update(|state, _| state.session.report_lost_session());
     }
 
     /// Handles the result of a lock or unlock.
@@ -150,11 +170,28 @@ impl State {
         self.write_messages();
     }
 
-    /// The buffer that the update must be pushed to. It has the update's position.
-    fn buffer_for(&mut self, update: &ObjectUpdate, position: Position) -> &mut Collapse {
+    pub(super) fn send_mark(
+        &mut self,
+        name: &ObjectName,
+        kind: ObjectKind,
+        passed: Option<Position>,
+    ) {
+        let encoding = self.session.object_encoding();
+        let body = session::object::mark_body(name, kind, passed, encoding);
+        self.session
+            .handle_object_body(body, encoding, Instant::now());
+        self.write_messages();
+    }
+
+    /// The buffer that the update must be pushed to. It has the update's positions.
+    fn buffer_for(
+        &mut self,
+        update: &ObjectUpdate,
+        positions: impl Iterator<Item = Position>,
+    ) -> &mut Collapse {
         let buffer = self.objects.behind.entry(update.name.clone()).or_default();
         if self.objects.wants_positions {
-            buffer.note_position(update, position);
+            buffer.note_positions(update, positions);
         }
         buffer
     }
@@ -163,35 +200,33 @@ impl State {
 /// An update for all subscribers, encoded when the first client needs it.
 pub(crate) struct EncodedUpdate {
     update: Arc<ObjectUpdate>,
-    amf0: OnceCell<Bytes>,
-    amf3: OnceCell<Bytes>,
+    /// One for each message in the update.
+    positions: Vec<Position>,
+    /// In AMF0 and AMF3, each without and with positions.
+    bodies: [[OnceCell<Bytes>; 2]; 2],
 }
 
 impl EncodedUpdate {
-    pub(crate) const fn new(update: Arc<ObjectUpdate>) -> Self {
+    pub(crate) fn new(update: Arc<ObjectUpdate>, positions: Vec<Position>) -> Self {
         Self {
             update,
-            amf0: OnceCell::new(),
-            amf3: OnceCell::new(),
+            positions,
+            bodies: Default::default(),
         }
     }
 
     /// Bytes of the longest encoded body.
     pub(crate) fn bytes(&self) -> usize {
-        let bodies = [&self.amf0, &self.amf3].into_iter();
-        bodies
-            .filter_map(OnceCell::get)
-            .map(Bytes::len)
-            .max()
-            .unwrap_or(0)
+        let bodies = self.bodies.iter().flatten().filter_map(OnceCell::get);
+        bodies.map(Bytes::len).max().unwrap_or(0)
     }
 
-    fn body(&self, encoding: ObjectEncoding) -> Bytes {
-        let cell = match encoding {
-            ObjectEncoding::Amf0 => &self.amf0,
-            ObjectEncoding::Amf3 => &self.amf3,
-        };
-        cell.get_or_init(|| session::object::body(&self.update, encoding))
+    fn body(&self, encoding: ObjectEncoding, wants_positions: bool) -> Bytes {
+        let has_positions = wants_positions && !self.positions.is_empty();
+        let cell =
+            &self.bodies[usize::from(encoding == ObjectEncoding::Amf3)][usize::from(has_positions)];
+        let positions = self.positions.iter().copied().filter(|_| has_positions);
+        cell.get_or_init(|| session::object::body_with_positions(&self.update, encoding, positions))
             .clone()
     }
 }

@@ -321,6 +321,7 @@ impl Lab {
                     }
                     self.commit(bytes);
                 }
+                watchers::Output::RoomsWanted => panic!("no client makes operations"),
                 watchers::Output::ReadIndex { ctx } => {
                     if self.origins[origin].leader {
                         let index = LogIndex(self.log.len() as u64);

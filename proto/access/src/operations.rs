@@ -1,0 +1,257 @@
+//! Who may increment, append and be present in shared objects, and under which name.
+
+use crate::pattern::is_in_folders;
+use crate::{Client, OperationLimits, Policy, Verb};
+
+/// The actions that a rule can allow without allowing other writes.
+pub const OPERATIONS: [Verb; 3] = [Verb::Increment, Verb::Append, Verb::Presence];
+
+/// An operation that a client asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted<'a> {
+    /// One of [`OPERATIONS`].
+    pub verb: Verb,
+    /// The name of the object.
+    pub object: &'a str,
+    /// The slot of an increment or an append.
+    pub slot: Option<&'a str>,
+    /// The amount of an increment.
+    pub by: Option<f64>,
+}
+
+/// The terms on which an operation is allowed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Allowed {
+    /// The number of the rule. All operations that it allows count against one rate.
+    pub rule: usize,
+    /// See [`OperationLimits::rate`].
+    pub rate: Option<u32>,
+    /// See [`OperationLimits::keep`].
+    pub keep: Option<u32>,
+}
+
+/// The name of a client that others can trust.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The `sub` of its token, the name of its issued key, or its user.
+    pub name: String,
+    /// Which of them: `token`, `key` or `user`.
+    pub by: &'static str,
+}
+
+/// What rules, keys and tokens say about the operations of one connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rights {
+    allowances: Vec<Allowance>,
+    /// The operations that some rule is about. The default for writing does not include them.
+    pub(crate) ruled: Vec<Verb>,
+    pub(crate) identity: Option<Identity>,
+}
+
+#[derive(Clone, Debug)]
+struct Allowance {
+    verb: Verb,
+    folder: String,
+    rule: usize,
+    limits: OperationLimits,
+}
+
+impl Rights {
+    /// The rights of a client of an instance of an application.
+    pub(crate) fn of(policy: &Policy, app: &str, instance: &str, client: &Client<'_>) -> Self {
+        let is_valid = |until: Option<std::time::Duration>| until.is_none_or(|it| client.now < it);
+        let tokens = client.tokens.iter();
+        let tokens = tokens.filter(|it| it.fault.is_none() && is_valid(it.until));
+        let tokens = tokens.flat_map(|token| {
+            let folders = token.on.iter().filter_map(|on| on.folder_in(app, instance));
+            folders.map(move |folder| (token, folder))
+        });
+        let keys = client.issued.iter().filter(|it| is_valid(it.until));
+        let keys = keys.filter_map(|it| Some((&it.key, it.key.on.folder_in(app, instance)?)));
+
+        let mut allowances = Vec::new();
+        for verb in OPERATIONS {
+            let mut allow = |folder, rule, limits| {
+                allowances.push(Allowance {
+                    verb,
+                    folder,
+                    rule,
+                    limits,
+                });
+            };
+            for (number, rule) in policy.rules.iter().enumerate() {
+                if rule.may.contains(&verb) && rule.admits(verb, client, None).is_ok() {
+                    let everything = crate::Pattern::everything();
+                    let on = rule.on.as_ref().unwrap_or(&everything);
+                    if let Some(folder) = on.folder_in(app, instance) {
+                        allow(folder, number, rule.operations.clone());
+                    }
+                }
+            }
+            let takes_tokens = [verb, Verb::Write]
+                .iter()
+                .any(|it| policy.tokens.contains(it));
+            let of_tokens = tokens
+                .clone()
+                .filter(|(it, _)| takes_tokens && it.may.contains(&verb));
+            let of_keys = keys.clone().filter(|(it, _)| it.may.contains(&verb));
+            for folder in of_tokens.map(|it| it.1).chain(of_keys.map(|it| it.1)) {
+                allow(folder, 0, OperationLimits::default());
+            }
+        }
+
+        let names = tokens.filter_map(|(token, _)| Some((token.subject.as_deref()?, "token")));
+        let names = names.chain(keys.map(|(key, _)| (key.name.as_str(), "key")));
+        let mut names = names.chain(client.user.map(|user| (user, "user")));
+        Self {
+            allowances,
+            ruled: OPERATIONS
+                .into_iter()
+                .filter(|it| policy.governs(*it))
+                .collect(),
+            identity: names.next().map(|(name, by)| Identity {
+                name: name.to_owned(),
+                by,
+            }),
+        }
+    }
+
+    /// The terms with the highest rate among those that allow the operation.
+    pub(crate) fn decide(&self, wanted: Wanted<'_>) -> Result<Allowed, String> {
+        let Wanted { verb, object, .. } = wanted;
+        let mut refusal = format!("No rule, key or token allows this client to {verb} here.");
+        let mut best: Option<Allowed> = None;
+        for allowance in self.allowances.iter().filter(|it| it.verb == verb) {
+            if !is_in_folders(object, std::iter::once(&*allowance.folder)) {
+                continue;
+            }
+            let OperationLimits { rate, keep, .. } = allowance.limits;
+            let speed = |rate: Option<u32>| rate.unwrap_or(u32::MAX);
+            match allowance.limits.check(wanted) {
+                Ok(()) if best.is_none_or(|best| speed(best.rate) < speed(rate)) => {
+                    let rule = allowance.rule;
+                    best = Some(Allowed { rule, rate, keep });
+                }
+                Ok(()) => {}
+                Err(why) => refusal = why,
+            }
+        }
+        best.ok_or(refusal)
+    }
+}
+
+impl OperationLimits {
+    fn check(&self, wanted: Wanted<'_>) -> Result<(), String> {
+        let is_listed = |slot| self.slots.is_empty() || self.slots.iter().any(|it| it == slot);
+        if !wanted.slot.is_none_or(is_listed) {
+            return Err(format!("No rule allows to {} this slot.", wanted.verb));
+        }
+        match (wanted.by, self.step) {
+            (Some(by), Some(step)) if !(by > 0.0 && by <= step) => Err(format!(
+                "The access rule allows only amounts above 0 and up to {step}."
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{Key, Rule, Token, TokenFault};
+
+    fn wanted(verb: Verb, slot: &str, by: f64) -> Wanted<'_> {
+        Wanted {
+            verb,
+            object: "room",
+            slot: Some(slot),
+            by: Some(by),
+        }
+    }
+
+    #[test]
+    fn a_rule_allows_only_its_operation_slots_and_step() {
+        let likes = |rate, keys| Rule {
+            may: vec![Verb::Increment],
+            on: "show/*/room".parse().ok(),
+            keys,
+            operations: OperationLimits {
+                slots: vec!["likes".to_owned()],
+                step: Some(1.0),
+                keep: None,
+                rate: Some(rate),
+            },
+            ..Rule::default()
+        };
+        let policy = Policy {
+            rules: vec![likes(5, Vec::new()), likes(50, vec![Key::new("team")])],
+            ..Policy::default()
+        };
+        let mut client = Client::at([192, 0, 2, 1].into());
+        let rights = Rights::of(&policy, "show", "a", &client);
+        let like = wanted(Verb::Increment, "likes", 1.0);
+        assert_eq!(rights.decide(like).unwrap().rate, Some(5));
+        for refused in [
+            wanted(Verb::Append, "likes", 1.0),
+            wanted(Verb::Increment, "score", 1.0),
+            wanted(Verb::Increment, "likes", 2.0),
+            wanted(Verb::Increment, "likes", -1.0),
+            Wanted {
+                object: "rooms",
+                ..like
+            },
+        ] {
+            assert!(rights.decide(refused).is_err(), "{refused:?}");
+        }
+        assert!(
+            Rights::of(&policy, "other", "a", &client)
+                .decide(like)
+                .is_err()
+        );
+        client.keys.push("team");
+        let allowed = Rights::of(&policy, "show", "a", &client)
+            .decide(like)
+            .unwrap();
+        assert_eq!((allowed.rule, allowed.rate), (1, Some(50)));
+    }
+
+    #[test]
+    fn only_a_valid_token_for_the_instance_gives_a_name_and_rights() {
+        let policy = Policy {
+            tokens: vec![Verb::Write],
+            ..Policy::default()
+        };
+        let valid = Token {
+            may: vec![Verb::Append],
+            on: vec!["show/a".parse().unwrap()],
+            subject: Some("amy".to_owned()),
+            ..Token::default()
+        };
+        let rights = |token: Token| {
+            let mut client = Client::at([192, 0, 2, 1].into());
+            client.tokens.push(token);
+            let rights = Rights::of(&policy, "show", "a", &client);
+            let may_append = rights.decide(wanted(Verb::Append, "chat", 1.0)).is_ok();
+            (rights.identity.map(|it| it.name), may_append)
+        };
+        assert_eq!(rights(valid.clone()), (Some("amy".to_owned()), true));
+        for invalid in [
+            Token {
+                until: Some(Duration::ZERO),
+                ..valid.clone()
+            },
+            Token {
+                fault: Some(TokenFault::Address),
+                ..valid.clone()
+            },
+            Token {
+                on: vec!["show/b".parse().unwrap()],
+                ..valid.clone()
+            },
+        ] {
+            assert_eq!(rights(invalid), (None, false));
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Applies operations to objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{EdgeLife, Epoch, LogIndex, ObjectKey, SessionId, SlotName, SlotValue, Version};
+
+use super::presence::{Member, Presence, Room};
+use super::results::{Client, Results};
+use super::{Action, Entry, Operation, Verdict, values};
+use crate::codec::Error;
+use crate::codec::pieces::{PieceReader, PieceWriter};
+use crate::object::{Effect, Event, Events, ObjectChange, Objects, presence_slot};
+use crate::table::Table;
+
+/// The writer of all changes by operations. No client has this session, so each must have seen such a change before
+/// it can overwrite it.
+const NOBODY: SessionId = SessionId(0);
+
+/// The state that operations need besides the objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rooms {
+    enabled: Option<LogIndex>,
+    results: Results,
+    presence: Presence,
+}
+
+/// [`Rooms`] as a snapshot holds them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Saved {
+    pub(crate) enabled: Option<LogIndex>,
+    results: Table<SessionId, Client>,
+    presence: Table<ObjectKey, Room>,
+}
+
+/// The changes of one entry, combined for each object.
+struct Changes<'a> {
+    objects: &'a mut Objects,
+    events: &'a mut Events,
+    combined: BTreeMap<ObjectKey, Combined>,
+}
+
+#[derive(Default)]
+struct Combined {
+    epoch: Epoch,
+    version: Version,
+    cleared: bool,
+    slots: BTreeMap<SlotName, Option<SlotValue>>,
+}
+
+impl Rooms {
+    pub(crate) const fn enabled(&self) -> Option<LogIndex> {
+        self.enabled
+    }
+
+    /// The lost edges whose clients are still present.
+    pub(crate) const fn orphans(&self) -> &BTreeSet<EdgeLife> {
+        self.presence.orphans()
+    }
+
+    /// An edge is lost. Its clients stay present until [`Entry::Expire`], so that they can reconnect.
+    pub(crate) fn lose(&mut self, edge: &EdgeLife) {
+        self.presence.lose(edge);
+    }
+
+    pub(crate) fn apply(&mut self, entry: &Entry, objects: &mut Objects, events: &mut Events) {
+        match entry {
+            Entry::Enable => {
+                self.enabled.get_or_insert(events.index);
+                objects.reserve_presence_slots();
+            }
+            Entry::Expire(edge) if self.orphans().contains(edge) => {
+                let mut changes = Changes::new(objects, events);
+                for (key, client) in self.presence.at(edge) {
+                    self.remove_member(&key, client, &mut changes);
+                }
+                changes.finish();
+            }
+            Entry::Expire(_) => {}
+        }
+    }
+
+    /// Applies the operations of an edge.
+    pub(crate) fn operate(
+        &mut self,
+        operations: &[Operation],
+        edge: &EdgeLife,
+        objects: &mut Objects,
+        events: &mut Events,
+    ) -> Vec<Verdict> {
+        if self.enabled.is_none() {
+            return vec![Verdict::NotOpen; operations.len()];
+        }
+        let mut changes = Changes::new(objects, events);
+        let verdicts = operations.iter();
+        let verdicts = verdicts.map(|operation| self.apply_once(operation, edge, &mut changes));
+        let verdicts = verdicts.collect();
+        changes.finish();
+        verdicts
+    }
+
+    fn apply_once(
+        &mut self,
+        operation: &Operation,
+        edge: &EdgeLife,
+        changes: &mut Changes<'_>,
+    ) -> Verdict {
+        let Operation { client, number, .. } = *operation;
+        if operation.first.is_some()
+            && let Some(verdict) = self.results.get(client, number)
+        {
+            return verdict;
+        }
+        let (Ok(verdict) | Err(verdict)) = self.perform(operation, edge, changes);
+        if let Some(first) = operation.first
+            && !matches!(verdict, Verdict::Locked | Verdict::NotOpen)
+        {
+            let index = changes.events.index;
+            self.results.insert(client, first..=number, verdict, index);
+        }
+        verdict
+    }
+
+    fn perform(
+        &mut self,
+        operation: &Operation,
+        edge: &EdgeLife,
+        changes: &mut Changes<'_>,
+    ) -> Result<Verdict, Verdict> {
+        let Operation {
+            ref key,
+            client,
+            number,
+            ..
+        } = *operation;
+        let opened_by = changes.objects.opened_by(key);
+        if operation.action.needs_open() && !opened_by.is_some_and(|all| all.contains(edge)) {
+            return Err(Verdict::NotOpen);
+        }
+        let member = self.presence.get(key, client);
+        let is_overtaken = member.is_some_and(|member| member.number > number);
+        // An edge speaks only for the clients that are connected to it, in this life or an earlier one.
+        let own = member.filter(|member| !is_overtaken && member.edge.edge == edge.edge);
+        match &operation.action {
+            Action::Increment { slot, by } => {
+                return changes.update(operation, slot, |it| values::increment(it, (*by).into()));
+            }
+            Action::Append { slot, item, max } => {
+                return changes.update(operation, slot, |it| values::append(it, item, *max));
+            }
+            Action::Enter(_) | Action::Leave if is_overtaken => {}
+            Action::Enter(value) => {
+                let slot = presence_slot(client);
+                let bytes = (slot.as_str().len() + value.0.len()) as u64;
+                if !self.presence.has_room(key, client, bytes) {
+                    let limit = "presence in the object";
+                    return Err(Verdict::Full { limit });
+                }
+                changes.put(key, slot, Some(value.clone()))?;
+                let edge = edge.clone();
+                let member = Member {
+                    edge,
+                    number,
+                    bytes,
+                };
+                self.presence.insert(key, client, member);
+            }
+            Action::Depart if own.is_none() => {}
+            Action::Leave | Action::Depart => self.remove_member(key, client, changes),
+            Action::Adopt => {
+                if let Some(mut member) = own.cloned() {
+                    member.edge = edge.clone();
+                    self.presence.insert(key, client, member);
+                }
+            }
+        }
+        Ok(Verdict::Done)
+    }
+
+    fn remove_member(&mut self, key: &ObjectKey, client: SessionId, changes: &mut Changes<'_>) {
+        self.presence.remove(key, client);
+        // No limit refuses a removal.
+        let _ = changes.put(key, presence_slot(client), None);
+    }
+
+    pub(crate) fn save(&self) -> Saved {
+        Saved {
+            enabled: self.enabled,
+            results: self.results.all().clone(),
+            presence: self.presence.all().clone(),
+        }
+    }
+
+    pub(crate) fn restored(saved: Saved, is_registered: impl Fn(&EdgeLife) -> bool) -> Self {
+        Self {
+            enabled: saved.enabled,
+            results: Results::restored(saved.results),
+            presence: Presence::restored(saved.presence, is_registered),
+        }
+    }
+}
+
+impl<'a> Changes<'a> {
+    const fn new(objects: &'a mut Objects, events: &'a mut Events) -> Self {
+        Self {
+            objects,
+            events,
+            combined: BTreeMap::new(),
+        }
+    }
+
+    /// Replaces an ordinary slot by a function of its value.
+    fn update(
+        &mut self,
+        operation: &Operation,
+        slot: &SlotName,
+        change: impl FnOnce(Option<&SlotValue>) -> Result<(SlotValue, f64), Verdict>,
+    ) -> Result<Verdict, Verdict> {
+        let key = &operation.key;
+        if crate::object::is_presence_slot(slot) {
+            return Err(Verdict::WrongType);
+        }
+        if self
+            .objects
+            .blocks(key, operation.session.unwrap_or(NOBODY))
+        {
+            return Err(Verdict::Locked);
+        }
+        let (value, number) = change(self.objects.slot(key, slot))?;
+        self.put(key, slot.clone(), Some(value))?;
+        Ok(Verdict::Number(number.into()))
+    }
+
+    fn put(
+        &mut self,
+        key: &ObjectKey,
+        slot: SlotName,
+        value: Option<SlotValue>,
+    ) -> Result<(), Verdict> {
+        let index = self.events.index;
+        let written = self.objects.put_slot(key, slot, value, NOBODY, index);
+        let written = written.map_err(|limit| Verdict::Full { limit })?;
+        if let Some((
+            epoch,
+            ObjectChange::Slots {
+                version,
+                cleared,
+                slots,
+            },
+        )) = written
+        {
+            let combined = self.combined.entry(key.clone()).or_default();
+            if cleared {
+                combined.cleared = true;
+                combined.slots.clear();
+            }
+            (combined.epoch, combined.version) = (epoch, version);
+            combined.slots.extend(slots);
+        }
+        Ok(())
+    }
+
+    fn finish(self) {
+        for (key, combined) in self.combined {
+            self.objects.remove_if_unused(&key, self.events);
+            self.events.all.push(Event::Effect(Effect::Changed {
+                key,
+                epoch: combined.epoch,
+                by: None,
+                change: ObjectChange::Slots {
+                    version: combined.version,
+                    cleared: combined.cleared,
+                    slots: combined.slots.into_iter().collect(),
+                },
+            }));
+        }
+    }
+}
+
+impl Saved {
+    pub(crate) fn write<E>(&self, out: &mut PieceWriter<'_, E>) -> Result<(), E> {
+        out.put(&self.enabled.unwrap_or_default())?;
+        out.rows(self.results.len(), self.results.iter())?;
+        out.rows(self.presence.len(), self.presence.iter())
+    }
+
+    pub(crate) fn read(from: &mut PieceReader<'_>) -> Result<Self, Error> {
+        let mut read = Self {
+            enabled: Some(from.take()?),
+            ..Self::default()
+        };
+        from.rows(|id, client| drop(read.results.insert(id, client)))?;
+        from.rows(|key, room| drop(read.presence.insert(key, room)))?;
+        Ok(read)
+    }
+}

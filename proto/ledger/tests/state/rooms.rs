@@ -1,0 +1,192 @@
+//! Operations in the ledger: their stored bytes, and the limits of presence.
+
+use bytes::Bytes;
+use model::{
+    AppInstance, EdgeId, EdgeLife, InstanceName, LogIndex, ObjectKey, ObjectKind, ObjectName,
+    SessionId, SlotName, SlotValue, VhostName,
+};
+use selvage_ledger::limits::{PRESENCE_BYTES_MAX, PRESENT_MAX};
+use selvage_ledger::room::{self, Action, Entry, Operation, Verdict};
+use selvage_ledger::{Answer, Command, Effect, Ledger, Proposal, Request, edge, object};
+
+/// A ledger with one edge that has one persistent object open.
+struct Stage {
+    ledger: Ledger,
+    seq: u64,
+    /// All entries, in hexadecimal.
+    log: String,
+}
+
+fn life() -> EdgeLife {
+    EdgeLife {
+        edge: EdgeId::new("e").unwrap(),
+        incarnation: 1,
+    }
+}
+
+fn key() -> ObjectKey {
+    let at = AppInstance {
+        vhost: VhostName::default_vhost(),
+        app: "a".parse().unwrap(),
+        instance: InstanceName::default_instance(),
+    };
+    let name = ObjectName::new("o").unwrap();
+    ObjectKey { name, at }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .map(|digit| char::from_digit(digit.into(), 16).unwrap())
+        .collect()
+}
+
+impl Stage {
+    fn new() -> Self {
+        let mut stage = Self {
+            ledger: Ledger::new(),
+            seq: 0,
+            log: String::new(),
+        };
+        stage.propose(edge::Request::Register.into());
+        let (key, kind, have) = (key(), ObjectKind::Persistent, None);
+        stage.propose(object::Request::Open { key, kind, have }.into());
+        stage.apply(&Command::Room(Entry::Enable));
+        stage
+    }
+
+    fn apply(&mut self, command: &Command) -> Vec<Effect> {
+        let bytes = command.encode();
+        assert_eq!(Command::decode(&bytes).as_ref(), Ok(command));
+        self.log += &format!("{}\n", hex(&bytes));
+        let index = LogIndex(self.ledger.applied().0 + 1);
+        let effects = self.ledger.apply(index, command).effects;
+        assert_eq!(
+            Ledger::restore(self.ledger.snapshot()).as_ref(),
+            Ok(&self.ledger)
+        );
+        effects
+    }
+
+    fn propose(&mut self, request: Request) -> Vec<Effect> {
+        self.seq += 1;
+        self.apply(&Command::Propose(Proposal {
+            session: SessionId(1 << 64),
+            seq: self.seq,
+            edge: life(),
+            durable: false,
+            trace: Bytes::new(),
+            request,
+        }))
+    }
+
+    /// Each action is the operation `number` of one client.
+    fn operate(
+        &mut self,
+        number: u64,
+        actions: impl IntoIterator<Item = (usize, Action)>,
+    ) -> Vec<Verdict> {
+        let operations = actions.into_iter().map(|(client, action)| Operation {
+            key: key(),
+            client: SessionId(client as u128),
+            number,
+            first: Some(number),
+            session: None,
+            action,
+        });
+        let effects = self.propose(room::Request::Operate(operations.collect()).into());
+        assert!(effects.len() <= 2, "the answer, and one change for all");
+        let Effect::Answer {
+            answer: Answer::Room(room::Answer::Operated(verdicts)),
+            ..
+        } = &effects[0]
+        else {
+            panic!("{effects:?}");
+        };
+        verdicts.clone()
+    }
+}
+
+fn enter(bytes: usize) -> Action {
+    Action::Enter(SlotValue(vec![5; bytes].into()))
+}
+
+/// The file is stored data: entries and states that were written once must keep their meaning.
+#[test]
+fn entries_and_the_state_have_the_stored_bytes() {
+    let mut stage = Stage::new();
+    let slot = |name| SlotName::new(name).unwrap();
+    let like = || Action::Increment {
+        slot: slot("n"),
+        by: 1.5.into(),
+    };
+    let item = SlotValue(Bytes::from_static(b"\x02\0\x01x"));
+    let append = Action::Append {
+        slot: slot("l"),
+        item,
+        max: 2,
+    };
+    let verdicts = stage.operate(
+        1,
+        [
+            (1, like()),
+            (1, like()),
+            (2, like()),
+            (3, append),
+            (4, enter(1)),
+            (5, enter(1)),
+        ],
+    );
+    let numbers = [1.5, 1.5, 3.0, 1.0].map(|it| Verdict::Number(it.into()));
+    assert_eq!(verdicts, [&numbers[..], &[Verdict::Done; 2]].concat());
+    stage.operate(
+        2,
+        [(4, Action::Leave), (5, Action::Adopt), (6, Action::Depart)],
+    );
+    stage.apply(&Command::EdgeLost(life()));
+    let state = hex(&stage.ledger.snapshot());
+    assert_eq!(stage.apply(&Command::Room(Entry::Expire(life()))).len(), 1);
+    assert!(stage.ledger.orphans().is_empty());
+    assert_eq!(
+        format!("{}{state}\n", stage.log),
+        include_str!("rooms.hex")
+    );
+}
+
+#[test]
+fn presence_leaves_half_of_an_object_to_other_slots() {
+    let full = Verdict::Full {
+        limit: "presence in the object",
+    };
+    for (bytes, most) in [(1, PRESENT_MAX), (975, PRESENCE_BYTES_MAX / 1024)] {
+        let mut stage = Stage::new();
+        for first in (0..most).step_by(256) {
+            let clients = (first..most.min(first + 256)).map(|client| (client, enter(bytes)));
+            assert!(!stage.operate(1, clients).contains(&full));
+        }
+        let verdicts = stage.operate(
+            2,
+            [
+                (most, enter(bytes)),
+                (0, enter(1)),
+                (1, Action::Leave),
+                (most + 1, enter(bytes)),
+            ],
+        );
+        assert_eq!(
+            verdicts,
+            [full, Verdict::Done, Verdict::Done, Verdict::Done]
+        );
+    }
+}
+
+#[test]
+fn a_persistent_object_with_nothing_but_presence_ends_with_it() {
+    let mut stage = Stage::new();
+    stage.operate(1, [(1, enter(1))]);
+    stage.apply(&Command::EdgeLost(life()));
+    assert_eq!(stage.ledger.counts().objects, 1);
+    stage.apply(&Command::Room(Entry::Expire(life())));
+    assert_eq!(stage.ledger.counts().objects, 0);
+}
