@@ -57,6 +57,8 @@ impl Default for StreamSettings {
 struct Offer {
     peer: PeerId,
     announce: Announce,
+    /// False if the group has a publish password and the announcement has none. Such an offer cannot begin a stream.
+    is_admitted: bool,
 }
 
 /// A name that this member plays.
@@ -175,10 +177,14 @@ impl Member {
         };
         self.streams.playing.insert(name.to_owned(), playing);
         let offers = self.streams.offers.iter();
-        let offers = offers.filter(|(_, offer)| offer.announce.name == name);
-        for flow in offers.map(|(flow, _)| *flow).collect::<Vec<_>>() {
-            if let Some(Offer { peer, announce }) = self.streams.offers.remove(&flow) {
-                self.take_offer(peer, flow, announce, now);
+        let offers = offers.filter(|(_, offer)| offer.is_admitted && offer.announce.name == name);
+        self.take_offers(offers.map(|(flow, _)| *flow).collect(), now);
+    }
+
+    fn take_offers(&mut self, flows: Vec<FlowIn>, now: Instant) {
+        for flow in flows {
+            if let Some(offer) = self.streams.offers.remove(&flow) {
+                self.take_offer(offer.peer, flow, offer.announce, now);
             }
         }
     }
@@ -304,19 +310,32 @@ impl Member {
     fn handle_announce(&mut self, peer: PeerId, flow: FlowIn, announce: Announce, now: Instant) {
         let of_peer = self.streams.offers.values();
         let of_peer = of_peer.filter(|offer| offer.peer == peer).count();
-        if of_peer >= OFFERS_MAX || !self.is_admitted(&announce) {
+        let is_admitted = of_peer < OFFERS_MAX && self.is_admitted(&announce);
+        // Members of other vendors are never sent the publish password. They answer an announcement without it, and may
+        // exchange any stream that a holder of the password has announced here.
+        let may_follow = of_peer < OFFERS_MAX
+            && self.spec.specifier().multicast
+            && announce.authorization.is_none()
+            && !self.streams.ended.contains(&announce.key);
+        if !is_admitted && !may_follow {
             self.flows_in.remove(&flow);
             self.outputs.push_back(super::Output::Reject(flow));
             return;
         }
         let is_known = self.streams.streams.contains_key(&announce.key);
-        let is_wanted = self.streams.playing.contains_key(&announce.name)
+        let is_wanted = is_admitted
+            && self.streams.playing.contains_key(&announce.name)
             && self.streams.streams.len() < STREAMS_MAX;
         if is_known || is_wanted {
             self.take_offer(peer, flow, announce, now);
         } else {
             // The flow stays open: this member may play the stream later.
-            self.streams.offers.insert(flow, Offer { peer, announce });
+            let offer = Offer {
+                peer,
+                announce,
+                is_admitted,
+            };
+            self.streams.offers.insert(flow, offer);
         }
     }
 
@@ -382,6 +401,9 @@ impl Member {
         for peer in self.neighbors().collect::<Vec<_>>() {
             self.announce_to(peer, &key, now);
         }
+        let offers = self.streams.offers.iter();
+        let early = offers.filter(|(_, offer)| !offer.is_admitted && offer.announce.key == key);
+        self.take_offers(early.map(|(flow, _)| *flow).collect(), now);
     }
 
     /// Announces a stream to a neighbour, unless that was done.

@@ -308,6 +308,47 @@ fn only_members_with_the_password_publish_and_post() {
     }
 }
 
+#[test]
+fn a_member_of_another_vendor_exchanges_a_protected_stream_but_begins_none() {
+    let open = GroupSpecifier {
+        publish_password: Some(group::Password::new(b"", b"film")),
+        ..spec().specifier().clone()
+    };
+    let trusted = GroupSpecifier {
+        publish_authorization: Some(b"film".to_vec()),
+        ..open.clone()
+    };
+    let mut world = World::new(trusted.build(), CALM, 5);
+    world.foreign.insert(1);
+    let [own, foreign] = [world.join(), world.join()];
+    world.run(SECOND * 10);
+    let settings = StreamSettings::default();
+    for (at, plays, publishes) in [(own, "b", "a"), (foreign, "a", "b")] {
+        world.with(at, |member, now| {
+            member.play(plays, settings, now);
+            member.publish(publishes, settings, now).unwrap();
+        });
+    }
+    for time in 0..100 {
+        for (at, name) in [(own, "a"), (foreign, "b")] {
+            let media = media(time * 50, 100);
+            world
+                .with(at, |member, now| member.send_media(name, &media, now))
+                .unwrap();
+        }
+        world.run(SECOND / 20);
+    }
+    world.run(SECOND * 4);
+    let played = |at| {
+        let events = world.events(at);
+        events
+            .iter()
+            .filter(|(_, it)| matches!(it, Event::Media { .. }))
+            .count()
+    };
+    assert_eq!([own, foreign].map(played), [0, 100]);
+}
+
 fn media(time: u32, len: usize) -> Media {
     let payload = (0..len).map(|at| (at as u32 ^ time) as u8).collect();
     Media {

@@ -97,6 +97,8 @@ pub(crate) struct World {
     casts: Vec<Bytes>,
     /// Members that reach each other and the server, but no other member.
     apart: BTreeSet<usize>,
+    /// Members of another vendor: they do not say that they know Selvage's own messages, and get no publish password.
+    pub foreign: BTreeSet<usize>,
     /// Members that were there at the beginning of a measurement.
     pub founders: usize,
 }
@@ -126,6 +128,7 @@ impl World {
             casts_lost: weather.lost,
             casts: Vec::new(),
             apart: BTreeSet::new(),
+            foreign: BTreeSet::new(),
             founders: 0,
         }
     }
@@ -552,6 +555,33 @@ impl World {
                         return;
                     }
                 }
+                let message = match Control::parse(&message) {
+                    Some(Control::Hello(hello))
+                        if metadata == wire::CONTROL && self.foreign.contains(&at) =>
+                    {
+                        wire::Hello {
+                            is_own: false,
+                            ..hello
+                        }
+                        .encode()
+                    }
+                    _ => message,
+                };
+                let message = match wire::media::Control::parse(&message) {
+                    Some(wire::media::Control::Announce(mut announce))
+                        if metadata == wire::MEDIA_CONTROL =>
+                    {
+                        // Such a member asks for no password, and passes none on.
+                        if self.foreign.contains(&to) {
+                            assert_eq!(announce.authorization, None);
+                            announce.authorization = Some(Bytes::from_static(b"film"));
+                        } else if self.foreign.contains(&at) {
+                            announce.authorization = None;
+                        }
+                        announce.encode()
+                    }
+                    _ => message,
+                };
                 *self.bytes.entry(metadata).or_default() += message.len() as u64;
                 let message = Happening::Message {
                     from: at,
