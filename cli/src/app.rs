@@ -1,6 +1,7 @@
 //! `selvage app`: applications with scripts.
 
 mod folder;
+mod import;
 mod tar;
 
 use std::path::PathBuf;
@@ -35,10 +36,15 @@ pub(crate) enum Command {
     Check {
         /// Folder with main.asc or main.far, such as apps/chat.
         folder: PathBuf,
+        /// A host that apps.connect will list. Repeat it for more.
+        #[arg(long, value_name = "HOST")]
+        connect: Vec<String>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
+    /// Store the persistent shared objects of an application's folder (.fso files) in the cluster.
+    Import(import::Flags),
     /// Take a new version of an application to all origins. Running instances go on with theirs.
     Deploy {
         /// Folder with main.asc or main.far, such as apps/chat; or - for a tar archive of it on standard input.
@@ -91,9 +97,14 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let answer = admin.api(Method::GET, "/apps", None).await?;
             admin.print(&answer, &table(&answer))
         }
-        Command::Check { folder, json } => {
+        Command::Import(flags) => import::run(flags).await,
+        Command::Check {
+            folder,
+            connect,
+            json,
+        } => {
             let name = folder.display();
-            let findings = origin::check_application(folder);
+            let findings = origin::check_application(folder, connect);
             let findings = findings.map_err(|why| Failure::Usage(format!("{name}: {why}")))?;
             let answer = json!({ "findings": findings });
             if findings.is_empty() {

@@ -12,12 +12,14 @@
 //! * [`outside`] has what a script does with streams and with other servers. Streams of this cluster it publishes and plays
 //!   as any client does, through [`pipes`] to an edge.
 
+mod check;
 mod clearing;
 mod deployments;
 mod edges;
 mod homes;
 mod host;
 mod idle;
+mod import;
 mod inbox;
 mod instance;
 mod journal;
@@ -29,6 +31,7 @@ mod outside;
 mod pipes;
 mod recordings;
 mod room;
+mod seconds;
 mod startup;
 mod traffic;
 mod writer;
@@ -47,6 +50,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tracing::{info, warn};
 
+pub use self::check::{StoredObject, check_application, stored_objects};
 use self::clearing::Clearing;
 use self::deployments::Deployer;
 pub(crate) use self::edges::{ClientRef, EdgeLink};
@@ -56,7 +60,6 @@ pub(crate) use self::inbox::{Inbox, ToInstance};
 use self::instance::{Running, Watched};
 use self::journal::Journal;
 pub(crate) use self::library::Library;
-pub use self::library::check_application;
 use self::memory::{Charge, Prices};
 use self::objects::Objects;
 use self::pipes::Pipes;

@@ -58,12 +58,12 @@ pub mod stream;
 mod watching;
 mod webhook;
 
-pub use apps::check_application;
+pub use apps::{StoredObject, check_application, stored_objects};
 pub use assembly::{BuildError, Origin, Parts, RunError, check};
 pub use config::Config;
 pub use flags::{Flags, main};
 pub use fms::Error as FmsAdminError;
-pub use script::{is_script, main_script};
+pub use script::{fso, is_script, main_script};
 
 /// Tokio's time, which tests can pause.
 fn now() -> std::time::Instant {

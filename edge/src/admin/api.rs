@@ -74,7 +74,7 @@ impl Backend {
                         .with(|node, _| api::events::list(node, wanted.clone())),
                 ),
             },
-            Ok(Request::Deploy { .. }) => {
+            Ok(Request::Deploy { .. } | Request::Import(_)) => {
                 operate::within(DEPLOY_TIMEOUT, self.pass_on(request, call)).await
             }
             // An origin of a later release may know a request that this edge does not.

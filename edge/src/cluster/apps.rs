@@ -108,6 +108,10 @@ pub(crate) enum Wish {
     },
     /// Adds data to a stream that the client publishes.
     Insert { name: String, data: Bytes },
+    /// Ends the client's publish of the stream with this name.
+    Evict(String),
+    /// The names of the instance that have a persistent and a temporary shared object.
+    SecondObjects(std::sync::Arc<session::object::second::Seconds>),
     /// The instance goes on elsewhere, and knows nothing of the calls that it has made before.
     Forget,
 }

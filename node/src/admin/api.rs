@@ -124,7 +124,10 @@ impl Port {
 fn body_max(method: &Method, path: &str) -> usize {
     if method == Method::PUT && path.starts_with("/segments/") {
         SEGMENT_MAX
-    } else if method == Method::POST && path.starts_with("/apps/") && path.ends_with("/deploy") {
+    } else if method == Method::POST
+        && path.starts_with("/apps/")
+        && (path.ends_with("/deploy") || path.ends_with("/import"))
+    {
         FILES_MAX + BODY_MAX
     } else if method == Method::PUT && path.starts_with("/channels/") {
         POSTER_MAX

@@ -178,7 +178,9 @@
             }
         }
         clearSharedObjects(path) {
-            return host("clearSharedObjects", String(path));
+            const isCleared = host("clearSharedObjects", String(path));
+            api.clearObjects?.(String(path));
+            return isCleared;
         }
         clearStreams(path) {
             return host("clearStreams", String(path));
@@ -269,6 +271,24 @@
         return Object.assign(object, members);
     };
 
+    /** A proxied shared object of another instance, or of this one, asks where it leads: see `proxy.js`. */
+    function answerProbe(number, request, [name, isPersistent, id, hops]) {
+        const proxy = api.proxyOf?.(name, isPersistent);
+        if (proxy === undefined || request === 0) {
+            return null;
+        }
+        proxy.handleProbe(id, Number(hops), (isLoop) => host("result", number, request, isLoop ? "loop" : null));
+        return LATER;
+    }
+
+    /** Ends the publishes of clients under this name. Returns whether there were any. */
+    api.evict = function (name) {
+        const all = [...(publishers.get(name)?.keys() ?? [])];
+        // Publishers on standby go first, or they would take over.
+        all.reverse().forEach((number) => host("evict", number, name));
+        return all.length > 0;
+    };
+
     Object.assign(api.on, {
         start() {
             api.tell(application, "onAppStart");
@@ -353,6 +373,9 @@
             if (client === undefined) {
                 return LATER;
             }
+            if (name === "__proxyLoop") {
+                return answerProbe(number, request, args);
+            }
             const own = of(client);
             own.in += 1;
             totals.msg_in += 1;
@@ -386,9 +409,8 @@
                 api.part("stream");
                 const stream = api.stream(name);
                 publishers.set(name, (publishers.get(name) ?? new Map()).set(number, client));
-                api.notePublished(stream, true);
                 api.hide(stream, { publishQueryString: query, publishType: type });
-                api.tell(application, "onPublish", client, stream);
+                api.notePublished(stream, true, "onPublish", client);
             }
         },
         unpublish(number, name) {
@@ -403,8 +425,7 @@
             if (client !== undefined) {
                 api.part("stream");
                 const stream = api.stream(name);
-                api.notePublished(stream, false);
-                api.tell(application, "onUnpublish", client, stream);
+                api.notePublished(stream, false, "onUnpublish", client);
             }
         },
     });

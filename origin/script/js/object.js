@@ -1,56 +1,112 @@
-// SharedObject: an object that clients use too. Changes go through the log, like theirs.
+// SharedObject: an object that clients use too. Changes go through the Raft log, like theirs.
 (function (host, api) {
     "use strict";
 
     const hidden = new WeakMap();
-    const byName = new Map();
+    /** The state of each open object, by its kind and name, and by its number. */
+    const byKey = new Map();
     const byNumber = new Map();
     // Objects of other servers, by their own numbers.
     const proxies = new Map();
     let last = 0;
 
-    const of = (object) => hidden.get(object);
+    /** The state of an object, unless the script has closed it. */
+    function of(object) {
+        const own = hidden.get(object);
+        return own?.object === object ? own : undefined;
+    }
 
-    function write(own, name, value) {
-        own.changes.push([name, value]);
-        own.unanswered.set(name, (own.unanswered.get(name) || 0) + 1);
+    /** `/a//b` is `a/b`. */
+    const normal = (name) => String(name).split("/").filter(Boolean).join("/");
+    const keyOf = (name, isPersistent) => (isPersistent ? "persistent " : "temporary ") + normal(name);
+
+    /** A value as a client would receive it. A slot shares no object with the script. */
+    const copy = (value) => (value !== null && ["object", "function"].includes(typeof value) ? host("copy", value) : value);
+
+    /** Passes a request to the host. While the script has the lock, requests wait for `unlock`. */
+    function request(own, name, ...args) {
+        const before = own.held[own.held.length - 1];
         if (own.locks === 0) {
-            commit(own);
+            host(name, own.number, ...args);
+        } else if (name === "objectWrite" && before?.[0] === name) {
+            before[1].push(...args[0]);
+        } else {
+            own.held.push([name, ...args]);
         }
     }
 
-    function commit(own) {
-        if (own.changes.length > 0 && own.isOpen) {
-            host("objectWrite", own.number, own.changes.splice(0));
+    function unlock(own) {
+        own.locks = 0;
+        try {
+            for (const [name, ...args] of own.held.splice(0)) {
+                host(name, own.number, ...args);
+            }
+        } finally {
+            host("objectUnlock", own.number);
         }
+    }
+
+    function noteChange(own) {
+        own.isAhead = true;
+        own.isDirty = own.isPersistent;
     }
 
     /** `undefined` removes the slot. */
     function set(own, name, value) {
+        request(own, "objectWrite", [[name, value]]);
+        own.unanswered.set(name, (own.unanswered.get(name) || 0) + 1);
+        if (own.slots.get(name) !== value) {
+            noteChange(own);
+        }
         if (value === undefined) {
             own.slots.delete(name);
         } else {
             own.slots.set(name, value);
         }
-        write(own, name, value);
     }
 
-    /** Makes an object stand for the one at the other end of a connection, if there is one. */
-    function link(object, isPersistent, connection) {
-        const own = of(object);
-        if (connection && own.proxy?.connection !== connection) {
-            unlink(own);
-            api.part("proxy");
-            last += 1;
-            own.proxy = new api.Proxied(last, connection, [own.key, Boolean(isPersistent)], {
-                object,
-                slots: () => own.slots,
-                write: (name, value) => set(own, name, value),
-                send: (handler, args) => host("objectSend", own.number, handler, args),
-            });
-            proxies.set(last, own.proxy);
+    function clear(own) {
+        request(own, "objectClear");
+        own.clears += 1;
+        if (own.slots.size > 0) {
+            noteChange(own);
         }
-        return object;
+        own.slots.clear();
+    }
+
+    function send(own, handler, args) {
+        if (own.held.length === 0) {
+            host("objectSend", own.number, handler, args);
+        } else {
+            request(own, "objectSend", handler, args.map(copy));
+        }
+    }
+
+    /** Whether the Raft log has all changes of the script. */
+    const isSettled = (own) => own.unanswered.size === 0 && own.clears === 0;
+
+    /** A closed object stays open until its changes are made, so that the next `get` sees them. */
+    function releaseIfDone(own) {
+        if (own.object === undefined && isSettled(own) && byNumber.delete(own.number)) {
+            byKey.delete(own.key);
+            host("objectClose", own.number);
+        }
+    }
+
+    /** Makes an object stand for the one at the other end of a connection. */
+    function link(own, connection) {
+        unlink(own);
+        api.part("proxy");
+        last += 1;
+        own.proxy = new api.Proxied(last, connection, [own.name, own.isPersistent], {
+            object: own.object,
+            slots: () => own.slots,
+            write: (name, value) => set(own, name, value),
+            clear: () => clear(own),
+            send: (handler, args) => send(own, handler, args),
+            unlink: () => unlink(own),
+        });
+        proxies.set(last, own.proxy);
     }
 
     function unlink(own) {
@@ -67,145 +123,249 @@
         }
     };
 
+    /** The proxy of an object, if the script has made it stand for another one. */
+    api.proxyOf = (name, isPersistent) => byKey.get(keyOf(name, isPersistent))?.proxy;
+
+    /** `application.clearSharedObjects` applies at once to the objects that the script has open. */
+    api.clearObjects = function (pattern) {
+        for (const own of byKey.values()) {
+            if (own.proxy === undefined && host("matches", pattern, own.name)) {
+                clear(own);
+            }
+        }
+    };
+
+    function open(name, isPersistent) {
+        last += 1;
+        const found = host("objectOpen", last, name, isPersistent);
+        if (found === null) {
+            return undefined;
+        }
+        const own = {
+            number: last,
+            name,
+            isPersistent,
+            key: keyOf(name, isPersistent),
+            object: undefined,
+            proxy: undefined,
+            slots: new Map(found[1]),
+            version: found[0],
+            // The script has changed a slot, and `version` does not count that yet.
+            isAhead: false,
+            isDirty: false,
+            locks: 0,
+            held: [],
+            // Slots that the script has changed, until the Raft log has done so. What others did before does not count.
+            unanswered: new Map(),
+            // The same for `clear`.
+            clears: 0,
+            // `slots` includes the changes up to this version, whose events may still come.
+            known: 0,
+        };
+        byKey.set(own.key, own);
+        byNumber.set(own.number, own);
+        return own;
+    }
+
     class SharedObject {
         static get(name, isPersistent, connection) {
-            const key = String(name);
-            const known = byName.get(key);
-            if (known !== undefined) {
-                return link(known, isPersistent, connection);
+            if (name === undefined || name === null || (connection && !api.isConnection?.(connection))) {
+                return null;
             }
-            last += 1;
-            const object = new SharedObject();
-            const own = { number: last, key, proxy: undefined, slots: new Map(), changes: [], locks: 0, isOpen: true };
-            // Slots that the script has changed, until the log has done so. What others did before does not count.
-            own.unanswered = new Map();
-            own.known = 0;
-            hidden.set(object, own);
-            api.hide(object, { name: String(name), isDirty: false, autoCommit: true, resyncDepth: -1, version: 0 });
-            byName.set(key, object);
-            byNumber.set(last, object);
-            const found = host("objectOpen", last, String(name), Boolean(isPersistent));
-            for (const [slot, value] of found) {
-                own.slots.set(slot, value);
+            const own = byKey.get(keyOf(name, isPersistent)) ?? open(normal(name), Boolean(isPersistent));
+            if (own === undefined) {
+                return null;
             }
-            return link(object, isPersistent, connection);
+            if (own.object === undefined) {
+                own.object = api.hide(new SharedObject(), { autoCommit: true, resyncDepth: -1 });
+                hidden.set(own.object, own);
+            }
+            if (connection && own.proxy?.connection !== connection) {
+                link(own, connection);
+            }
+            return own.object;
         }
-        static commit() {
-            // Every change is committed at once.
-            return true;
+        // Every change goes to the Raft log at once, so `commit` and `flush` only reset `isDirty`.
+        static commit(name) {
+            const all = name === undefined || name === null ? [...byKey.values()] : [byKey.get(keyOf(name, true))];
+            for (const own of all.filter(Boolean)) {
+                own.isDirty = false;
+            }
+            return !all.includes(undefined);
+        }
+        get name() {
+            return hidden.get(this)?.name;
+        }
+        get version() {
+            const own = hidden.get(this);
+            if (own?.isAhead && own.locks === 0) {
+                // An empty write ends the batch, so that later changes have a later version.
+                host("objectWrite", own.number, []);
+                own.version += 1;
+                own.isAhead = false;
+            }
+            return own?.version;
+        }
+        get isDirty() {
+            return of(this)?.isDirty ?? false;
         }
         getProperty(name) {
-            return of(this).slots.get(String(name)) ?? null;
+            return copy(of(this)?.slots.get(String(name))) ?? null;
         }
         setProperty(name, value) {
             const own = of(this);
-            set(own, String(name), value ?? undefined);
-            own.proxy?.write(String(name), value ?? undefined);
+            if (own !== undefined) {
+                const stored = copy(value) ?? undefined;
+                set(own, String(name), stored);
+                own.proxy?.write(String(name), stored);
+            }
         }
         getPropertyNames() {
-            return [...of(this).slots.keys()];
+            return [...(of(this)?.slots.keys() ?? [])];
         }
         size() {
-            return of(this).slots.size;
+            return of(this)?.slots.size ?? 0;
         }
         lock() {
             const own = of(this);
-            if (own.proxy !== undefined) {
+            if (own === undefined || own.proxy !== undefined) {
                 return -1;
             }
             if (own.locks === 0) {
-                // Nobody else changes it from now on, and this is what it has.
-                const [version, slots] = host("objectLock", own.number);
-                own.known = version;
-                own.slots = new Map(slots);
+                // Nobody else changes the object from now on, and these are its slots.
+                const found = host("objectLock", own.number);
+                if (found === null) {
+                    host("warn", "the shared object " + own.name + " cannot be locked now: lock() returns -1");
+                    return -1;
+                }
+                own.known = found[0];
+                own.version = Math.max(own.version, own.known);
+                own.slots = new Map(found[1]);
             }
             own.locks += 1;
             return own.locks;
         }
         unlock() {
             const own = of(this);
-            if (own.proxy !== undefined) {
+            if (own === undefined || (own.proxy !== undefined && own.locks === 0)) {
                 return -1;
             }
-            if (own.locks > 0) {
+            if (own.locks === 1) {
+                unlock(own);
+            } else if (own.locks > 1) {
                 own.locks -= 1;
-                if (own.locks === 0) {
-                    commit(own);
-                    host("objectUnlock", own.number);
-                }
             }
             return own.locks;
         }
         send(handler, ...args) {
             const own = of(this);
-            if (own.proxy !== undefined) {
-                return own.proxy.send(String(handler), args);
+            if (own === undefined || handler === undefined || handler === null) {
+                return false;
             }
-            commit(own);
-            host("objectSend", own.number, String(handler), args);
-            return own.isOpen;
+            if (own.proxy !== undefined) {
+                return own.proxy.send(String(handler), args.map(copy));
+            }
+            send(own, String(handler), args);
+            return true;
         }
         mark(handler, ...args) {
             return this.send(handler, ...args);
         }
         clear() {
-            for (const name of this.getPropertyNames()) {
-                this.setProperty(name, null);
+            const own = of(this);
+            if (own !== undefined) {
+                clear(own);
+                own.proxy?.clear();
             }
-            return true;
+            return own !== undefined;
         }
         flush() {
-            commit(of(this));
-            return true;
+            const own = of(this);
+            if (own !== undefined) {
+                own.isDirty = false;
+            }
+            return own !== undefined;
         }
         purge() {
             // Deletions are forgotten when no client needs them.
         }
         close() {
             const own = of(this);
-            if (own.isOpen) {
-                commit(own);
-                own.isOpen = false;
-                unlink(own);
-                byName.delete(own.key);
-                byNumber.delete(own.number);
-                host("objectClose", own.number);
+            if (own === undefined) {
+                return false;
             }
+            if (own.locks > 0) {
+                unlock(own);
+            }
+            unlink(own);
+            own.object = undefined;
+            own.isDirty = false;
+            releaseIfDone(own);
+            return true;
         }
     }
     api.define("SharedObject", SharedObject);
 
+    /** Applies a change of somebody else, unless `slots` has a newer state. Returns the entry for `onSync`. */
+    function apply(own, isOld, [code, name, value]) {
+        const isCurrent = !isOld && own.clears === 0;
+        own.isDirty = own.isPersistent;
+        if (code === "clear") {
+            if (isCurrent) {
+                own.slots = new Map([...own.slots].filter(([slot]) => own.unanswered.has(slot)));
+                own.proxy?.clear();
+                own.slots.forEach((kept, slot) => own.proxy?.write(slot, kept));
+            }
+            return { code };
+        }
+        const oldValue = own.slots.get(name);
+        if (!isCurrent || own.unanswered.has(name)) {
+            return { code, name, oldValue: copy(oldValue) };
+        }
+        if (code === "delete") {
+            own.slots.delete(name);
+        } else {
+            own.slots.set(name, value);
+        }
+        own.proxy?.write(name, value);
+        return { code, name, oldValue };
+    }
+
     api.on.object = function (number, version, events) {
-        const object = byNumber.get(number);
-        if (object === undefined) {
+        const own = byNumber.get(number);
+        if (own === undefined) {
             proxies.get(number)?.handle(events);
             return;
         }
-        const own = of(object);
-        const { slots, unanswered } = own;
+        const { object, unanswered } = own;
         const isOld = version <= own.known;
-        api.hide(object, { version });
         if (events.length === 1 && events[0][0] === "all") {
             const all = new Map(events[0][2]);
-            const removed = [...slots.keys()].filter((name) => !all.has(name)).map((name) => ["delete", name]);
+            const removed = [...own.slots.keys()].filter((name) => !all.has(name)).map((name) => ["delete", name]);
             events = removed.concat([...all].map(([name, value]) => ["change", name, value]));
         }
-        let changes = [];
-        const report = () => {
-            if (changes.length > 0) {
-                const list = changes;
-                changes = [];
-                api.tell(object, "onSync", list);
+        own.version = Math.max(version, own.version);
+        // The error of a handler is thrown at the end, when `slots` has all changes.
+        const errors = [];
+        const tell = (name, args) => {
+            try {
+                if (object !== undefined && own.object === object) {
+                    api.tell(object, name, ...args);
+                }
+            } catch (error) {
+                errors.push(error);
             }
         };
-        for (const [code, name, value] of events) {
+        const changes = [];
+        const report = () => changes.length > 0 && tell("onSync", [changes.splice(0)]);
+        for (const event of events) {
+            const [code, name, value] = event;
             if (code === "send") {
                 report();
-                own.proxy?.handleMessage(name, value);
+                own.proxy?.handleMessage(name, value.map(copy));
                 // Handlers belong to one object.
-                const method = Object.hasOwn(object, name) && api.mayCall("sharedobject", name) ? object[name] : undefined;
-                if (typeof method === "function") {
-                    method.apply(object, value);
+                if (object !== undefined && Object.hasOwn(object, name) && api.mayCall("sharedobject", name)) {
+                    tell(name, value);
                 }
             } else if (code === "written") {
                 const left = unanswered.get(name) - 1;
@@ -214,30 +374,26 @@
                 } else {
                     unanswered.delete(name);
                 }
+            } else if (code === "cleared" && own.clears > 0) {
+                own.clears -= 1;
             } else if (code === "status") {
                 report();
                 unanswered.clear();
-                api.tell(object, "onStatus", api.status(name, "error"));
-            } else if (code === "clear") {
-                if (!isOld) {
-                    slots.forEach((_, slot) => own.proxy?.write(slot, undefined));
-                    slots.clear();
-                }
-                changes.push({ code });
+                own.clears = 0;
+                tell("onStatus", [api.status(name, "error")]);
             } else {
-                const oldValue = slots.get(name);
-                if (isOld || unanswered.has(name)) {
-                    // The script knows better.
-                } else if (code === "delete") {
-                    slots.delete(name);
-                    own.proxy?.write(name, undefined);
-                } else {
-                    slots.set(name, value);
-                    own.proxy?.write(name, value);
-                }
-                changes.push({ code, name, oldValue });
+                changes.push(apply(own, isOld, code === "cleared" ? ["clear"] : event));
             }
         }
+        if (isSettled(own)) {
+            own.version = Math.max(version, own.known, version === 0 ? own.version : 0);
+            own.isAhead = false;
+            own.isDirty &&= !object?.autoCommit;
+        }
         report();
+        releaseIfDone(own);
+        if (errors.length > 0) {
+            throw errors[0];
+        }
     };
 })

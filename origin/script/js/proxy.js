@@ -12,6 +12,12 @@
     /** Messages whose echo is awaited. A server that refuses one sends none. */
     const ECHOES_MAX = 1024;
 
+    /** Proxies in a row that a probe for a loop passes. */
+    const HOPS_MAX = 16;
+
+    /** Milliseconds until a server that does not answer the probe counts as no part of a loop. */
+    const PROBE_TIMEOUT = 5000;
+
     /** Notes that a message will come back. */
     function expect(/** @type {string[]} */ echoes, /** @type {unknown[]} */ message) {
         if (echoes.push(encoded(message)) > ECHOES_MAX) {
@@ -30,11 +36,21 @@
      * @property {any} object What the script has.
      * @property {() => Map<string, unknown>} slots
      * @property {(name: string, value: unknown) => void} write `undefined` removes the slot.
+     * @property {() => void} clear
      * @property {(handler: string, args: unknown[]) => void} send
+     * @property {() => void} unlink Makes it an ordinary object again.
      */
 
     api.Proxied = class {
         #isOpen = false;
+        /** Identifies this proxy in a probe. */
+        #id = host("random");
+        /** Set while the probe of a new connection has no answer. @type {{timer: number} | undefined} */
+        #probe = undefined;
+        /** Messages that wait for that answer, and whether clients of the copy have had them. @type {[string, unknown[], boolean][]} */
+        #early = [];
+        /** The object was cleared before the writes that wait. */
+        #isCleared = false;
         /** Writes that wait for the connection. @type {Map<string, unknown>} */
         #waiting = new Map();
         /** Messages of clients that the other server will repeat. @type {string[]} */
@@ -58,15 +74,77 @@
 
         /** The connection was opened or lost. */
         handleConnection() {
-            const wasOpen = this.#isOpen;
-            this.#isOpen = this.connection.isConnected;
-            if (this.#isOpen && !wasOpen) {
-                this.#passedOn = [];
-                host("objectProxy", this.number, api.connection(this.connection), ...this.identity);
-                for (const [name, value] of this.#waiting) {
-                    this.write(name, value);
+            if (!this.connection.isConnected) {
+                this.#reset();
+            } else if (!this.#isOpen && this.#probe === undefined) {
+                const end = (/** @type {boolean} */ isLoop) => this.#probe === probe && (isLoop ? this.#endLoop() : this.#open());
+                /** @type {{timer: number}} */
+                const probe = { timer: api.setTimeout(() => end(false), PROBE_TIMEOUT) };
+                this.#probe = probe;
+                this.#ask(this.#id, HOPS_MAX, end);
+            }
+        }
+
+        #reset() {
+            api.clearTimeout(this.#probe?.timer);
+            this.#probe = undefined;
+            this.#isOpen = false;
+            return this.#early.splice(0);
+        }
+
+        /**
+         * Asks whether the object at the other end is the proxy `id`, or stands for it through further proxies. In such a
+         * loop every message would circle for ever. Other servers answer that they have no such method.
+         */
+        #ask(/** @type {unknown} */ id, /** @type {number} */ hops, /** @type {(isLoop: boolean) => void} */ answer) {
+            const responder = { onResult: (/** @type {unknown} */ result) => answer(result === "loop"), onStatus: () => answer(false) };
+            if (!this.connection.call("__proxyLoop", responder, ...this.identity, id, hops)) {
+                answer(false);
+            }
+        }
+
+        /** The probe of a proxy has reached this one. */
+        handleProbe(/** @type {unknown} */ id, /** @type {number} */ hops, /** @type {(isLoop: boolean) => void} */ answer) {
+            if (id !== this.#id && hops > 0) {
+                this.#ask(String(id).slice(0, this.#id.length), Math.min(hops, HOPS_MAX) - 1, answer);
+            } else {
+                answer(id === this.#id);
+            }
+        }
+
+        #endLoop() {
+            const early = this.#reset();
+            host("warn", "the proxied shared object " + this.identity[0] + " leads back to itself, so it is an ordinary object");
+            this.copy.unlink();
+            for (const [handler, args, isDelivered] of early) {
+                if (!isDelivered) {
+                    this.copy.send(handler, args);
                 }
+            }
+        }
+
+        #open() {
+            const early = this.#reset();
+            this.#isOpen = true;
+            this.#passedOn = [];
+            host("objectProxy", this.number, api.connection(this.connection), ...this.identity);
+            if (this.#isCleared) {
+                this.#isCleared = false;
+                this.clear();
+            }
+            for (const [name, value] of this.#waiting) {
+                this.write(name, value);
+            }
+            this.#waiting.clear();
+            early.forEach((message) => this.#pass(...message));
+        }
+
+        clear() {
+            if (this.#isOpen) {
+                host("objectClear", this.number);
+            } else {
                 this.#waiting.clear();
+                this.#isCleared = true;
             }
         }
 
@@ -78,39 +156,54 @@
             }
         }
 
-        /** Returns whether there is a connection. */
-        send(/** @type {string} */ handler, /** @type {unknown[]} */ args) {
-            if (this.#isOpen) {
-                host("objectSend", this.number, handler, args);
+        /** Passes a message to the other server. Returns whether there is a connection. */
+        #pass(/** @type {string} */ handler, /** @type {unknown[]} */ args, /** @type {boolean} */ isDelivered) {
+            if (!this.#isOpen) {
+                return this.#probe !== undefined && this.#early.length < ECHOES_MAX && this.#early.push([handler, args, isDelivered]) > 0;
             }
-            return this.#isOpen;
+            host("objectSend", this.number, handler, args);
+            if (isDelivered) {
+                expect(this.#passedOn, [handler, args]);
+            }
+            return true;
+        }
+
+        /** A message of the script. Returns whether there is a connection. */
+        send(/** @type {string} */ handler, /** @type {unknown[]} */ args) {
+            return this.#pass(handler, args, false);
         }
 
         /** A message was sent to the copy. */
         handleMessage(/** @type {string} */ handler, /** @type {unknown[]} */ args) {
-            if (!isEcho(this.#copied, [handler, args]) && this.send(handler, args)) {
-                expect(this.#passedOn, [handler, args]);
+            if (!isEcho(this.#copied, [handler, args])) {
+                this.#pass(handler, args, true);
             }
         }
 
         close() {
+            this.#reset();
             host("objectClose", this.number);
         }
 
-        /** Events of the other server. A `change` follows each `written`, with the value that the server has. */
+        /** Events of the other server. A `change` follows each `written` and `rejected`, with the value that the server has. */
         handle(/** @type {[string, string, any][]} */ events) {
             const { copy } = this;
             /** @type {object[]} */
             const changes = [];
-            const written = new Set();
-            const set = (/** @type {string} */ name, /** @type {unknown} */ value) => {
+            /** The outcomes of this instance's writes. @type {Map<string, string>} */
+            const outcomes = new Map();
+            const set = (/** @type {string} */ name, /** @type {unknown} */ value, isAfterClear = false) => {
                 const oldValue = copy.slots().get(name);
                 const isNew = encoded(oldValue) !== encoded(value);
                 if (isNew) {
                     copy.write(name, value);
                 }
-                if (written.has(name)) {
+                if (outcomes.get(name) === "written") {
                     changes.push({ code: "success", name });
+                } else if (outcomes.has(name)) {
+                    changes.push({ code: "reject", name, oldValue });
+                } else if (isAfterClear) {
+                    changes.push({ code: "change", name, oldValue: undefined });
                 } else if (isNew) {
                     changes.push({ code: value === undefined ? "delete" : "change", name, oldValue });
                 }
@@ -119,11 +212,12 @@
                 if (code === "all") {
                     const all = new Map(value);
                     changes.push({ code: "clear" });
-                    for (const slot of new Set([...copy.slots().keys(), ...all.keys()])) {
-                        set(String(slot), all.get(slot));
+                    if ([...copy.slots().keys()].some((slot) => !all.has(slot))) {
+                        copy.clear();
                     }
-                } else if (code === "written") {
-                    written.add(name);
+                    all.forEach((content, slot) => set(String(slot), content, true));
+                } else if (code === "written" || code === "rejected") {
+                    outcomes.set(name, code);
                 } else if (code === "status") {
                     api.tell(copy.object, "onStatus", api.status(name, "error"));
                 } else if (code !== "send") {

@@ -30,7 +30,7 @@
         const own = Object.assign(of(stream), change);
         unused.delete(own.number);
         outgoing.set(own.number, stream);
-        if (!(own.isHeld || own.plays || own.records || own.publishedAt > 0)) {
+        if (!(own.isHeld || own.plays || own.isAlias || own.records || own.publishedAt > 0)) {
             unused.set(own.number, stream);
         }
         if (unused.size > UNUSED_MAX) {
@@ -44,13 +44,25 @@
         return stream;
     }
 
+    /** The name of a stream of this instance, without its format and query: encoders pass both to `releaseStream`. */
+    const plainName = (text) => parse(String(text))[1].split("?")[0];
+
+    function tellStatus(stream, code, level = "status") {
+        const { name } = of(stream);
+        api.tell(stream, "onStatus", api.status(code, level, { description: name, details: name }));
+    }
+
+    /** Calls `onStatus` of a stream after the current handler. */
+    const report = (stream, code, level) => api.setTimeout(tellStatus, 0, stream, code, level);
+
     class Stream {
         static get(name) {
-            const text = String(name);
-            return text === "" ? null : use(api.stream(text), { isHeld: true });
+            const text = String(name ?? "");
+            const isValid = /[^/]/.test(plainName(text)) && !/\p{Cc}|\\|(^|\/)\.\.?(\/|$)/u.test(plainName(text));
+            return isValid ? use(api.stream(text), { isHeld: true }) : null;
         }
         static destroy(stream) {
-            if (!(stream instanceof Stream)) {
+            if (!(stream instanceof Stream) || streams.get(of(stream).key) !== stream) {
                 return false;
             }
             stream.play(false);
@@ -61,32 +73,49 @@
             return true;
         }
         static length(name) {
-            return host("recordingLength", parse(String(name))[1]);
+            return host("recordingLength", plainName(name));
         }
         static size(name) {
-            return host("recordingSize", parse(String(name))[1]);
+            return host("recordingSize", plainName(name));
         }
         play(name, start, length, reset, connection) {
             const own = of(this);
             if (name === false || name === null) {
                 leaveGroup(own);
                 host("streamStop", own.number);
-                use(this, { plays: false });
+                if (own.isAlias) {
+                    report(this, "NetStream.Unpublish.Success");
+                } else if (own.publishedAt > 0) {
+                    api.evict(own.name);
+                }
+                use(this, { plays: false, isAlias: false });
                 return true;
+            }
+            if (name === undefined || plainName(name) === "" || (connection && !api.isConnection(connection))) {
+                return false;
             }
             const through = connection ? api.connection(connection) : 0;
             const number = (value, otherwise) => (value === undefined || value === null ? otherwise : Number(value));
             const source = parse(String(name))[1];
-            if (through === 0 && source === own.name) {
+            if (through === 0 && plainName(name) === own.name) {
+                if (own.type === parse(String(name))[0]) {
+                    // A stream that plays itself has no source. Scripts do this to force its publisher off.
+                    return own.publishedAt > 0 && api.evict(own.name);
+                }
                 // A stream has all formats at once, so `mp4:a` already is what `a` is.
-                return this.type !== parse(String(name))[0];
+                ["Publish.Start", "Play.Reset", "Play.Start"].forEach((code) => report(this, "NetStream." + code));
+                use(this, { isAlias: true });
+                return true;
             }
-            const isFirst = reset === undefined || Boolean(reset);
+            // The script becomes the publisher, and it ranks above clients.
+            api.evict(own.name);
+            // 2 and 3 mean the same as false and true.
+            const isFirst = reset === undefined || reset === null || (Boolean(reset) && Number(reset) !== 2);
             if (isFirst) {
                 leaveGroup(own);
             }
             host("streamPlay", own.number, own.name, source, number(start, -2), number(length, -1), isFirst, through);
-            use(this, { plays: true });
+            use(this, { plays: true, isAlias: false });
             return true;
         }
         playFromGroup(ingest) {
@@ -98,6 +127,7 @@
             leaveGroup(own);
             const [group, name] = api.ingest(ingest, this);
             own.ingest = ingest;
+            api.evict(own.name);
             host("streamPlay", own.number, own.name, name, -1, -1, true, group);
             use(this, { plays: true });
             return true;
@@ -120,24 +150,41 @@
             return true;
         }
         clear() {
-            return host("clearStreams", "/" + of(this).name);
+            const { name } = of(this);
+            // Clients choose names, and `*` must not stand for other recordings.
+            const isCleared = !name.includes("*") && host("clearStreams", "flv:/" + name);
+            report(this, isCleared ? "NetStream.Clear.Success" : "NetStream.Clear.Failed", isCleared ? "status" : "error");
+            return isCleared;
         }
         flush() {
             return true;
         }
         send(handler, ...args) {
             const own = of(this);
+            if (handler === undefined || handler === null) {
+                return false;
+            }
             host("streamSend", own.number, own.name, String(handler), args, 0);
             return true;
         }
         setBufferTime(seconds) {
-            api.hide(this, { bufferTime: Number(seconds) });
+            of(this).bufferTime = Math.max(Number(seconds) || 0, 0);
         }
         setVirtualPath() {
             return api.missing("Stream.setVirtualPath");
         }
         getOnMetaData() {
-            return of(this).metadata;
+            const { metadata } = of(this);
+            return metadata === undefined ? null : host("copy", metadata);
+        }
+        get name() {
+            return of(this)?.name;
+        }
+        get type() {
+            return of(this)?.type;
+        }
+        get bufferTime() {
+            return of(this)?.bufferTime;
         }
         get receiveAudio() {
             return of(this).audio;
@@ -152,15 +199,27 @@
             receive(this, { video: Boolean(isWanted) });
         }
         get time() {
-            const { number, publishedAt } = of(this);
-            return publishedAt > 0 ? Math.max(Date.now() - publishedAt, 1) / 1000 : host("streamTime", number);
+            const { number, name, plays, isAlias } = of(this);
+            const { publishedAt } = of(isAlias ? (streams.get("flv:" + name) ?? this) : this);
+            if (publishedAt > 0) {
+                return Math.max(Date.now() - publishedAt, 1) / 1000;
+            }
+            return plays ? host("streamTime", number) : 0;
         }
     }
     api.define("Stream", Stream);
 
-    /** A client begins or ends to publish a stream. */
-    api.notePublished = function (stream, isPublished) {
-        use(stream, { publishedAt: isPublished ? Date.now() : 0 });
+    /** A client begins or ends to publish a stream. Calls `onStatus` of the stream, and then `handler` of the application. */
+    api.notePublished = function (stream, isPublished, handler, client) {
+        const wasPublished = of(stream).publishedAt > 0;
+        use(stream, { publishedAt: isPublished ? (wasPublished ? of(stream).publishedAt : Date.now()) : 0 });
+        try {
+            if (isPublished !== wasPublished) {
+                tellStatus(stream, isPublished ? "NetStream.Publish.Start" : "NetStream.Unpublish.Success");
+            }
+        } finally {
+            api.tell(api.application, handler, client, stream);
+        }
     };
 
     function receive(stream, change) {
@@ -178,14 +237,14 @@
 
     /** The stream of this name and format: the same object each time. */
     api.stream = function (text) {
-        const [type, name] = parse(text);
+        const [type, name] = [parse(text)[0], plainName(text)];
         const key = type + ":" + name;
         let stream = streams.get(key);
         if (stream === undefined) {
             const number = api.number();
             stream = new Stream();
-            hidden.set(stream, { number, name, key, metadata: undefined, ingest: undefined, audio: true, video: true });
-            api.hide(stream, { name, type, bufferTime: 0, syncWrite: false, maxQueueSize: 0, maxQueueDelay: 0 });
+            hidden.set(stream, { number, name, type, key, bufferTime: 0, metadata: undefined, ingest: undefined, audio: true, video: true });
+            api.hide(stream, { syncWrite: false, maxQueueSize: 0, maxQueueDelay: 0 });
             streams.set(key, stream);
             outgoing.set(number, stream);
         }
@@ -274,6 +333,7 @@
     api.define("NetConnection", NetConnection);
     api.NetConnection = NetConnection;
     api.connection = (connection) => of(connection).number;
+    api.isConnection = (value) => value instanceof NetConnection;
 
     /** How a stream is passed on in a group, with the defaults of Flash Player. The host reads them in this order. */
     const MULTICAST = {

@@ -101,7 +101,20 @@ pub enum Action {
         /// The cause.
         why: String,
     },
-    /// Changes slots of a shared object, all at once. `None` removes a slot.
+    /// Ends a publish of a client, which stays connected.
+    Evict {
+        /// The client.
+        client: u64,
+        /// The stream, as in [`Event::Publish`](crate::Event::Publish).
+        name: String,
+    },
+    /// Removes all slots of a shared object.
+    Clear {
+        /// The object.
+        object: u32,
+    },
+    /// Changes slots of a shared object, all at once. `None` removes a slot. Writes that follow each other may become one
+    /// version, unless a write without changes separates them.
     Write {
         /// The object.
         object: u32,
@@ -313,7 +326,7 @@ impl Action {
             | Self::OpenSocket { .. }
             | Self::SendSocket { .. } => Some(PENDING_COST),
             // The shell waits for the Raft log itself, but the answers wait for the script.
-            Self::Write { .. } | Self::Send { .. } => Some(0),
+            Self::Write { .. } | Self::Clear { .. } | Self::Send { .. } => Some(0),
             Self::Trace(_)
             | Self::Warn(_)
             | Self::Failed(_)
@@ -323,6 +336,7 @@ impl Action {
             | Self::Access { .. }
             | Self::Limit { .. }
             | Self::Disconnect { .. }
+            | Self::Evict { .. }
             | Self::Call { .. }
             | Self::Broadcast { .. }
             | Self::Result { .. }

@@ -1,7 +1,7 @@
 //! The one function that the API in `js/` is made of.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::rc::Rc;
 use std::time::Instant;
@@ -51,11 +51,12 @@ pub struct RecordingFile {
 
 /// Answers questions that a script must have answered at once. The script's thread waits meanwhile.
 pub trait Host {
-    /// Begins to use a shared object, and returns its slots.
-    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool) -> Slots;
+    /// Begins to use a shared object. Returns its version and its slots; `None` if there can be no such object.
+    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool)
+    -> Option<(u32, Slots)>;
     /// Locks a shared object. Returns its version and its slots; `None` if that is not possible now.
     fn lock_object(&mut self, object: u32) -> Option<(u32, Slots)>;
-    /// Removes the persistent shared objects that a pattern stands for.
+    /// Empties the shared objects that a pattern stands for.
     fn clear_objects(&mut self, pattern: &str) -> bool;
     /// Removes the recordings that a pattern stands for.
     fn clear_streams(&mut self, pattern: &str) -> bool;
@@ -100,8 +101,8 @@ pub trait Host {
 pub struct Idle;
 
 impl Host for Idle {
-    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Slots {
-        Vec::new()
+    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Option<(u32, Slots)> {
+        Some((0, Slots::new()))
     }
     fn lock_object(&mut self, _: u32) -> Option<(u32, Slots)> {
         Some((0, Slots::new()))
@@ -287,6 +288,8 @@ impl Api {
                 let digits = digest.iter().map(|byte| format!("{byte:02x}"));
                 digits.collect::<String>().into_js(&ctx)
             }
+            "copy" => self.show(&ctx, &args.value()?),
+            "matches" => crate::pattern::names(&args.text(), &args.text()).into_js(&ctx),
             "amfWrite" => {
                 let value = args.value()?;
                 let written = match args.id() {
@@ -370,18 +373,14 @@ impl Api {
         match name {
             "objectOpen" => {
                 let (object, name) = (args.id(), args.name()?);
-                let slots = host().open_object(object, &name, args.flag());
-                self.show_slots(&ctx, &slots)
+                let found = host().open_object(object, &name, args.flag());
+                self.show_object(&ctx, found)
             }
             "objectLock" => {
-                let Some((version, slots)) = host().lock_object(args.id()) else {
-                    let why = "the object cannot be locked now";
-                    return Err(Exception::throw_message(&ctx, why));
-                };
-                let found = Array::new(ctx.clone())?;
-                found.set(0, version)?;
-                found.set(1, self.show_slots(&ctx, &slots)?)?;
-                Ok(found.into_value())
+                let object = args.id();
+                let found = host().lock_object(object);
+                let found = found.map(|(version, it)| (version, self.with_own_changes(object, it)));
+                self.show_object(&ctx, found)
             }
             "clearSharedObjects" => host().clear_objects(&args.text()).into_js(&ctx),
             "streamTime" => host().stream_time(args.id()).into_js(&ctx),
@@ -456,7 +455,31 @@ impl Api {
         is_allowed.into_js(&ctx)
     }
 
-    fn show_slots<'js>(&self, ctx: &Ctx<'js>, slots: &Slots) -> Result<Value<'js>> {
+    /// Applies the changes of an object that the script has made in this event, and that the host does not know yet.
+    fn with_own_changes(&self, number: u32, slots: Slots) -> Slots {
+        let mut slots = BTreeMap::from_iter(slots);
+        for (action, _) in self.actions.borrow().iter() {
+            if *action == (Action::Clear { object: number }) {
+                slots.clear();
+            } else if let Action::Write { object, changes } = action
+                && *object == number
+            {
+                for (slot, value) in changes {
+                    match value {
+                        Some(value) => slots.insert(slot.clone(), value.clone()),
+                        None => slots.remove(slot),
+                    };
+                }
+            }
+        }
+        slots.into_iter().collect()
+    }
+
+    /// `[version, slots]`, or null.
+    fn show_object<'js>(&self, ctx: &Ctx<'js>, found: Option<(u32, Slots)>) -> Result<Value<'js>> {
+        let Some((version, slots)) = found else {
+            return Ok(Value::new_null(ctx.clone()));
+        };
         let list = Array::new(ctx.clone())?;
         for (place, (slot, value)) in slots.iter().enumerate() {
             let pair = Array::new(ctx.clone())?;
@@ -464,7 +487,10 @@ impl Api {
             pair.set(1, self.show(ctx, value)?)?;
             list.set(place, pair)?;
         }
-        Ok(list.into_value())
+        let found = Array::new(ctx.clone())?;
+        found.set(0, version)?;
+        found.set(1, list)?;
+        Ok(found.into_value())
     }
 
     fn show<'js>(&self, ctx: &Ctx<'js>, value: &Amf) -> Result<Value<'js>> {

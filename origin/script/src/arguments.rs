@@ -214,6 +214,11 @@ pub(crate) fn action(name: &str, args: &mut Args<'_, '_>) -> Result<Option<Actio
             audio: args.flag(),
             video: args.flag(),
         },
+        "objectClear" => Action::Clear { object: args.id() },
+        "evict" => Action::Evict {
+            client: args.long(),
+            name: args.name()?,
+        },
         "objectUnlock" => Action::Unlock { object: args.id() },
         "objectClose" => Action::CloseObject { object: args.id() },
         "streamPlay" => Action::Play {

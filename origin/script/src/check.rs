@@ -1,8 +1,12 @@
 //! Finds what an application uses and Selvage lacks, without running it.
 
+mod hosts;
+
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
+pub use self::hosts::MayConnect;
+pub(crate) use self::hosts::hosts;
 use crate::tokens::Tokens;
 
 /// Something that does not work as in Flash Media Server.
@@ -60,11 +64,34 @@ pub const INERT_MEMBERS: [&str; 3] = ["audioSampleAccess", "videoSampleAccess", 
 
 const E4X: &str = "XML in scripts (E4X) is not supported";
 
+const HDS: &str =
+    "f4f: (HTTP Dynamic Streaming) is not supported, and no fragments are written: use HLS";
+
+/// Folders often have the sources of the application's player, too. No server runs those.
+fn is_for_player(tokens: &Tokens<'_>) -> bool {
+    tokens.get(0) == "package" && (tokens.get(1) == "{" || tokens.is_name(1))
+}
+
+/// The text of a string literal.
+fn literal(token: &str) -> Option<&str> {
+    let text = token.strip_prefix(['"', '\''])?;
+    Some(text.strip_suffix(['"', '\'']).unwrap_or(text))
+}
+
+/// What is lacking, if a text begins like the name of a stream in a format that Selvage does not have.
+fn lacking_format(text: &str) -> Option<&'static str> {
+    Some(match text.get(..4)?.to_ascii_lowercase().as_str() {
+        "f4f:" => HDS,
+        "raw:" => "the RAW format is not supported: recordings are FLV or MP4",
+        "mp3:" | "id3:" => "MP3 files are not played: put the audio into an FLV or MP4 file",
+        _ => return None,
+    })
+}
+
 /// The findings in a script, at most one of a kind for each line.
 pub(crate) fn script(file: &str, text: &str) -> Vec<Finding> {
     let tokens = Tokens::of(text);
-    // Folders often have the sources of the application's player, too. No server runs those.
-    if tokens.get(0) == "package" && (tokens.get(1) == "{" || tokens.is_name(1)) {
+    if is_for_player(&tokens) {
         return Vec::new();
     }
     let unordered = unordered(&tokens);
@@ -84,6 +111,8 @@ pub(crate) fn script(file: &str, text: &str) -> Vec<Finding> {
             "ProxyStream" | "GroupControl" | "XMLStreams" if !is_own => {
                 format!("{word} is not supported")
             }
+            "liveEvent" if is_member && is_set => HDS.to_owned(),
+            _ if let Some(why) = literal(word).and_then(lacking_format) => why.to_owned(),
             "XMLList" | "QName" if !is_own && !is_member => E4X.to_owned(),
             _ if is_e4x(&tokens, index) => E4X.to_owned(),
             "in" => match enumerated(&tokens, index).filter(|it| unordered.contains(it)) {
@@ -175,6 +204,8 @@ mod tests {
             ("s = ProxyStream.get('a');", "ProxyStream"),
             ("s.record('append', f(1, 2), 500);", "size limit"),
             ("application.onPeerLookup = f;", "onPeerLookup"),
+            ("s = Stream.get('F4F:' + name);", "f4f:"),
+            ("s.play(\"mp3:\" + name);", "MP3"),
             (
                 "if (c.virtualKey == 'a') c.audioSampleAccess = '/';",
                 "audio",

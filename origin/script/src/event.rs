@@ -159,6 +159,10 @@ pub enum ObjectChange {
     Send(String, Vec<Value>),
     /// The script's own change of a slot was made.
     Written(String),
+    /// The script's own [`Action::Clear`](crate::Action::Clear) was made.
+    Cleared,
+    /// Another server has refused the script's change of a slot.
+    Rejected(String),
     /// A request has failed, with this code.
     Status(String),
 }
@@ -233,6 +237,8 @@ impl ObjectChange {
             }
             Self::Send(method, args) => vec!["send".into(), method.into(), list(args)],
             Self::Written(slot) => vec!["written".into(), slot.into()],
+            Self::Cleared => vec!["cleared".into()],
+            Self::Rejected(slot) => vec!["rejected".into(), slot.into()],
             Self::Status(code) => vec!["status".into(), code.into()],
         })
     }

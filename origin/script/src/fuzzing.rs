@@ -25,7 +25,9 @@ pub fn dialect(input: &[u8]) {
         lines,
         "lines keep their numbers"
     );
-    let findings = check::script("main.asc", &text);
+    let mut findings = check::script("main.asc", &text);
+    let refuse = |_: Option<crate::Destination<'_>>| Err("no".to_owned());
+    findings.extend(check::hosts(&[("main.asc", text.clone())], &refuse));
     assert!(findings.iter().all(|it| (1..=lines).contains(&it.line)));
 }
 
@@ -38,6 +40,26 @@ pub fn settings(input: &[u8]) {
     match Settings::read(input) {
         Ok(settings) => assert!(settings.findings.iter().all(|it| lines.contains(&it.line))),
         Err(failure) => assert!(lines.contains(&(failure.line as usize))),
+    }
+}
+
+/// Any bytes as an `.fso` file.
+///
+/// # Panics
+/// A property does not hold.
+pub fn fso(input: &[u8]) {
+    // Random bytes rarely have the right length in their header.
+    let mut file = input.to_vec();
+    if let (Some(field), Ok(length)) = (file.get_mut(2..6), u32::try_from(input.len())) {
+        field.copy_from_slice(&(length - 6).to_be_bytes());
+    }
+    let read = crate::fso::read(&file);
+    assert!(file == input || crate::fso::read(input).is_err());
+    match read {
+        // A name, a value and the zero after it have a byte each at least.
+        Ok(slots) => assert!(slots.len() * 3 <= file.len()),
+        Err(crate::fso::Error::Slot(at)) => assert!(at < file.len()),
+        Err(_) => {}
     }
 }
 
@@ -56,6 +78,7 @@ mod tests {
         for (name, run) in [
             ("script_dialect", dialect as fn(&[u8])),
             ("script_settings", settings),
+            ("script_fso", fso),
         ] {
             let files = std::fs::read_dir(corpora.join(name)).unwrap();
             let inputs: Vec<_> = files

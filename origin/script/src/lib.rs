@@ -38,12 +38,14 @@ mod evaluation;
 mod event;
 mod failure;
 mod files;
+pub mod fso;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod isolate;
 pub mod limits;
 mod meter;
 mod parts;
+pub mod pattern;
 mod quota;
 mod scripts;
 mod settings;
@@ -54,7 +56,7 @@ mod value;
 
 pub use action::Action;
 pub use api::{Destination, Host, Idle, RecordingFile, Slots};
-pub use check::{Finding, INERT_MEMBERS, LACKING_MEMBERS};
+pub use check::{Finding, INERT_MEMBERS, LACKING_MEMBERS, MayConnect};
 pub use event::{Event, ObjectChange};
 pub use failure::Failure;
 pub use isolate::{Isolate, Setup};

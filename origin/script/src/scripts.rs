@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::limits::SOURCE_MAX;
-use crate::{Failure, Finding, SETTINGS_FILE, Settings, archive, check, dialect, source};
+use crate::{
+    Failure, Finding, MayConnect, SETTINGS_FILE, Settings, archive, check, dialect, source,
+};
 
 /// The script files of an application, by their paths. Clones are the same.
 #[derive(Clone, Debug)]
@@ -151,14 +153,19 @@ impl Scripts {
         Ok(settings)
     }
 
-    /// What the source files use and Selvage lacks.
+    /// What the files use and Selvage lacks, or does not allow.
     #[must_use]
-    pub fn findings(&self) -> Vec<Finding> {
+    pub fn findings(&self, may_connect: &MayConnect<'_>) -> Vec<Finding> {
         let sources = self.0.iter().filter(|(path, bytes)| {
             bytes.len() <= SOURCE_MAX && SOURCES.iter().any(|it| has_extension(path, it))
         });
-        let found = sources.flat_map(|(path, bytes)| check::script(path, &source::decode(bytes)));
+        let sources = sources.map(|(path, bytes)| (path.as_str(), source::decode(bytes)));
+        let sources: Vec<(&str, String)> = sources.collect();
+        let found = sources
+            .iter()
+            .flat_map(|(path, text)| check::script(path, text));
         let ignored = self.settings().map(|settings| settings.findings);
+        let found = found.chain(check::hosts(&sources, may_connect));
         found.chain(ignored.unwrap_or_default()).collect()
     }
 

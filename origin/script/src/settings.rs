@@ -1,11 +1,14 @@
 //! `Application.xml`: the settings of Flash Media Server for one application.
 
+mod lacking;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
+use self::lacking::lacking;
 use crate::{Failure, Finding, source};
 
 /// The name of the file, in any letter case.
@@ -50,11 +53,19 @@ impl Settings {
                 (why, names.any(|it| lower.contains(&format!("<{it}"))))
             }
         };
-        if !is_fatal {
-            return Ok(settings);
-        }
         let at = usize::try_from(reader.buffer_position()).unwrap_or(usize::MAX);
         let lines = text.bytes().take(at).filter(|byte| *byte == b'\n').count();
+        if !is_fatal {
+            settings.findings.push(Finding {
+                file: SETTINGS_FILE.to_owned(),
+                line: lines + 1,
+                message: format!(
+                    "the rest of the file is ignored: {}",
+                    crate::failure::line(why)
+                ),
+            });
+            return Ok(settings);
+        }
         Err(Failure {
             file: SETTINGS_FILE.to_owned(),
             line: u32::try_from(lines + 1).unwrap_or_default(),
@@ -93,6 +104,8 @@ impl Settings {
     ) -> Result<Option<String>, String> {
         let (mut path, mut content) = (Vec::<String>::new(), String::new());
         let (mut is_locked, mut line, mut counted) = (None, 1, 0);
+        // The element that was opened last has an attribute that turns it on, and no children.
+        let mut is_on = false;
         reader.config_mut().expand_empty_elements = true;
         loop {
             match reader.read_event().map_err(|error| error.to_string())? {
@@ -115,6 +128,7 @@ impl Settings {
                     if is_locked == Some(true) {
                         self.methods.get_or_insert_default();
                     }
+                    is_on = switch(&element) == Ok(Some(true));
                     path.push(lower);
                     content.clear();
                 }
@@ -124,17 +138,23 @@ impl Settings {
                     let entity = format!("&{};", String::from_utf8_lossy(&name));
                     content.push_str(&quick_xml::escape::unescape(&entity).unwrap_or_default());
                 }
-                Event::End(_) => {
+                Event::End(element) => {
                     let names: Vec<&str> = path.iter().map(String::as_str).collect();
                     self.set(&names, content.trim(), is_locked);
-                    if let Some(message) = lacking(&names, content.trim()) {
+                    let value = match content.trim() {
+                        "" if is_on => "true",
+                        value => value,
+                    };
+                    let name = String::from_utf8_lossy(element.name().into_inner());
+                    is_on = false;
+                    if let Some(message) = lacking(&names, &name, value) {
                         let at = usize::try_from(reader.buffer_position()).unwrap_or(counted);
                         let passed = text.as_bytes().get(counted..at).unwrap_or_default();
                         (line, counted) = (line + memchr::memchr_iter(b'\n', passed).count(), at);
                         self.findings.push(Finding {
                             file: SETTINGS_FILE.to_owned(),
                             line,
-                            message: message.to_owned(),
+                            message,
                         });
                     }
                     path.pop();
@@ -174,23 +194,6 @@ impl Settings {
             _ => {}
         }
     }
-}
-
-/// Why an element has no effect, if the application would miss it.
-fn lacking(path: &[&str], value: &str) -> Option<&'static str> {
-    Some(match path {
-        _ if value.is_empty() || path.contains(&"applicationobject") => return None,
-        [.., "fileobject", "virtualdirectory"] => {
-            "FileObject is not supported: File reaches only the folder of the application"
-        }
-        [.., "scriptlibpath"] if !value.starts_with("${") => {
-            "ScriptLibPath is not supported: copy the library into the application"
-        }
-        [.., "virtualdirectory", "streams"] if value.contains("${") => {
-            "variables of fms.ini are not supported: write the folder here"
-        }
-        _ => return None,
-    })
 }
 
 /// The attribute `enable` or `enabled`. Adobe's documents have both.
@@ -265,6 +268,25 @@ mod tests {
             .map(|it| it.line)
             .collect();
         assert_eq!(lines, [3, 5]);
+    }
+
+    #[test]
+    fn every_element_that_is_not_known_to_be_harmless_is_a_finding() {
+        let findings = |inner| {
+            let all = read(inner).unwrap().findings.into_iter();
+            let words = all.map(|it| it.message.split(' ').next().unwrap().to_owned());
+            words.collect::<Vec<_>>().join(" ")
+        };
+        let missed = "<Recording><MaxDuration>60</MaxDuration><MaxSize>9</MaxSize></Recording><Unheard>x</Unheard>
+            <AllowHTTPTunnel>false</AllowHTTPTunnel><Audio><NotifyAudioStop enabled='true'/></Audio>";
+        assert_eq!(
+            findings(missed),
+            "MaxDuration MaxSize Unheard AllowHTTPTunnel NotifyAudioStop"
+        );
+        let harmless = "<Recording><MaxDuration>-1</MaxDuration></Recording><MaxAppIdleTime>1200</MaxAppIdleTime>
+            <Live><Queue enabled='true'><MaxQueueSize>9</MaxQueueSize></Queue></Live>";
+        assert_eq!(findings(harmless), "");
+        assert_eq!(findings("<a><b></a>"), "the");
     }
 
     proptest! {

@@ -1,11 +1,11 @@
 //! Removes shared objects of an instance, as a script wants it.
 
 use model::{AppInstance, ObjectKey, ObjectKind, SlotOp};
+use session::object::second::public_name;
 use tonic::Status;
 use tracing::warn;
 
 use super::objects::{Objects, SCRIPTS};
-use super::recordings::matches;
 use super::writer::Writer;
 use crate::raft::RaftHandle;
 
@@ -39,24 +39,22 @@ impl Clearing {
         Ok(())
     }
 
-    /// Removes the persistent objects that a pattern stands for: `/` for all, `/rooms/*`, `/room?`. Clients that use them see
-    /// them empty. Returns whether there were any.
+    /// Empties the objects that a pattern stands for: `/` for all, `/rooms/*`, `/room?`. Their clients get `clear`. Returns
+    /// whether there were any.
     pub(super) async fn clear(&self, pattern: &str) -> bool {
-        let pattern = pattern.trim_start_matches('/');
-        let is_meant =
-            |name: &str| pattern.is_empty() || matches(pattern.as_bytes(), name.as_bytes());
         let Ok(state) = self.raft.state().await else {
             return false;
         };
         let here = state.ledger().objects().filter(|object| {
             object.key.at == self.at
-                && object.kind == ObjectKind::Persistent
-                && is_meant(object.key.name.as_str().trim_start_matches('/'))
+                && script::pattern::names(pattern, public_name(&object.key.name))
         });
-        let meant: Vec<ObjectKey> = here.map(|object| object.key.clone()).collect();
-        let mut writer = Writer::new(&self.objects);
-        for key in &meant {
-            if let Err(status) = writer.write(key, vec![SlotOp::Clear]).await {
+        let meant: Vec<(ObjectKey, ObjectKind)> =
+            here.map(|it| (it.key.clone(), it.kind)).collect();
+        for (key, kind) in &meant {
+            // A writer may use only a limited number of objects.
+            let mut writer = Writer::new(&self.objects);
+            if let Err(status) = writer.write_as(key, *kind, vec![SlotOp::Clear]).await {
                 warn!(object = %key, why = status.message(), "cannot remove a shared object");
                 return false;
             }

@@ -101,6 +101,8 @@ fn size(action: &Action) -> usize {
             folders.read.len() + folders.write.len()
         }
         Action::Inserted(inserted) => inserted.name.len() + inserted.data.len(),
+        Action::Evict(name) => name.len(),
+        Action::SecondObjects(names) => prost::Message::encoded_len(names),
         Action::Publish(request) => prost::Message::encoded_len(request),
         Action::Closed(_) | Action::Moved(_) | Action::Pipe(_) | Action::Limit(_) => 0,
     }

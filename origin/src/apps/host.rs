@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use amf::Value;
 use bytes::Bytes;
 use ledger::replica::{CallId, CallResult};
-use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
+use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{
     AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version,
 };
@@ -24,6 +24,7 @@ use super::objects::{Member, News};
 use super::outside::{Allowed, Members, Reporter, Times};
 use super::recordings::Recordings;
 use super::room::Pending;
+use super::seconds::Seconds;
 use super::traffic::Traffic;
 use crate::limits::{APP_UNANSWERED, APP_UNANSWERED_BYTES};
 
@@ -58,6 +59,8 @@ struct Mirror {
     number: u32,
     kind: ObjectKind,
     is_open: bool,
+    /// The name belongs to an object of the other kind.
+    is_other_kind: bool,
     /// The script has missed an update, and gets no more until it has read all slots.
     is_missed: bool,
     version: Version,
@@ -138,7 +141,12 @@ impl State {
         }
         let mirror = self.by_key.get_mut(key)?;
         let was_open = std::mem::replace(&mut mirror.is_open, true);
-        let is_removal = matches!(update.events[..], [ObjectEvent::Remove { .. }]);
+        let other_kind = ObjectEvent::Status(ObjectStatus::BadPersistence);
+        mirror.is_other_kind |= !was_open && update.events.contains(&other_kind);
+        let is_removal = matches!(
+            update.events[..],
+            [ObjectEvent::Remove { .. } | ObjectEvent::Clear]
+        );
         let own = if is_answer && was_open && (update.events.len() > 1 || is_removal)
             || update
                 .events
@@ -212,6 +220,7 @@ pub(super) struct AppHost {
     pub(super) allowed: Allowed,
     pub(super) pending: Pending,
     pub(super) recordings: Recordings,
+    pub(super) seconds: Seconds,
     /// Says that a long request goes on.
     pub(super) progress: Arc<dyn Fn() + Send + Sync>,
     pub(super) clearing: Clearing,
@@ -270,7 +279,18 @@ impl AppHost {
                 None => SlotOp::Remove { slot },
             })
         };
-        let ops: Vec<SlotOp> = changes.into_iter().filter_map(op).collect();
+        self.change(
+            object,
+            &changes.into_iter().filter_map(op).collect::<Vec<_>>(),
+        );
+    }
+
+    /// Removes all slots.
+    pub(super) fn clear(&self, object: u32) {
+        self.change(object, &[SlotOp::Clear]);
+    }
+
+    fn change(&self, object: u32, ops: &[SlotOp]) {
         for ops in ops.chunks(ledger::limits::BATCH_OPS_MAX) {
             self.pace();
             let size = |op: &SlotOp| match op {
@@ -318,6 +338,8 @@ impl AppHost {
     pub(super) fn close(&self, object: u32) {
         let mut state = self.used.lock();
         if let Some(key) = state.by_number.remove(&object)
+            // The script may have opened it again, under another number.
+            && state.by_key.get(&key).is_some_and(|it| it.number == object)
             && let Some(mirror) = state.by_key.remove(&key)
         {
             let unanswered = mirror.written.back().map_or(0, |it| it.2);
@@ -327,48 +349,77 @@ impl AppHost {
                 .ask(key, mirror.kind, how, vec![ObjectAsk::Release]);
         }
     }
-}
 
-impl Host for AppHost {
-    fn open_object(&mut self, object: u32, name: &str, is_persistent: bool) -> Slots {
-        let Ok(name) = ObjectName::new(name) else {
-            warn!(instance = %self.at, object = name, "no shared object can have this name");
-            return Slots::new();
-        };
+    /// Opens the object with this stored name, and returns its version and slots; `None` if it is of the other kind.
+    fn open(&self, object: u32, name: ObjectName, kind: ObjectKind) -> Option<(u32, Slots)> {
         let key = ObjectKey {
             name,
             at: self.at.clone(),
         };
+        let mut state = self.used.lock();
+        if let Some(mirror) = state.by_key.get_mut(&key) {
+            if mirror.kind != kind {
+                return None;
+            }
+            // The script has closed the object in this event, and the action for that is still queued.
+            mirror.number = object;
+            mirror.is_missed = false;
+        } else {
+            let mirror = Mirror {
+                number: object,
+                kind,
+                is_open: false,
+                is_other_kind: false,
+                is_missed: false,
+                version: Version(0),
+                slots: BTreeMap::new(),
+                written: VecDeque::new(),
+            };
+            state.by_key.insert(key.clone(), mirror);
+            let how = (Version(0), Policy::LastWriterWins);
+            self.member
+                .ask(key.clone(), kind, how, vec![ObjectAsk::Use]);
+        }
+        state.by_number.insert(object, key.clone());
+        drop(state);
+        let opened = self.used.wait(|state| {
+            let mirror = state.by_key.get(&key).filter(|it| it.is_open)?;
+            if !mirror.is_other_kind {
+                return Some(Some((mirror.version.0, mirror.slots())));
+            }
+            state.by_key.remove(&key);
+            state.by_number.remove(&object);
+            Some(None)
+        });
+        opened.unwrap_or_else(|| {
+            warn!(object = %key, "a shared object cannot be opened now: its content follows");
+            Some((0, Slots::new()))
+        })
+    }
+}
+
+impl Host for AppHost {
+    fn open_object(
+        &mut self,
+        object: u32,
+        name: &str,
+        is_persistent: bool,
+    ) -> Option<(u32, Slots)> {
         let kind = if is_persistent {
             ObjectKind::Persistent
         } else {
             ObjectKind::Temporary
         };
-        let mirror = Mirror {
-            number: object,
-            kind,
-            is_open: false,
-            is_missed: false,
-            version: Version(0),
-            slots: BTreeMap::new(),
-            written: VecDeque::new(),
-        };
-        {
-            let mut state = self.used.lock();
-            state.by_number.insert(object, key.clone());
-            state.by_key.insert(key.clone(), mirror);
-        }
-        let how = (Version(0), Policy::LastWriterWins);
-        self.member
-            .ask(key.clone(), kind, how, vec![ObjectAsk::Use]);
-        let slots = self.used.wait(|state| {
-            let mirror = state.by_key.get(&key)?;
-            mirror.is_open.then(|| mirror.slots())
+        let opened = self.seconds.stored_name(name, kind).and_then(|stored| {
+            let first = self.open(object, stored.clone(), kind);
+            first.or_else(|| self.open(object, self.seconds.add(&stored, kind)?, kind))
         });
-        slots.unwrap_or_else(|| {
-            warn!(object = %key, "a shared object cannot be opened now: its content follows");
-            Slots::new()
-        })
+        if opened.is_none() {
+            let why = "its name is invalid, or too many names have objects of both kinds";
+            self.reporter
+                .warn(format!("SharedObject.get({name:?}) returns null: {why}"));
+        }
+        opened
     }
 
     fn lock_object(&mut self, object: u32) -> Option<(u32, Slots)> {

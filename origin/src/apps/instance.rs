@@ -35,6 +35,7 @@ use super::idle::IdleEntry;
 use super::memory::Charge;
 use super::outside::Outside;
 use super::recordings::Recordings;
+use super::seconds::Seconds;
 use super::traffic::Traffic;
 use super::writer::LOG_TIMEOUT;
 use super::{Apps, ClientRef, Inbox, ToInstance};
@@ -56,6 +57,7 @@ pub(super) struct Running {
     /// Who publishes what.
     published: BTreeMap<String, ClientRef>,
     recordings: Recordings,
+    seconds: Seconds,
     /// The script calls `onBWDone` itself.
     calls_bandwidth_done: bool,
     /// `Application.xml` keeps clients from shared objects.
@@ -119,6 +121,7 @@ impl Running {
             roster: Roster::new(crate::chance()),
             early: VecDeque::new(),
             published: BTreeMap::new(),
+            seconds: Seconds::default(),
             calls_bandwidth_done: false,
             forbids_objects: false,
             outside,
@@ -167,6 +170,9 @@ impl Running {
         };
         if !matches!(self.outside.runtime().block_on(clearing), Ok(Ok(()))) {
             self.warn("temporary objects may still have slots of the instance before".to_owned());
+        }
+        if let Ok(state) = self.outside.runtime().block_on(self.apps.0.raft.state()) {
+            self.seconds.restore(state.ledger(), &self.at);
         }
         let (mut isolate, host) = match self.start() {
             Ok(started) => started,
@@ -310,6 +316,7 @@ impl Running {
             allowed: self.outside.allowed(),
             pending: self.inbox.rooms.pending.clone(),
             recordings: self.recordings.clone(),
+            seconds: self.seconds.clone(),
             progress: Arc::new(move || seen.note_progress(since)),
             clearing: self.apps.clearing(&self.at),
             times: self.outside.times(),

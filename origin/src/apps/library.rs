@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::deployments::Deployed;
+use super::outside::Allowed;
 use crate::config;
 use crate::limits::APP_DEPTH;
 
@@ -42,6 +43,7 @@ struct Inner {
     /// Bytes and files of each application's folder.
     quota: (u64, u64),
     quotas: Mutex<BTreeMap<PathBuf, Quota>>,
+    allowed: Allowed,
     versions: Mutex<BTreeMap<String, Version>>,
 }
 
@@ -65,6 +67,7 @@ impl Library {
             names: watch::Sender::default(),
             quota: (settings.disk, settings.files),
             quotas: Mutex::default(),
+            allowed: Allowed::new(&settings.connect),
             versions: Mutex::default(),
         }))
     }
@@ -255,7 +258,8 @@ impl Library {
             known.failure = None;
             match load(app, files.all) {
                 Ok(scripts) => {
-                    for finding in scripts.findings().iter().take(FINDINGS_LOGGED) {
+                    let findings = scripts.findings(&|to| self.0.allowed.check_source(to));
+                    for finding in findings.iter().take(FINDINGS_LOGGED) {
                         warn!(%app, %finding, "the script may not work as in Flash Media Server");
                     }
                     known.scripts = Some(scripts);
@@ -281,25 +285,11 @@ pub(super) fn load(app: &AppName, files: BTreeMap<String, Vec<u8>>) -> Result<Sc
     Ok(scripts)
 }
 
-/// What the application in a folder uses and Selvage lacks, one line for each finding. The main script is evaluated without
-/// access to files or the network.
-///
-/// # Errors
-/// The folder cannot be read, or its name is none of an application.
-pub fn check_application(folder: &Path) -> io::Result<Vec<String>> {
-    let folder = folder.canonicalize()?;
-    let name = folder.file_name().unwrap_or_default().to_string_lossy();
-    let app = AppName::new(&name).map_err(io::Error::other)?;
+/// The script files in the folder of an application, by their paths.
+pub(super) fn script_files(folder: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let mut files = Files::default();
-    files.read(&folder, "", 0)?;
-    let scripts = Scripts::of(app.as_str(), files.all.clone());
-    let findings = scripts
-        .iter()
-        .flat_map(Scripts::findings)
-        .map(|it| it.to_string());
-    Ok(findings
-        .chain(load(&app, files.all).err().map(|it| it.to_string()))
-        .collect())
+    files.read(folder, "", 0)?;
+    Ok(files.all)
 }
 
 /// The folders with a script. One that cannot be read counts, so that its application refuses clients.

@@ -239,6 +239,9 @@ impl Outside {
             } if self.proxies.contains_key(&object) => {
                 self.tell_proxy(object, proxies::Request::Send(method, args), hold());
             }
+            Action::Clear { object } if self.proxies.contains_key(&object) => {
+                self.tell_proxy(object, proxies::Request::Clear, hold());
+            }
             Action::CloseObject { object } if self.proxies.contains_key(&object) => {
                 self.tell_proxy(object, proxies::Request::Close, hold());
                 self.proxies.remove(&object);
@@ -412,7 +415,9 @@ impl Outside {
             | Action::Broadcast { .. }
             | Action::Result { .. }
             | Action::Fail { .. }
+            | Action::Evict { .. }
             | Action::Write { .. }
+            | Action::Clear { .. }
             | Action::Send { .. }
             | Action::Unlock { .. }
             | Action::CloseObject { .. }

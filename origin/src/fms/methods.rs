@@ -11,6 +11,8 @@ use model::{AppInstance, ObjectKind, StreamKey, VhostName};
 
 use tracing::info;
 
+use session::object::second::public_name;
+
 use super::arguments::{
     Arguments, CLIENT, EDGE, METHOD, OBJECT, PERSISTENCE, SCOPE, STREAM, STREAM_IDS, instance,
 };
@@ -345,7 +347,7 @@ impl Methods {
                 names
                     .entry(is_persistent)
                     .or_default()
-                    .insert(object.key.name.as_str());
+                    .insert(public_name(&object.key.name));
             }
             let mut list = |is_persistent| {
                 let names = names.remove(&is_persistent).unwrap_or_default();
@@ -366,13 +368,18 @@ impl Methods {
                 }
             }),
         };
-        let mut found = here.filter(|object| object.key.name.as_str() == name);
+        let mut found = here.filter(|object| public_name(&object.key.name) == name);
         let object = found
             .find(|object| wanted.is_none_or(|kind| kind == object.kind))
             .ok_or_else(|| failed(format!("{at} has no such shared object {name:?}.")))?;
         let (answers, silent) = self.cluster.edges(&listing(&at, "")).await;
         let clients = answers.values().flat_map(|edge| &edge.clients);
-        let users = clients.filter(|client| client.objects.contains(&name));
+        let users = clients.filter(|client| {
+            client
+                .objects
+                .iter()
+                .any(|it| it == object.key.name.as_str())
+        });
         let data = figures::object(object.version.0, object.slots, users.count());
         Ok(about_silent(Info::success(data), &silent))
     }

@@ -70,6 +70,11 @@ impl Running {
         Ok(json!({ "instances": instances }))
     }
 
+    pub(super) async fn import(&self, import: api::Import) -> Result<Value, Error> {
+        let changed = decided(DEPLOY_TIMEOUT, self.apps.apps().import(import)).await?;
+        Ok(json!({ "changed": changed }))
+    }
+
     /// Puts a version into the log, and waits until all origins know it. Without `files`, it goes back one version.
     pub(super) async fn deploy(&self, app: &str, files: Option<String>) -> Result<Value, Error> {
         let deployment = Request::new(AppDeployment {

@@ -94,6 +94,7 @@ impl Running {
                 Request::AppLog(after) => self.app_log(&after).await,
                 Request::ReloadApp(app) => self.reload(app).await,
                 Request::Deploy { app, files } => self.deploy(&app, files).await,
+                Request::Import(import) => self.import(*import).await,
                 Request::Jobs => {
                     self.catch_up().await;
                     Ok(self.jobs.list(&self.known().await).await)

@@ -68,6 +68,10 @@ impl Service {
         }
     }
 
+    pub(crate) const fn apps(&self) -> &Apps {
+        &self.apps
+    }
+
     pub(crate) fn server(self) -> AppsServer<Self> {
         AppsServer::new(self)
             .max_decoding_message_size(GRPC_MESSAGE_MAX)

@@ -20,6 +20,7 @@ pub fn request(input: &[u8]) {
                     | Request::ChangeKey(_)
                     | Request::StoreSegment(..)
                     | Request::Deploy { .. }
+                    | Request::Import(_)
                     | Request::Record(..)
                     | Request::DeleteRecording(_)
                     | Request::ReloadApp(_)

@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 
 pub use self::keys::{KeyChange, NewKey, Prepared};
 pub use self::page::Page;
-pub use self::request::{Backup, ClientId, Request, Whom};
+pub use self::request::{Backup, ClientId, Import, Request, Whom};
 
 /// Bytes of a request or a response on its way between an edge and an origin. The largest is a recording segment.
 #[allow(

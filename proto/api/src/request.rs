@@ -3,6 +3,7 @@
 mod backup;
 mod channels;
 mod fields;
+mod import;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use recording::Piece;
 
 pub use self::backup::Backup;
 use self::fields::{Body, Query};
+pub use self::import::Import;
 use crate::channels::ChannelRequest;
 use crate::recordings::ImportPosition;
 use crate::sessions::SessionRequest;
@@ -102,6 +104,8 @@ pub enum Request {
         /// goes back to the version before.
         files: Option<String>,
     },
+    /// Stores a persistent shared object of an application.
+    Import(Box<Import>),
     /// The rules for pushes, pulls and renditions, with their jobs.
     Jobs,
     /// Adds such a rule, or replaces the one with its name.
@@ -275,6 +279,9 @@ impl Request {
                 app: name()?,
                 files: Body::read(body, |_| Ok(None))?,
             },
+            ("POST", "apps", Some(rest)) if rest.ends_with("/import") => {
+                Self::Import(Box::new(Body::read(body, |it| Import::read(&name()?, it))?))
+            }
             ("POST", "apps", _) => Self::ReloadApp(name()?),
             ("GET", "jobs", _) => Self::Jobs,
             ("POST", "jobs", None) => Body::read(body, new_rule)?,
@@ -332,7 +339,7 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
         ("kicks" | "tickets", None, _)
         | ("sessions", Some("stop"), _)
         | ("keys", _, Some("rotate"))
-        | ("apps", _, Some("reload" | "deploy" | "rollback"))
+        | ("apps", _, Some("reload" | "deploy" | "rollback" | "import"))
         | ("jobs", _, Some("restart")) => "POST",
         ("keys" | "jobs", None, _) => "GET, POST",
         ("bans", Some(_), _) | ("keys" | "jobs", Some(_), None) => "DELETE",

@@ -387,4 +387,6 @@ pub enum Notice {
     /// To a publisher: no origin can carry the stream (`NetStream.Failed`, then
     /// `NetStream.Unpublish.Success`). This ends the publish; no `Finished` follows.
     Lost,
+    /// To a publisher: the application has ended the publish (`NetStream.Unpublish.Success`). No `Finished` follows.
+    Evicted,
 }

@@ -210,7 +210,7 @@ impl Books {
     fn noticed(&mut self, stream: StreamId, notice: Notice) {
         let ends = match notice {
             Notice::Complete { .. } => Some(Role::Playing),
-            Notice::Superseded | Notice::Lost => Some(Role::Publishing),
+            Notice::Superseded | Notice::Lost | Notice::Evicted => Some(Role::Publishing),
             Notice::Published
             | Notice::Unpublished
             | Notice::InsufficientBandwidth

@@ -16,6 +16,7 @@ pub(crate) mod access;
 pub(crate) mod ask;
 pub mod collapse;
 mod position;
+pub mod second;
 pub mod status;
 mod update;
 mod value;

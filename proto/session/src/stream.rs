@@ -351,6 +351,7 @@ impl Stream {
             | Notice::InsufficientBandwidth
             | Notice::Complete { .. }
             | Notice::Superseded
+            | Notice::Evicted
             | Notice::Lost => {}
         }
         match (&self.state, notice) {
@@ -396,6 +397,11 @@ impl Stream {
                 self.refused = Some(now);
                 self.state = State::Idle;
             }
+            (State::Publishing { publish, .. }, Notice::Evicted) => {
+                self.send_unpublished(publish, cx);
+                self.refused = Some(now);
+                self.state = State::Idle;
+            }
             (State::Publishing { publish, .. }, Notice::Lost) => {
                 cx.out
                     .status(self.id, Status::stream(Code::Failed, &publish.name));
@@ -420,6 +426,7 @@ impl Stream {
                 | Notice::Transitioned
                 | Notice::Recording(_)
                 | Notice::Superseded
+                | Notice::Evicted
                 | Notice::Lost,
             ) => {}
         }

@@ -217,6 +217,12 @@ fn action_size(action: &FromApp) -> usize {
             it.description.len() + it.application.len() + it.redirect.len()
         }
         Some(Action::Closed(closed)) => closed.description.len(),
+        Some(Action::Evict(name)) => name.len(),
+        // Its recipients share one copy.
+        Some(Action::SecondObjects(it)) => {
+            let names = it.persistent.iter().chain(&it.temporary);
+            names.map(String::len).sum::<usize>() / action.clients.len().max(1)
+        }
         Some(Action::Moved(_) | Action::Pipe(_) | Action::Publish(_) | Action::Limit(_)) | None => {
             0
         }

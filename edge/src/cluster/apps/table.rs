@@ -5,14 +5,17 @@
 //! all clients of its instances are presented to the next origin.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fabric::v1::from_app::{Action, SecondObjects};
 use fabric::v1::to_app::{Entered, Event, Left, Published};
-use fabric::v1::{FromApp, ToApp, from_app::Action};
-use model::AppInstance;
+use fabric::v1::{FromApp, ToApp};
+use model::{AppInstance, ObjectKind, ObjectName};
 use relay::route::preference;
 use session::numbered::Cause;
+use session::object::second::Seconds;
 
 use super::{ClientEvent, Dismissal, Entering, Folders, Held, Request, Wish};
 
@@ -88,6 +91,16 @@ const EXCESS_MAX: usize = 32 << 20;
 
 fn excess(entering: &Entering) -> usize {
     (entering.about.len() + entering.args.len()).saturating_sub(ENTERING_BYTES)
+}
+
+fn read_seconds(names: &SecondObjects) -> Arc<Seconds> {
+    let persistent = names
+        .persistent
+        .iter()
+        .map(|it| (it, ObjectKind::Persistent));
+    let temporary = names.temporary.iter().map(|it| (it, ObjectKind::Temporary));
+    let valid = |(name, kind): (&String, ObjectKind)| Some((ObjectName::new(name).ok()?, kind));
+    Arc::new(persistent.chain(temporary).filter_map(valid).collect())
 }
 
 impl Table {
@@ -332,7 +345,7 @@ impl Table {
         let Some(action) = action else {
             return;
         };
-        let mut moved = BTreeSet::new();
+        let (mut moved, mut seconds) = (BTreeSet::new(), None);
         for number in clients {
             let Some(client) = self.clients.get_mut(&number) else {
                 continue;
@@ -386,6 +399,10 @@ impl Table {
                     name: inserted.name.clone(),
                     data: inserted.data.clone(),
                 },
+                Action::Evict(name) => Wish::Evict(name.clone()),
+                Action::SecondObjects(names) => {
+                    Wish::SecondObjects(seconds.get_or_insert_with(|| read_seconds(names)).clone())
+                }
                 // It is for no client.
                 Action::Pipe(_) | Action::Publish(_) => continue,
                 Action::Limit(limit) => Wish::Limit(*limit),

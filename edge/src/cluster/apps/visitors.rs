@@ -92,6 +92,8 @@ impl Visitors {
             | Wish::Limit(_)
             | Wish::Answer { .. }
             | Wish::Insert { .. }
+            | Wish::Evict(_)
+            | Wish::SecondObjects(_)
             | Wish::Forget => return None,
         };
         self.verdicts()

@@ -11,7 +11,7 @@ use fabric::v1::{Answer, Call, to_app};
 use model::{AppInstance, RecordMode, StreamKey};
 use rtmp::{Message, MessageKind};
 use session::numbered::Cause;
-use session::{Connect, Offer, Refusal, Reply, RequestId};
+use session::{Connect, Notice, Offer, Refusal, Reply, RequestId};
 use tracing::info;
 
 use super::Client;
@@ -65,6 +65,13 @@ pub(super) struct Member {
 impl Application {
     pub(super) const fn is_some(&self) -> bool {
         !matches!(self, Self::None)
+    }
+
+    /// Whether the script has not answered a `releaseStream`. The client is not read meanwhile, so that its `publish` comes
+    /// after the script has freed the name.
+    pub(super) fn is_releasing(&self) -> bool {
+        let is_release = |offer: &Offer| offer.name() == "releaseStream";
+        matches!(self, Self::Member(member) if member.offers.values().any(is_release))
     }
 }
 
@@ -426,6 +433,8 @@ impl State {
                 self.reply(request, reply, now);
             }
             Wish::Insert { name, data } => self.insert_data(own, &name, data, now),
+            Wish::Evict(name) => self.evict_publish(own, &name, now),
+            Wish::SecondObjects(seconds) => self.session.set_second_objects(seconds),
             Wish::Forget => {
                 self.pace.set(0, now);
                 if let Application::Member(member) = &mut self.application {
@@ -443,6 +452,20 @@ impl State {
             Application::Member(_) => self.close_traces(&fault),
             Application::None => {}
         }
+    }
+
+    /// Ends a publish of the client. The session closes a connection that goes on sending media.
+    fn evict_publish(&mut self, own: &Rc<Client>, name: &str, now: Instant) {
+        let Some(stream) = self.find_told(name) else {
+            return;
+        };
+        info!(client = own.number, name, "the application ends a publish");
+        self.session.handle_notice(stream, Notice::Evicted, now);
+        self.grants.withdraw(stream);
+        if let Some(role) = self.streams.remove(&stream) {
+            self.drop_role(own, role);
+        }
+        self.settle(own, now);
     }
 
     /// Adds data to a stream that the client publishes, as if it had sent them.

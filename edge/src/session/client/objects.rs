@@ -367,6 +367,7 @@ impl State {
         let (Some(Ok(name)), Some(at)) = (object, self.objects.at.clone()) else {
             return false;
         };
+        let name = self.session.object_in_use(name);
         let mut phase = self.spans.begin_call(method);
         // For an object that is not in use the response says so, whatever the access.
         let access = self.objects.uses.get(&name).copied();

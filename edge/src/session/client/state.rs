@@ -147,6 +147,7 @@ impl State {
         self.ending.is_none()
             && self.transport.queued_responses() < OUTBOX_HIGH_WATER
             && !self.objects.is_full()
+            && !self.application.is_releasing()
             && (!self.grants.is_asking() || !self.session.is_full())
             && self.grants.undecided() < CLIENT_QUESTIONS_MAX
             && self.streams.values().all(|role| match role {

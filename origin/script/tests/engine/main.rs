@@ -13,10 +13,12 @@ mod language;
 mod limits;
 mod manual;
 mod netgroups;
+mod objects;
 mod open;
 mod parts;
 mod reference;
 mod scripts;
+mod streams;
 mod webservice;
 
 use std::time::Duration;

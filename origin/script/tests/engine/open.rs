@@ -7,8 +7,8 @@ use selvage_script::{Destination, Host, Slots};
 pub(crate) struct Open;
 
 impl Host for Open {
-    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Slots {
-        Slots::new()
+    fn open_object(&mut self, _: u32, _: &str, _: bool) -> Option<(u32, Slots)> {
+        Some((0, Slots::new()))
     }
     fn lock_object(&mut self, _: u32) -> Option<(u32, Slots)> {
         None

@@ -88,7 +88,7 @@ fn formats_of_a_stream_are_objects_of_their_own() {
     });
     assert_eq!(
         texts.collect::<Vec<_>>(),
-        ["f4f cam mp4 cam.f4v false true", "true false"]
+        ["f4f cam mp4 cam.f4v false true", "true true"]
     );
     // Only the film is another stream; the others are one, which is recorded.
     let played = |action: &&Action| matches!(action, Action::Play { .. });

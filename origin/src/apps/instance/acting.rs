@@ -19,6 +19,7 @@ type Changes = Vec<(String, Option<Value>)>;
 impl Running {
     pub(super) fn carry_out(&mut self, isolate: &mut Isolate, host: &AppHost) {
         self.tend_roster(isolate, host);
+        self.tell_seconds();
         // Changes of an object that follow each other are one.
         let mut written: Option<(u32, Changes, usize)> = None;
         while let Some((action, bytes)) = isolate.poll_action_with_size() {
@@ -27,7 +28,7 @@ impl Running {
             }
             if let Action::Write { object, changes } = action {
                 match &mut written {
-                    Some((before, all, sum)) if *before == object => {
+                    Some((before, all, sum)) if *before == object && !changes.is_empty() => {
                         all.extend(changes);
                         *sum += bytes;
                     }
@@ -240,7 +241,9 @@ impl Running {
                 let failure = Cause::Application.described_failure(&why);
                 self.answer((client, request), (false, failure), host);
             }
+            Action::Evict { client, name } => self.tell(client, &ToClients::Evict(name)),
             Action::Write { object, changes } => host.write(object, changes),
+            Action::Clear { object } => host.clear(object),
             Action::Send {
                 object,
                 method,

@@ -9,11 +9,14 @@ use crate::apps::host::read;
 /// What a script learns of an update. Answers to its own changes are told apart from changes of others.
 pub(super) fn changes(update: &ObjectUpdate, is_answer: bool) -> Vec<ObjectChange> {
     let mut changes = Vec::with_capacity(update.events.len());
+    // The slots in the answer to a clear are those that others have set since.
+    let is_cleared = is_answer && update.events.first() == Some(&ObjectEvent::Clear);
     for event in &update.events {
         match event {
+            ObjectEvent::Clear if is_cleared => changes.push(ObjectChange::Cleared),
             ObjectEvent::Clear => changes.push(ObjectChange::Clear),
             ObjectEvent::Change { slot, value } => {
-                if is_answer {
+                if is_answer && !is_cleared {
                     changes.push(ObjectChange::Written(slot.to_string()));
                 }
                 changes.push(ObjectChange::Set(slot.to_string(), read(&value.0)));

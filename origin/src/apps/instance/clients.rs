@@ -63,6 +63,10 @@ impl Running {
         self.seen
             .clients()
             .insert(id_of(&connection), connection.clone());
+        if entered.continued || !self.seconds.is_empty() {
+            let seconds = self.seconds.action();
+            self.send(&connection.link, vec![connection.number], seconds);
+        }
         let mut args = amf::amf0::read_all(&entered.args).unwrap_or_default();
         // A copy does not keep the link's buffer.
         let session = take_session(&mut args).map(|is_numbered| Session {

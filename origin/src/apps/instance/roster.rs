@@ -45,6 +45,14 @@ impl Running {
         }
     }
 
+    /// Tells all connections if the script has opened a second object.
+    pub(super) fn tell_seconds(&self) {
+        if self.seconds.take_change() {
+            let all: Vec<ConnectionId> = self.roster.connections().collect();
+            self.send_to(&all, &self.seconds.action());
+        }
+    }
+
     /// The script answers a call.
     pub(super) fn answer(&mut self, call: (u64, u64), response: (bool, Bytes), host: &AppHost) {
         let (write, _) = host.used.writes();

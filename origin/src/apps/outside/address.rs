@@ -68,6 +68,18 @@ impl Allowed {
         }
     }
 
+    /// Checks a destination in the source text of a script. `None` is a host that the script computes, which any entry may
+    /// stand for.
+    pub(in crate::apps) fn check_source(&self, to: Option<Destination<'_>>) -> Result<(), String> {
+        match to {
+            Some(to) => self.check(to),
+            None if self.0.is_empty() => {
+                Err("the script computes a host, and apps.connect must list it unless it is this cluster".to_owned())
+            }
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn check_server(&self, server: &Server) -> Result<(), String> {
         match server {
             Server::Web(url) => self.check_url(url),

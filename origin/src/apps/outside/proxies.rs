@@ -14,21 +14,22 @@ use tracing::warn;
 pub(super) enum Request {
     Open(ObjectName, ObjectKind),
     Write(Vec<(String, Option<Value>)>),
+    Clear,
     Send(String, Vec<Value>),
     Close,
 }
 
 /// The objects of one connection, by the numbers that the script knows.
 #[derive(Default)]
-pub(super) struct Proxies(BTreeMap<u32, RemoteObject>);
+pub(super) struct Proxies(BTreeMap<u32, (RemoteObject, ObjectKind)>);
 
 impl Proxies {
     pub(super) fn handle_request(&mut self, number: u32, request: Request) {
         if let Request::Open(name, kind) = &request {
             self.0
-                .insert(number, RemoteObject::new(name.clone(), *kind));
+                .insert(number, (RemoteObject::new(name.clone(), *kind), *kind));
         }
-        let Some(object) = self.0.get_mut(&number) else {
+        let Some((object, _)) = self.0.get_mut(&number) else {
             return;
         };
         let mut done = Ok(());
@@ -44,6 +45,10 @@ impl Proxies {
                 }
                 object.flush();
             }
+            Request::Clear => {
+                object.clear();
+                object.flush();
+            }
             Request::Send(method, args) => done = object.send(&method, args),
             Request::Close => object.release(),
         }
@@ -53,7 +58,12 @@ impl Proxies {
     }
 
     pub(super) fn handle_message(&mut self, message: &ObjectMessage) {
-        for object in self.0.values_mut() {
+        // A name may have an object of each kind. A refusal has the kind of the object that is there.
+        let is_meant = |(it, kind): &(RemoteObject, ObjectKind)| {
+            it.name().as_str() == &*message.name && *kind == message.kind()
+        };
+        let has_kind = self.0.values().any(is_meant);
+        for (object, _) in self.0.values_mut().filter(|it| !has_kind || is_meant(it)) {
             if let Err(error) = object.handle_update(message) {
                 warn!(object = %object.name(), %error, "an object of another server is incomplete");
             }
@@ -63,7 +73,7 @@ impl Proxies {
     /// Sends what is due, and returns the events for the script.
     pub(super) fn drain(&mut self, session: &mut ClientSession) -> Vec<Event> {
         let mut events = Vec::new();
-        for (number, object) in &mut self.0 {
+        for (number, (object, _)) in &mut self.0 {
             while let Some(output) = object.poll_output() {
                 match output {
                     // If the connection fails, its next event says why.
@@ -103,6 +113,8 @@ fn changes(object: &RemoteObject, event: FromObject) -> Vec<ObjectChange> {
         let Some(slot) = name else { continue };
         if code == SyncCode::Success {
             changes.push(ObjectChange::Written(slot.to_string()));
+        } else if code == SyncCode::Reject {
+            changes.push(ObjectChange::Rejected(slot.to_string()));
         }
         changes.push(match object.get(&slot) {
             Some(value) => ObjectChange::Set(slot.to_string(), value.clone()),

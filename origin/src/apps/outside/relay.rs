@@ -83,6 +83,10 @@ pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// How often in a row that fails before the stream ends.
 pub(super) const ATTEMPTS: u32 = 20;
 
+/// How often a stream of this cluster asks again for a name that is in use. The publisher that the script has just ended may
+/// still hold it.
+const REFUSALS: u32 = 5;
+
 /// The time between two sources, in milliseconds: that of a picture.
 const STEP_MS: u64 = 40;
 
@@ -192,6 +196,7 @@ pub(super) async fn run(
         token: format!("{:016x}", crate::chance()),
     };
     while relay.step(&mut orders).await {}
+    relay.time.store(0, Ordering::Relaxed);
     if let Some(publisher) = relay.publisher {
         publisher.close().await;
     }
@@ -309,8 +314,10 @@ impl Relay {
 
     /// Publishes the stream, if it is not yet.
     async fn publish(&mut self) -> bool {
+        let mut refusals = 0;
         while self.publisher.is_none() {
             let Target { to, name, mode, .. } = &self.target;
+            let is_own = matches!(to, End::Server(place) if place.is_own);
             let mode = match mode.as_str() {
                 "record" => PublishMode::Record,
                 "append" | "appendWithGap" => PublishMode::Append,
@@ -330,6 +337,10 @@ impl Relay {
                     }
                     self.publisher = Some(publisher);
                     self.say("NetStream.Publish.Start", "status", &self.target.name);
+                }
+                Err(Error::Refused { .. }) if is_own && refusals < REFUSALS => {
+                    refusals += 1;
+                    sleep(PAUSE).await;
                 }
                 Err(Error::Refused { status, .. }) => {
                     let info = status.info;

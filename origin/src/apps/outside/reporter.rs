@@ -51,7 +51,7 @@ impl Reporter {
     }
 
     /// Writes a line to the log of the instance.
-    pub(super) fn warn(&self, text: String) {
+    pub(in crate::apps) fn warn(&self, text: String) {
         let held = self.hold(APPS_MESSAGE + text.len());
         self.0.send(ToInstance::Warn(text, held));
     }
@@ -111,8 +111,10 @@ fn size_of_change(change: &ObjectChange) -> usize {
         ObjectChange::Set(name, value) => slot(name, value),
         ObjectChange::All(slots) => slots.iter().map(|(name, value)| slot(name, value)).sum(),
         ObjectChange::Send(method, args) => method.len() + args.iter().map(weight).sum::<usize>(),
-        ObjectChange::Remove(name) | ObjectChange::Written(name) => name.len(),
+        ObjectChange::Remove(name) | ObjectChange::Written(name) | ObjectChange::Rejected(name) => {
+            name.len()
+        }
         ObjectChange::Status(code) => code.len(),
-        ObjectChange::Clear => 0,
+        ObjectChange::Clear | ObjectChange::Cleared => 0,
     }
 }

@@ -103,6 +103,12 @@ fn a_refusal_names_its_cause() {
             400,
             "not a URL",
         ),
+        (r#"POST /apps/chat/import {"slots":{}}"#, 400, "object:"),
+        (
+            r#"POST /apps/chat/import {"object":"a","slots":{"b":"x"}}"#,
+            400,
+            "AMF0",
+        ),
         ("POST /apps/chat/deploy", 400, "files: expected"),
         (r#"POST /apps/chat/deploy {"files":{"a":1}}"#, 400, "texts"),
         (

@@ -148,10 +148,7 @@ fn entries_and_the_state_have_the_stored_bytes() {
     let state = hex(&stage.ledger.snapshot());
     assert_eq!(stage.apply(&Command::Room(Entry::Expire(life()))).len(), 1);
     assert!(stage.ledger.orphans().is_empty());
-    assert_eq!(
-        format!("{}{state}\n", stage.log),
-        include_str!("rooms.hex")
-    );
+    assert_eq!(format!("{}{state}\n", stage.log), include_str!("rooms.hex"));
 }
 
 #[test]

@@ -31,7 +31,8 @@ pub fn body_with_positions(
     mut positions: impl Iterator<Item = Position>,
 ) -> Bytes {
     let flags = wire::flags(update.kind);
-    let mut out = Writer::new(encoding, update.name.as_str(), update.version.0, flags);
+    let name = super::second::public_name(&update.name);
+    let mut out = Writer::new(encoding, name, update.version.0, flags);
     let readable = |bytes: &Bytes| match encoding {
         ObjectEncoding::Amf0 => value::plain(bytes),
         ObjectEncoding::Amf3 => bytes.clone(),
@@ -64,7 +65,12 @@ pub fn mark_body(
     passed: Option<Position>,
     encoding: ObjectEncoding,
 ) -> Bytes {
-    let mut out = Writer::new(encoding, name.as_str(), 0, wire::flags(kind));
+    let mut out = Writer::new(
+        encoding,
+        super::second::public_name(name),
+        0,
+        wire::flags(kind),
+    );
     match passed {
         Some(position) => out.status(status::PASSED, &position.to_string()),
         None => out.status(status::MISSED, "warning"),

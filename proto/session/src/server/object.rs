@@ -1,6 +1,7 @@
 //! Shared objects in the server role.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use amf::Value;
@@ -17,6 +18,7 @@ use crate::limits::{
 };
 use crate::object::access::Prefixes;
 use crate::object::ask::Asks;
+use crate::object::second::{self, Seconds};
 use crate::object::wire::{self, Bounds, ObjectMessage, WireEvent};
 use crate::object::{ObjectAccess, ObjectRequest, Position, body, body_with_positions, status};
 use crate::status::Level;
@@ -30,6 +32,7 @@ pub(super) struct Objects {
     write: Prefixes,
     pub(super) is_numbered: bool,
     subscriptions: BTreeMap<ObjectName, Subscription>,
+    seconds: Option<Arc<Seconds>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +49,7 @@ impl Default for Objects {
             write: Prefixes::everything(),
             is_numbered: false,
             subscriptions: BTreeMap::new(),
+            seconds: None,
         }
     }
 }
@@ -57,6 +61,21 @@ impl ServerSession {
     pub fn set_object_access(&mut self, read: Vec<String>, write: Vec<String>) {
         self.objects.read = Prefixes::new(read);
         self.objects.write = Prefixes::new(write);
+    }
+
+    /// Sets the [second objects](second) of the client's instance.
+    pub fn set_second_objects(&mut self, seconds: Arc<Seconds>) {
+        self.objects.seconds = Some(seconds);
+    }
+
+    /// The object that a call names without its kind: the second object, if the client uses only that one.
+    #[must_use]
+    pub fn object_in_use(&self, name: ObjectName) -> ObjectName {
+        let is_used = |name: &ObjectName| self.objects.subscriptions.contains_key(name);
+        match is_used(&name) {
+            true => name,
+            false => second::second_name(&name).filter(is_used).unwrap_or(name),
+        }
     }
 
     /// The client numbers its batches and messages. From now on, each of them becomes exactly one request.
@@ -135,7 +154,9 @@ impl ServerSession {
         if encoding == ObjectEncoding::Amf3 && self.out.encoding == ObjectEncoding::Amf3 {
             self.objects.encoding = ObjectEncoding::Amf3;
         }
-        let Ok(name) = ObjectName::new(&read.name) else {
+        let none = Seconds::new();
+        let seconds = self.objects.seconds.as_deref().unwrap_or(&none);
+        let Some(name) = second::stored_name(seconds, &read.name, read.kind()) else {
             return Ok(self.refuse_name(&read, now));
         };
         let (kind, version) = (read.kind(), Version(read.version));
@@ -262,8 +283,8 @@ impl ServerSession {
 impl Objects {
     fn access(&self, name: &ObjectName) -> ObjectAccess {
         ObjectAccess {
-            read: self.read.allow(name.as_str()),
-            write: self.write.allow(name.as_str()),
+            read: self.read.allow(second::public_name(name)),
+            write: self.write.allow(second::public_name(name)),
         }
     }
 

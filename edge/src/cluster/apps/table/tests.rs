@@ -69,6 +69,8 @@ fn seen(table: &mut Table) -> Vec<String> {
             | Wish::Limit(_)
             | Wish::Call { .. }
             | Wish::Insert { .. }
+            | Wish::Evict(_)
+            | Wish::SecondObjects(_)
             | Wish::Forget) => {
                 format!("{client} {other:?}")
             }

@@ -10,6 +10,7 @@ use amf::Value;
 use ledger::replica::{CallId, Operated};
 use ledger::room::{self, Action};
 use model::{ObjectKey, ObjectName, SessionId};
+use session::object::second::public_name;
 use session::room::{Call, Code, Operation, applied, presence_value};
 use session::{Reply, RequestId};
 
@@ -70,9 +71,10 @@ impl State {
     fn admit_operation(
         &mut self,
         own: &Client,
-        call: Call,
+        mut call: Call,
         now: Instant,
     ) -> Result<room::Operation, Refusal> {
+        call.object = self.session.object_in_use(call.object);
         let (Some(grant), Some(at), true) = (
             self.grants.connection().cloned(),
             self.objects.at.clone(),
@@ -81,7 +83,7 @@ impl State {
             return Err(not_in_use());
         };
         let mut allow = |verb, slot, by| {
-            let object = call.object.as_str();
+            let object = public_name(&call.object);
             let wanted = Wanted {
                 verb,
                 object,
@@ -232,7 +234,7 @@ fn enter(identity: Option<&Identity>, state: Value) -> Result<Action, Refusal> {
 fn presence_in(object: &ObjectName) -> Wanted<'_> {
     Wanted {
         verb: Verb::Presence,
-        object: object.as_str(),
+        object: public_name(object),
         slot: None,
         by: None,
     }
