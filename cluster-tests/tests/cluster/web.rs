@@ -7,6 +7,7 @@ mod freeze;
 mod library;
 mod pages;
 mod player;
+mod rooms;
 mod scripted;
 mod uncarried;
 mod watch;

@@ -179,6 +179,48 @@ mod needs_system {
     }
 
     #[test]
+    fn two_windows_chat_and_react_beside_a_webcast() {
+        let reader = Reader::of("docs/tutorial-chat.md");
+        let save = |name, text| std::fs::write(reader.folder.path().join(name), text).unwrap();
+        save("webcast.toml", reader.block("toml", "increment"));
+        save("webcast.html", reader.block("html", "video"));
+        let mut dev = reader.start("selvage dev");
+        dev.listening("edge-1", "rtmp");
+        let _encoder = reader.start("ffmpeg");
+        let _site = reader.start("python3");
+        reader.until_prints(
+            "curl -s --noproxy '*' http://127.0.0.1:8000/webcast.html",
+            |it| it.contains("video"),
+        );
+        let script = playwright(
+            r##"const [amy, bob] = await Promise.all(["Amy", "Bob"].map(async (name) => {
+                const page = await browser.newPage();
+                page.on("pageerror", (error) => { throw error; });
+                await page.goto("http://127.0.0.1:8000/webcast.html");
+                await page.locator("#claps").click({ clickCount: 5 });
+                await page.getByLabel("Name").fill(name);
+                await page.getByLabel("Message").fill(`<b>${name} was here</b>`);
+                await page.keyboard.press("Enter");
+                return page;
+            }));
+            for (const page of [amy, bob]) {
+                for (const text of ["👏 10", "2 here. Amy, Bob", "Amy: <b>Amy was here</b>", "Bob: <b>Bob was here</b>"]) await sees(page, text);
+                await page.waitForFunction(() => document.querySelector("video").currentTime > 0.5);
+            }
+            await bob.close();
+            await sees(amy, "1 here. Amy");
+            console.log("moderate");
+            await amy.locator("#chat p").first().waitFor({ state: "detached" });"##,
+        );
+        let mut browser = Process::converse("playwright", &reader.host.place(&script));
+        selvage_cluster_tests::lab::browser::until_said(&mut browser, "moderate");
+        let without_key = reader.find("selvage so set").replace("key=", "nothing=");
+        assert!(!reader.start_line(&without_key).wait(SOON).status.success());
+        reader.run("selvage so set");
+        browser.wait(PLAYER * 2).well("the browser");
+    }
+
+    #[test]
     fn two_windows_count_every_click() {
         let reader = Reader::of("docs/tutorial-counter.md");
         let mut dev = reader.start("selvage dev");

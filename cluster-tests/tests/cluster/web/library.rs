@@ -348,5 +348,16 @@ mod needs_system {
             assert!(said.contains("NETCONNECTION.CONNECT.SUCCESS"), "{said}");
             assert!(said.contains("success topic"), "{said}");
         }
+
+        // The types of an object's data fit those of React and Svelte.
+        let project = at("project0");
+        for name in ["@types", "svelte"] {
+            let link = project.join("node_modules").join(name);
+            std::os::unix::fs::symlink(peers(name), link).unwrap();
+        }
+        std::fs::write(project.join("program.ts"), include_str!("types.ts")).unwrap();
+        let mut tsc = program("node", "nodejs");
+        tsc.arg(peers("typescript/bin/tsc")).arg("--skipLibCheck");
+        run(&mut tsc, &project);
     }
 }
