@@ -355,7 +355,7 @@ mod needs_system {
             let link = project.join("node_modules").join(name);
             std::os::unix::fs::symlink(peers(name), link).unwrap();
         }
-        std::fs::write(project.join("program.ts"), include_str!("types.ts")).unwrap();
+        std::fs::write(project.join("program.ts"), include_str!("typed-room.ts")).unwrap();
         let mut tsc = program("node", "nodejs");
         tsc.arg(peers("typescript/bin/tsc")).arg("--skipLibCheck");
         run(&mut tsc, &project);
