@@ -145,6 +145,9 @@ pub enum BuildError {
     /// The folder of the player libraries lacks a file.
     #[error(transparent)]
     PlayerLibraries(#[from] UnreadableLibrary),
+    /// The file with the words of the viewers' page is unusable.
+    #[error(transparent)]
+    Words(#[from] http::BadWords),
     /// No origin is configured.
     #[error("origins: at least one is needed, as host:port, unix:/path or dns:name:port")]
     NoOrigins,
@@ -237,6 +240,7 @@ impl Edge {
             channels: http::ChannelPages::new(gate.clone(), Cards::new(channels.clone(), &budget)),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
+            page: http::PageSettings::load(&config.http)?,
         };
         if config.http.streams == Some(true) {
             let streams = http::routes(&web, HTTP_STREAMS_MAX).router;

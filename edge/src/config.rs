@@ -132,6 +132,9 @@ pub struct Http {
     /// `/usr/share/selvage/web` is used if it exists.
     #[serde(deserialize_with = "node::config::path")]
     pub player_libraries: Option<PathBuf>,
+    /// A JSON file with translations or other words for the viewers' page.
+    #[serde(deserialize_with = "node::config::path")]
+    pub words: Option<PathBuf>,
     /// How viewers reach the edges, such as `https://tv.example.com`, for the links in the console.
     pub public_url: Option<String>,
 }

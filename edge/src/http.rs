@@ -21,6 +21,7 @@ mod sender;
 mod sharing;
 mod tracks;
 mod visits;
+mod watch;
 
 use model::StreamKey;
 use std::collections::HashMap;
@@ -36,6 +37,8 @@ use self::routes::Format;
 pub(crate) use self::routes::{Routes, routes};
 pub(crate) use self::sender::Senders;
 pub(crate) use self::visits::Visits;
+pub use self::watch::BadWords;
+pub(crate) use self::watch::PageSettings;
 use crate::access::Gate;
 use crate::egress::Readers;
 use crate::egress::Recordings;
@@ -57,6 +60,7 @@ pub(crate) struct Web {
     /// If the page at `/` is the console.
     pub(crate) console: Option<Console>,
     pub(crate) player_libraries: PlayerLibraries,
+    pub(crate) page: PageSettings,
 }
 
 impl Web {
@@ -76,6 +80,7 @@ impl Web {
             tunnels: Tunnels::new(),
             console: None,
             player_libraries: PlayerLibraries::default(),
+            page: PageSettings::default(),
         }
     }
 

@@ -48,5 +48,5 @@ mod transport;
 pub use self::jobs::exec_if_child;
 pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, check, main};
 pub use config::{Coalesce, Config};
-pub use http::{Trials, UnreadableLibrary};
+pub use http::{BadWords, Trials, UnreadableLibrary};
 pub use relay::route;

@@ -118,7 +118,7 @@ impl Browser {
 
 /// Runs a script of Playwright, which has a `browser` with a camera, and prints what the test reads. `sees(page, text)`
 /// waits for a text, and `told()` for the next line that the test [says](Process::say). The host `site.test`
-/// is 127.0.0.1.
+/// is 127.0.0.1. `showStatistics(page)` opens the statistics of the viewers' page, with its menu of protocols.
 ///
 /// The browser is Chromium's headless shell, which opens a page in a fifth of the CPU time. A busy machine may still need a
 /// minute for that, so start it before anything that expires.
@@ -137,6 +137,10 @@ pub fn playwright(script: &str) -> std::process::Command {
         const sees = (page, text) => page.getByText(text).first().waitFor().catch(async (error) => {{
             throw new Error(`${{error.message}}\nThe page: ${{await page.locator("body").innerText()}}`);
         }});
+        const showStatistics = async (page) => {{
+            await page.getByLabel("Settings").click();
+            await page.getByLabel("Statistics").check();
+        }};
         const lines = require("readline").createInterface({{ input: process.stdin }})[Symbol.asyncIterator]();
         const told = async () => (await lines.next()).value;
         (async () => {{

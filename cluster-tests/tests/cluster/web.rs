@@ -3,6 +3,7 @@
 mod chat;
 mod console;
 mod delay;
+mod firefox;
 mod freeze;
 mod library;
 mod pages;
@@ -10,4 +11,5 @@ mod player;
 mod rooms;
 mod scripted;
 mod uncarried;
+mod viewers;
 mod watch;

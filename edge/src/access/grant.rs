@@ -368,6 +368,11 @@ impl Grant<Play> {
         lock(&self.0.granted).is_unconditional()
     }
 
+    /// See [`gate::Grant::has_quota`].
+    pub(crate) fn has_quota(&self) -> bool {
+        lock(&self.0.granted).has_quota()
+    }
+
     /// See [`gate::Gate::valid_credentials`].
     pub(crate) fn valid_credentials(&self, gate: &Gate) -> access::issued::Hash {
         let (granted, now) = (lock(&self.0.granted), gate.now());

@@ -7,7 +7,7 @@ use super::{BuildError, sockets};
 use crate::access::Gate;
 use crate::cluster::apps;
 use crate::config::{Config, load_exchanges};
-use crate::http::PlayerLibraries;
+use crate::http::{PageSettings, PlayerLibraries};
 
 /// Reads the certificates, secrets and other files that a configuration names, and tries its ports and FFmpeg.
 ///
@@ -44,6 +44,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
         node::budget::Budget::unlimited(),
     )?;
     PlayerLibraries::load(config.http.player_libraries.as_deref())?;
+    PageSettings::load(&config.http)?;
     config.admin.tokens()?;
 
     let needs_ffmpeg = config.jobs.ffmpeg.is_some() || rules.iter().any(|it| it.about.needs_ffmpeg);

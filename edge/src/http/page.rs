@@ -1,20 +1,14 @@
 //! Web pages: `/live/a` plays `/live/a.flv`, `/` may be the console, and others are below `/selvage`. They load nothing from
 //! other hosts, and their links are relative, so a proxy may put them below any path.
 
-use std::sync::LazyLock;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
-use super::{Console, PlayerLibraries, Senders, client};
-
-/// The page, for every stream.
-const PAGE: &str = include_str!("../../web/player.html");
-
-/// The element of [`PAGE`] that an edge without the player libraries leaves out.
-const LIBRARY_SCRIPT: &str = r#"<script src="/selvage/mpegts.js" defer></script>"#;
+use super::{Console, Senders, Web, client, watch};
 
 /// The console.
 const CONSOLE: &str = include_str!("../../web/console.html");
@@ -26,74 +20,46 @@ const OTHERS: &[(&str, &str)] = &[
     ("/selvage/publish", include_str!("../../web/publish.html")),
 ];
 
-/// What the pages load: its path, type and content.
-const FILES: &[(&str, &str, &str)] = &[
-    (
-        "/selvage/player.js",
-        "text/javascript",
-        include_str!("../../web/player.js"),
-    ),
-    (
-        "/selvage/recording.js",
-        "text/javascript",
-        include_str!("../../web/recording.js"),
-    ),
-    (
-        "/selvage/root.js",
-        "text/javascript",
-        include_str!("../../web/root.js"),
-    ),
-    (
-        "/selvage/player.css",
-        "text/css",
-        include_str!("../../web/player.css"),
-    ),
-    (
-        "/selvage/objects.js",
-        "text/javascript",
-        include_str!("../../web/objects.js"),
-    ),
-    (
-        "/selvage/objects.css",
-        "text/css",
-        include_str!("../../web/objects.css"),
-    ),
-    (
-        "/selvage/names.js",
-        "text/javascript",
-        include_str!("../../web/names.js"),
-    ),
-    (
-        "/selvage/remote.js",
-        "text/javascript",
-        include_str!("../../web/remote.js"),
-    ),
-    (
-        "/selvage/trials.js",
-        "text/javascript",
-        include_str!("../../web/trials.js"),
-    ),
-    (
-        "/selvage/chat.js",
-        "text/javascript",
-        include_str!("../../web/chat.js"),
-    ),
-    (
-        "/selvage/publish.js",
-        "text/javascript",
-        include_str!("../../web/publish.js"),
-    ),
-    (
-        "/selvage/console.js",
-        "text/javascript",
-        include_str!("../../web/console.js"),
-    ),
-    (
-        "/selvage/console.css",
-        "text/css",
-        include_str!("../../web/console.css"),
-    ),
-];
+/// Files of `edge/web` with one content type: their paths, type and content.
+macro_rules! files {
+    ($kind:literal: $($name:literal)*) => {
+        &[$((concat!("/selvage/", $name), $kind, include_str!(concat!("../../web/", $name)))),*]
+    };
+}
+
+const STYLES: &[(&str, &str, &str)] =
+    files!("text/css": "console.css" "objects.css" "player.css" "watch/page.css");
+
+const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
+    "chat.js"
+    "console.js"
+    "names.js"
+    "objects.js"
+    "player.js"
+    "publish.js"
+    "recording.js"
+    "remote.js"
+    "root.js"
+    "trials.js"
+    "watch/archive.js"
+    "watch/channel.js"
+    "watch/controls.js"
+    "watch/dom.js"
+    "watch/form.js"
+    "watch/live-flv.js"
+    "watch/live-hls.js"
+    "watch/live.js"
+    "watch/recorded.js"
+    "watch/segments.js"
+    "watch/settings.js"
+    "watch/site.js"
+    "watch/source.js"
+    "watch/translations.js"
+    "watch/variants.js"
+    "watch/view.js"
+    "watch/viewer.js"
+    "watch/words.js"
+);
 
 /// A stream's name is in the address of the page. Nothing in it can become a script, even if the page had a mistake.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
@@ -103,13 +69,16 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 const DEPTH_MAX: usize = 256;
 
 /// The pages without a stream, and the files.
-pub(super) fn routes(console: Option<&Console>, libraries: &PlayerLibraries) -> Router<Senders> {
-    let first = console.map_or_else(|| player(libraries), |_| CONSOLE);
+pub(super) fn routes(web: &Web) -> Router<Senders> {
+    let (console, libraries) = (web.console.as_ref(), &web.player_libraries);
+    let first = console.map_or_else(|| watch::form(web), |_| CONSOLE.to_owned());
     let mut router = console.map_or_else(Router::new, Console::routes);
-    for &(path, text) in [("/", first)].iter().chain(OTHERS) {
-        router = router.route(path, get(move || std::future::ready(html(text, path))));
+    let others = OTHERS.iter().map(|&(path, text)| (path, text.to_owned()));
+    for (path, text) in others.chain([("/", first)]) {
+        let text = Arc::<str>::from(text);
+        router = router.route(path, get(move || std::future::ready(html(&text, path))));
     }
-    for &(path, kind, content) in FILES.iter().chain(client::MODULES) {
+    for &(path, kind, content) in STYLES.iter().chain(SCRIPTS).chain(client::MODULES) {
         let headers = [(header::CONTENT_TYPE, kind), CACHED, FOR_ALL];
         let answer = (headers, content);
         router = router.route(path, get(move || std::future::ready(answer)));
@@ -143,15 +112,6 @@ pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     let accepted = headers.get(header::ACCEPT);
     let accepted = accepted.and_then(|value| value.to_str().ok());
     accepted.is_some_and(|accepted| accepted.to_ascii_lowercase().contains("text/html"))
-}
-
-/// The page for a stream.
-pub(super) fn player(libraries: &PlayerLibraries) -> &'static str {
-    static WITHOUT: LazyLock<String> = LazyLock::new(|| PAGE.replace(LIBRARY_SCRIPT, ""));
-    match libraries.are_present() {
-        true => PAGE,
-        false => WITHOUT.as_str(),
-    }
 }
 
 /// The page of the recording at this path.

@@ -35,7 +35,7 @@ use super::refusal::{refuse, short};
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
 use super::visits::{self, Guest, Visits};
-use super::{Web, page};
+use super::{Web, page, watch};
 use crate::access::{Gate, Grant, Play, Progress, Request};
 use crate::cluster::library::{Found, Missing, cache};
 use crate::egress;
@@ -140,6 +140,11 @@ fn parse(path: &str) -> Option<(StreamKey, What)> {
     Some((at(stream)?, What::File(format)))
 }
 
+/// The ticket of an operator.
+fn ticket(sender: &Sender) -> Option<&str> {
+    model::url::values(sender.query(), Tickets::PARAMETER).next()
+}
+
 impl Recordings {
     async fn serve(&self, sender: &Sender, path: &str) -> Response {
         let Some((key, what)) = parse(path) else {
@@ -148,6 +153,13 @@ impl Recordings {
             }
             return refuse(StatusCode::NOT_FOUND, "there is no such recording");
         };
+        // The viewers' page asks for the sessions beside its player, and must not be listed as a second client.
+        if what == What::Sessions
+            && ticket(sender).is_none()
+            && let Some(grant) = watch::uncounted(&self.gate, sender, &key)
+        {
+            return share(self.sessions(&grant).await, &grant, sender);
+        }
         let file = path.rsplit('/').next().unwrap_or_default();
         let wanted = match what {
             What::Playlist | What::Sessions => visits::Wanted::Playlist(file),
@@ -180,7 +192,7 @@ impl Recordings {
         key: StreamKey,
         wanted: visits::Wanted<'_>,
     ) -> Result<Guest, Box<Response>> {
-        let Some(ticket) = model::url::values(sender.query(), Tickets::PARAMETER).next() else {
+        let Some(ticket) = ticket(sender) else {
             return self.visits.admit(sender, key, wanted).await;
         };
         let why = "the ticket has expired, or is not for this recording";

@@ -28,11 +28,11 @@ use tokio::task::JoinSet;
 
 use super::charge::{Exchange, Head, Price, charge};
 use super::connection::{Bypass, Chunks};
-use super::refusal::{absent, full, refuse, short};
+use super::refusal::{absent, full, short};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
-use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks};
+use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks, watch};
 use crate::egress::Reader;
 use crate::prices;
 use crate::transport::Charge;
@@ -55,9 +55,6 @@ const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first segments of paths that other routes than those of live streams may match.
 const RESERVED: [&str; 6] = ["selvage", "recordings", "open", "send", "idle", "close"];
-
-const NO_SUCH_PATH: &str = "no such path; a stream is at /APP/NAME/index.m3u8 and /APP/NAME.flv, \
-    and its page at /APP/NAME for requests with Accept: text/html";
 
 /// What a port for clients answers. Clones are the same.
 #[derive(Clone)]
@@ -141,7 +138,7 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
                 .serve(sender, &path, bypass, upgrade.ok(), connection)
                 .await
         };
-    let router = page::routes(web.console.as_ref(), &web.player_libraries)
+    let router = page::routes(web)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
         .merge(super::channels::routes(web))
@@ -198,20 +195,7 @@ impl Streams {
                 let allowed = || (StatusCode::NO_CONTENT, [page::FOR_ALL]).into_response();
                 sender.explain_cross_origin().unwrap_or_else(allowed)
             }
-            (None, None) if page::is_wanted(&sender.headers) => {
-                let (text, catalog) = (
-                    page::player(&web.player_libraries),
-                    web.segments.jobs().catalog(),
-                );
-                match catalog.renditions(path.trim_end_matches('/')) {
-                    Some(_) => page::html(
-                        &text.replace("<body>", "<body data-adaptive>"),
-                        sender.path(),
-                    ),
-                    None => page::html(text, sender.path()),
-                }
-            }
-            (None, None) => refuse(StatusCode::NOT_FOUND, NO_SUCH_PATH),
+            (None, None) => watch::serve(web, &sender, path),
         }
     }
 

@@ -150,7 +150,7 @@ pub(crate) fn index(name: &Value) -> usize {
 
 /// The multivariant playlist of a stream once it has so many variants, and their folders.
 #[track_caller]
-pub(super) fn variants(edge: SocketAddr, stream: &str, count: usize) -> (String, Vec<String>) {
+pub(crate) fn variants(edge: SocketAddr, stream: &str, count: usize) -> (String, Vec<String>) {
     until_ok(PLAYER, || {
         let (_, text) = http::get(edge, &format!("/{stream}/index.m3u8")).unwrap();
         let folders = text

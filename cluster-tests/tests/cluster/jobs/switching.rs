@@ -90,12 +90,14 @@ mod timed {
             limit = Infinity;
             await plays(180, 1);
             console.log(`longest stall: ${Math.round(await page.evaluate(() => window.longest))}`);
+            await page.getByLabel("Settings").click();
             await page.getByLabel("Quality").selectOption({ label: "90p" });
             await plays(90, 1);
 
             const german = page.waitForResponse(/@a1\/.*m4s/);
             await page.goto(`http://127.0.0.1:${proxy.address().port}/live/b#hls`);
-            await page.getByLabel("Language").selectOption({ label: "de" });
+            await page.getByLabel("Settings").click();
+            await page.getByLabel("Language").selectOption({ label: "Deutsch" });
             await german;
             const heard = await page.evaluate(() => document.querySelector("video").webkitAudioDecodedByteCount);
             await page.waitForFunction((heard) => document.querySelector("video").webkitAudioDecodedByteCount > heard + 5000, heard);

@@ -285,12 +285,12 @@ mod needs_system {
             r##"{SHARED}
             page.on("response", (it) => it.status() === 500 && !it.url().endsWith("favicon.ico") && faults.push(it.url()));
             await page.goto("http://{proxy}/tv/live/a");
-            await sees(page, "Waiting for live/a");
-            check(await page.locator("#poster").isVisible(), "there is no poster");
-            await shoot("poster");
+            await sees(page, "Waiting for the broadcast");
+            await shoot("off-air");
             console.log("waits");
             await plays(page.locator("video"));
-            await page.locator("#poster").waitFor({{ state: "hidden" }});
+            await page.locator("#live").waitFor();
+            await showStatistics(page);
             for (const way of ["ws", "hls"]) {{
                 await page.getByLabel("Protocol").selectOption(way);
                 await plays(page.locator("video"));

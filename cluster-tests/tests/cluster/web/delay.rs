@@ -67,6 +67,7 @@ mod timed {
             const plays = async (what, url, most) => {
                 const page = await open(url);
                 await settles(page, what, most);
+                await showStatistics(page);
                 const shown = parseFloat(await page.locator("#delay").innerText());
                 console.log(`${what}, as the page shows it;${most + 500};${Math.round(shown * 1000)}`);
                 await page.close();

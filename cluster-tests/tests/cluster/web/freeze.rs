@@ -54,6 +54,7 @@ mod needs_system {
                 throw new Error("a player has begun again");
             }
             // A choice takes effect at once, and stays in the address.
+            await showStatistics(players[0]);
             await players[0].getByLabel("Protocol").selectOption("LL-HLS");
             await plays(players[0], 0);
             console.log("done", new URL(players[0].url()).hash);"##;

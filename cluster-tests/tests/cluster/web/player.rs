@@ -112,7 +112,7 @@ mod needs_system {
                 });
             };
             const players = await Promise.all(PROTOCOLS.map((protocol) => open(`/live/a?key=k#${protocol}`)));
-            await Promise.all(players.map((page) => sees(page, "Waiting for live/a")));
+            await Promise.all(players.map((page) => sees(page, "Waiting for the broadcast")));
             console.log("all wait");
 
             // Without the key, and embedded in another page.
@@ -124,16 +124,17 @@ mod needs_system {
                 document.body.replaceChildren(...protocols.map(frame));
             }, PROTOCOLS);
             await outer.waitForFunction(() => states.filter((state) => state === "refused").length === 3, null, { polling: 100 });
-            await Promise.all(outer.frames().slice(1).map((frame) => sees(frame, "You may not watch live/a")));
+            await Promise.all(outer.frames().slice(1).map((frame) => sees(frame, "This broadcast is private")));
             await outer.close();
 
             await Promise.all(players.map((page) => plays(page, 320)));
+            for (const page of players) await showStatistics(page);
             // Chromium's own HLS player does not tell the delay.
             for (const page of HAS_LIBRARIES ? players : players.slice(0, 2)) {
                 await page.locator("#delay").getByText(/\d s/).waitFor();
             }
             console.log("all play");
-            await Promise.all(players.slice(0, 2).map((page) => sees(page, "Waiting for")));
+            await Promise.all(players.slice(0, 2).map((page) => sees(page, "The broadcast has ended")));
             console.log("it has ended");
             await Promise.all(players.map((page) => plays(page, 640)));
             await players[0].getByLabel("Protocol").selectOption("ws");

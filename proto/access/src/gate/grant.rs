@@ -134,6 +134,12 @@ impl<A> Grant<A> {
         self.granted.terms.until
     }
 
+    /// Whether `at_once` limits the client.
+    #[must_use]
+    pub fn has_quota(&self) -> bool {
+        self.granted.terms.at_once.is_some()
+    }
+
     /// What is published or played, under its public name.
     #[must_use]
     pub fn media(&self) -> Option<(Verb, &StreamKey)> {

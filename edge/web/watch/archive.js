@@ -1,0 +1,99 @@
+// The sessions of the stream's recording: the past broadcasts, and the one that a viewer can rewind.
+
+import { getJson, urlOf } from "./site.js";
+
+/** @typedef {{id: number, publishes?: number[], title?: string | null, began: number, seconds: number}} Session */
+
+/** Pauses between requests: for a while after a broadcast has begun or ended, and otherwise. */
+const [SOON_MS, LATER_MS] = [3000, 30000];
+/** The short pauses last long enough to see two segments of a new session. */
+const SOON_TIMES = 7;
+/** Seconds by which a session that grows is behind the live stream, on average: its newest segment is not listed. */
+const UNLISTED = 3;
+/** A session that is being recorded ends within so many seconds of the clock, unless its publisher has paused. */
+const RECENT = 15;
+
+export class Archive {
+  /** The oldest first. @type {Session[]} */
+  sessions = [];
+  /** The session that is being recorded. @type {Session | undefined} */
+  current;
+
+  #mayAsk;
+  #onChange;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+  #soon = 0;
+  #asked = 0;
+  /** The time of `performance.now()`, in seconds, at which the current session would have begun without pauses. */
+  #origin = 0;
+
+  /**
+   * @param {() => boolean} mayAsk
+   * @param {() => void} onChange
+   */
+  constructor(mayAsk, onChange) {
+    this.#mayAsk = mayAsk;
+    this.#onChange = onChange;
+  }
+
+  /** Seconds from the beginning of the current session to the live stream. */
+  get liveLength() {
+    return performance.now() / 1000 - this.#origin;
+  }
+
+  /**
+   * Each publish of a session names it.
+   * @param {number} id
+   */
+  find(id) {
+    return this.sessions.find((it) => (it.publishes ?? [it.id]).includes(id));
+  }
+
+  /** A broadcast has begun or ended, so the list is about to change. */
+  expectChange() {
+    this.#soon = SOON_TIMES;
+    return this.refresh();
+  }
+
+  /** Asks now, and from then on regularly. */
+  async refresh() {
+    clearTimeout(this.#timer);
+    const asked = ++this.#asked;
+    const { status, body } = this.#mayAsk() ? await getJson(urlOf("recordings/", "/sessions.json")) : { status: 0, body: null };
+    if (asked !== this.#asked) {
+      return;
+    }
+    const before = this.current?.id;
+    if (body || status === 404) {
+      this.#update(body?.sessions ?? [], body?.recording);
+    }
+    // A recording may also begin or go on unnoticed, while the viewer watches a past broadcast.
+    const isUnsure = body?.recording && !this.current;
+    this.#soon = before === this.current?.id ? this.#soon - 1 : 0;
+    this.#timer = setTimeout(() => this.refresh(), this.#soon > 0 || isUnsure ? SOON_MS : LATER_MS);
+    this.#onChange();
+  }
+
+  /**
+   * @param {Session[]} sessions
+   * @param {boolean} isRecording
+   */
+  #update(sessions, isRecording) {
+    const last = sessions.at(-1);
+    // In the first seconds of a broadcast, the last session is still the previous one.
+    const isCurrent =
+      last &&
+      (last.id === this.current?.id ||
+        last.seconds > (this.find(last.id)?.seconds ?? Infinity) ||
+        Math.abs(Date.now() / 1000 - last.began - last.seconds) < RECENT);
+    const wasKnown = last?.id === this.current?.id;
+    this.sessions = sessions;
+    this.current = isRecording && isCurrent ? last : undefined;
+    const length = (this.current?.seconds ?? 0) + UNLISTED;
+    // Small corrections would make the timeline jump back and forth.
+    if (!wasKnown || Math.abs(length - this.liveLength) > 2 * UNLISTED) {
+      this.#origin = performance.now() / 1000 - length;
+    }
+  }
+}

@@ -1,0 +1,148 @@
+// Plays the live stream as HLS: with hls.js, or else with the browser's own player.
+
+import { video } from "./dom.js";
+import { attach, loadHlsJs, play, qualityNames } from "./source.js";
+import { languageName, word } from "./words.js";
+
+/** @typedef {import("./source.js").Attempt} Attempt */
+/** @typedef {import("./source.js").Delay} Delay */
+
+/** Seconds behind its target from which hls.js skips. If it is much further behind, it does not catch up. */
+const SKIP = 2.5;
+/** A playlist that has ended counts as played when the position has not advanced for this long. */
+const END_MS = 2000;
+/** Seconds behind the live edge at which a ladder is played: a slower link must be noticed before the buffer is empty. */
+const LADDER_DELAY = 4;
+/** Seconds of a download from which it says something about the link. */
+const SLOW_LOAD = 0.3;
+/** The browser's own player is started again if it has not advanced for this long. */
+const STALL_MS = 15000;
+
+/**
+ * @param {Attempt} attempt
+ * @param {string} url
+ * @returns {Delay}
+ */
+export function playHlsJs(attempt, url) {
+  /** @type {any} */
+  let hls = null;
+  loadHlsJs().then(
+    (Hls) => attempt.signal.aborted || (hls = start(Hls, attempt, url)),
+    () => attempt.onFailed(0),
+  );
+  return () => {
+    // The time since the frame was published, if the clocks agree. Otherwise, how far it is behind the playlist.
+    const published = hls?.playingDate;
+    const passed = published ? (Date.now() - published) / 1000 : NaN;
+    const behind = hls?.latency ?? NaN;
+    return Math.abs(passed - behind) < 3 ? passed : behind;
+  };
+}
+
+/**
+ * @param {any} Hls
+ * @param {Attempt} attempt
+ * @param {string} url
+ */
+function start(Hls, { signal, onEnded, onFailed, offer }, url) {
+  const hls = new Hls({
+    lowLatencyMode: true,
+    // While the player is further behind than the playlist asks for, it runs faster.
+    maxLiveSyncPlaybackRate: 1.25,
+    // Otherwise a stall adds a second to the delay, until the page is loaded again.
+    liveSyncOnStallIncrease: 0,
+    // A worker would need a script that is not a file of this server.
+    enableWorker: false,
+  });
+  /** @type {(event: string, handle: (data: any) => void) => void} */
+  const on = (event, handle) => hls.on(Hls.Events[event], (/** @type {string} */ _, /** @type {any} */ data) => handle(data));
+  /** @type {ReturnType<typeof setInterval> | undefined} */
+  let ending;
+  let isFirst = true;
+  on("MANIFEST_PARSED", () => {
+    const count = hls.levels.length;
+    if (count > 1) {
+      hls.targetLatency = LADDER_DELAY;
+      const entries = [word("automatic"), ...qualityNames(hls.levels).reverse()];
+      offer("quality", { entries, chosen: 0, choose: (index) => (hls.nextLevel = index ? count - index : -1) });
+    }
+  });
+  // hls.js averages its measurements. After a fast link, that would take longer than the buffer lasts.
+  on("FRAG_LOADED", ({ frag, part }) => {
+    const { stats, duration } = part ?? frag;
+    const seconds = (stats.loading.end - stats.loading.first) / 1000;
+    if (hls.levels.length > 1 && seconds > Math.max(duration, SLOW_LOAD)) {
+      hls.bandwidthEstimate = Math.min(hls.bandwidthEstimate, (8 * stats.loaded) / seconds);
+    }
+  });
+  on("AUDIO_TRACK_SWITCHED", () => {
+    const entries = hls.audioTracks.map((/** @type {{lang?: string, name: string}} */ it) => languageName(it.lang, it.name));
+    offer("language", { entries, chosen: hls.audioTrack, choose: (index) => (hls.audioTrack = index) });
+  });
+  on("LEVEL_UPDATED", ({ details }) => {
+    if (!details.live) {
+      // hls.js does not always report the end: it can stall just before it, with nothing left to load.
+      let position = NaN;
+      ending ??= setInterval(() => {
+        if (video.currentTime === position && (video.ended || !video.paused)) {
+          onEnded();
+        }
+        position = video.currentTime;
+      }, END_MS);
+    }
+    const live = hls.liveSyncPosition;
+    if (!video.paused && video.readyState > 1 && live - video.currentTime > SKIP) {
+      video.currentTime = live;
+    }
+  });
+  // hls.js does not reload a playlist that has ended. One that has ended before the first request is not played again.
+  on("MEDIA_ENDED", onEnded);
+  on("LEVEL_LOADED", ({ details }) => {
+    if (isFirst && !details.live) {
+      setTimeout(onEnded);
+    }
+    isFirst = false;
+  });
+  on("ERROR", ({ fatal, response }) => fatal && onFailed(response?.code));
+  signal.addEventListener("abort", () => {
+    clearInterval(ending);
+    hls.destroy();
+  });
+  hls.loadSource(url);
+  hls.attachMedia(video);
+  play();
+  return hls;
+}
+
+/**
+ * @param {Attempt} attempt
+ * @param {string} url
+ * @returns {Delay}
+ */
+export function playNativeHls({ signal, onEnded, onUnexplained, offer }, url) {
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let stall;
+  const onProgress = () => {
+    clearTimeout(stall);
+    stall = setTimeout(() => video.paused || onUnexplained(url), STALL_MS);
+  };
+  video.addEventListener("error", () => onUnexplained(url), { signal });
+  video.addEventListener("ended", onEnded, { signal });
+  video.addEventListener("timeupdate", onProgress, { signal });
+  video.addEventListener("loadeddata", () => offer("language", nativeLanguages()), { signal });
+  attach(url, signal);
+  play();
+  // Only Safari tells when the stream began.
+  return () => (Date.now() - Reflect.get(video, "getStartDate")?.call(video)) / 1000 - video.currentTime;
+}
+
+/** @returns {import("./source.js").Menu} Empty in browsers without `audioTracks`. */
+function nativeLanguages() {
+  /** @type {{language: string, label: string, enabled: boolean}[]} */
+  const tracks = Array.from(Reflect.get(video, "audioTracks") ?? []);
+  return {
+    entries: tracks.map((it) => languageName(it.language, it.label)),
+    chosen: tracks.findIndex((it) => it.enabled),
+    choose: (index) => tracks.forEach((it, at) => (it.enabled = at === index)),
+  };
+}

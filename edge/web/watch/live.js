@@ -1,0 +1,187 @@
+// Plays the live stream, waits for it, and tries again until it is stopped or refused.
+
+import { playFlv } from "./live-flv.js";
+import { playHlsJs, playNativeHls } from "./live-hls.js";
+import { getJson, hasHlsJs, hasMediaSource, hasNativeHls, isAdaptive, urlOf } from "./site.js";
+import { loadVariants } from "./variants.js";
+import { word } from "./words.js";
+
+/** @typedef {"waiting" | "ended" | "interrupted" | "unplayable" | "refused"} Outcome */
+/** @typedef {{kind: string, codec: string}} Track */
+
+/**
+ * @typedef {object} Listener
+ * @property {(outcome: Outcome) => void} onStopped Another attempt follows, except after `refused`.
+ * @property {(tracks: Track[]) => void} onMissing The tracks in a codec that no browser gets.
+ * @property {import("./source.js").Offer} offer
+ */
+
+const RETRY_MS = 2000;
+
+/** The protocols that this browser can play, by their names in the URL's fragment. @type {Map<string, string>} */
+export const PROTOCOLS = new Map(hasMediaSource ? [["flv", "HTTP-FLV"], ["ws", "WebSocket"]] : []);
+if (hasHlsJs || hasNativeHls) {
+  PROTOCOLS.set("hls", hasHlsJs ? "LL-HLS" : "HLS");
+}
+
+export class Live {
+  /** FLV has less delay, but does not change its quality. */
+  protocol = PROTOCOLS.has("hls") && (isAdaptive || !PROTOCOLS.has("flv")) ? "hls" : "flv";
+  /** @type {import("./source.js").Delay} */
+  delay = () => NaN;
+
+  #listener;
+  /** Ends the present attempt, or the pause after it. */
+  #step = new AbortController();
+  /** @type {Track[]} */
+  #missing = [];
+  #hasAskedForTracks = false;
+  #hasAskedForVariants = false;
+  /** The HLS folder of the quality that the viewer has chosen, for players other than hls.js. @type {string | null} */
+  #folder = null;
+
+  /** @param {Listener} listener */
+  constructor(listener) {
+    this.#listener = listener;
+  }
+
+  start() {
+    const signal = this.stop();
+    /** @type {<A extends unknown[]>(act: (...values: A) => unknown) => (...values: A) => void} */
+    const whileCurrent = (act) => (...values) => void (signal.aborted || act(...values));
+    /** @type {import("./source.js").Attempt} */
+    const attempt = {
+      signal,
+      onEnded: whileCurrent(() => this.#retry("ended")),
+      onFailed: whileCurrent((status) => this.#handleFailure(status)),
+      onUnexplained: whileCurrent((url) => this.#probe(url)),
+      onTrackLeftOut: whileCurrent(() => this.#hasAskedForTracks || this.#askForTracks()),
+      onUnknownCodec: whileCurrent(() => this.#leaveOutTrack()),
+      offer: whileCurrent(this.#listener.offer),
+    };
+    this.#hasAskedForTracks = this.#hasAskedForVariants = false;
+    if (this.protocol !== "hls") {
+      const url = urlOf("", ".flv", this.#folder ? { rendition: this.#folder.slice(1) } : {});
+      const leftOut = this.#missing.length === 1 ? this.#missing[0].kind : undefined;
+      this.delay = playFlv(attempt, this.protocol === "ws" ? url.replace(/^http/, "ws") : url, leftOut);
+    } else if (hasHlsJs) {
+      this.delay = playHlsJs(attempt, urlOf("", "/index.m3u8"));
+    } else {
+      const file = this.#folder === null ? "/index.m3u8" : `${this.#folder && "/"}${this.#folder}/live.m3u8`;
+      this.delay = playNativeHls(attempt, urlOf("", file));
+    }
+  }
+
+  /** @returns {AbortSignal} Aborts at the next start or stop. */
+  stop() {
+    this.#step.abort();
+    this.#step = new AbortController();
+    this.delay = () => NaN;
+    this.#listener.offer("quality", null);
+    this.#listener.offer("language", null);
+    return this.#step.signal;
+  }
+
+  handlePlaying() {
+    if (this.protocol === "hls" && !this.#hasAskedForTracks) {
+      this.#askForTracks();
+    }
+    const hasOwnMenu = this.protocol === "hls" && hasHlsJs;
+    const isFixed = new URLSearchParams(location.search).has("rendition");
+    if (isAdaptive && !hasOwnMenu && !isFixed && !this.#hasAskedForVariants) {
+      this.#offerVariants();
+    }
+  }
+
+  async #offerVariants() {
+    this.#hasAskedForVariants = true;
+    const { signal } = this.#step;
+    const all = await loadVariants(signal);
+    // FLV has the source and its renditions, but not the further tracks of a publish.
+    const variants = this.protocol === "hls" ? all : all.filter((it) => !/^@v\d+$/.test(it.folder));
+    if (signal.aborted || variants.length < 2) {
+      return;
+    }
+    const choices = this.protocol === "hls" ? [{ name: word("automatic"), folder: null }, ...variants] : variants;
+    this.#listener.offer("quality", {
+      entries: choices.map((it) => it.name),
+      chosen: Math.max(0, choices.findIndex((it) => it.folder === this.#folder)),
+      choose: (index) => {
+        this.#folder = choices[index].folder;
+        this.start();
+      },
+    });
+  }
+
+  /** @param {Outcome} outcome */
+  #retry(outcome) {
+    const signal = this.stop();
+    // The next publish may lack the chosen quality.
+    this.#folder = null;
+    if (outcome === "ended") {
+      this.#setMissing([]);
+    }
+    if (outcome !== "refused") {
+      setTimeout(() => signal.aborted || this.start(), RETRY_MS);
+    }
+    this.#listener.onStopped(outcome);
+    return signal;
+  }
+
+  /** @param {number} [status] */
+  #handleFailure(status) {
+    if (status === 403) {
+      return this.#retry("refused");
+    }
+    if (this.protocol === "hls") {
+      // A stream has no playlist either if HLS can carry none of its tracks.
+      this.#askForTracks();
+    } else {
+      this.#setMissing([]);
+    }
+    const isInterrupted = status === undefined ? !navigator.onLine : status === 0 || status === 429 || status >= 500;
+    return this.#retry(isInterrupted ? "interrupted" : "waiting");
+  }
+
+  /**
+   * Browsers hide the status of a failed WebSocket or video source, so another request asks for it during the pause.
+   * @param {string} url
+   */
+  async #probe(url) {
+    const pause = this.#handleFailure();
+    const answer = await fetch(url.replace(/^ws/, "http"), { signal: pause }).catch(() => null);
+    answer?.body?.cancel().catch(() => {});
+    if (answer?.status === 403 && !pause.aborted) {
+      this.#retry("refused");
+    }
+  }
+
+  /** Beside an FLV player, this request counts as a second viewer. So those players ask only when they meet an unknown codec. */
+  async #askForTracks() {
+    this.#hasAskedForTracks = true;
+    const { body } = await getJson(urlOf("", "/tracks.json"));
+    /** @type {(Track & {track: number, in_hls: boolean})[]} */
+    const tracks = body?.tracks ?? [];
+    this.#setMissing(tracks.filter((it) => it.track === 0 && !it.in_hls));
+  }
+
+  /** mpegts.js stops at a codec that it does not know. It plays the other track if it is told to ignore that one. */
+  async #leaveOutTrack() {
+    const [signal, before] = [this.stop(), this.#missing.length];
+    await this.#askForTracks();
+    if (signal.aborted) {
+      return;
+    }
+    if (this.#missing.length === 1 && before === 0) {
+      this.start();
+    } else {
+      this.#retry("unplayable");
+    }
+  }
+
+  /** @param {Track[]} tracks */
+  #setMissing(tracks) {
+    this.#missing = tracks;
+    this.#listener.onMissing(tracks);
+  }
+}
