@@ -33,7 +33,7 @@ pub(crate) fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool
 }
 
 /// Whether a proxy says that the request has reached it with this scheme.
-fn names_scheme(headers: &HeaderMap, scheme: &str) -> bool {
+pub(super) fn names_scheme(headers: &HeaderMap, scheme: &str) -> bool {
     let items = |name: &'static str| {
         let values = headers.get_all(name).into_iter();
         values.flat_map(|value| value.as_bytes().split(|byte| b",;".contains(byte)))

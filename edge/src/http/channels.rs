@@ -68,7 +68,6 @@ impl ChannelPages {
 
     /// The channel of a stream, for its page. This asks neither the webhook nor a script, and takes no quota slot. `None` if there is
     /// no channel, the request may not play it, or no origin answers in time.
-    #[allow(dead_code, reason = "for the viewers' page")]
     pub(super) async fn card_for(&self, sender: &Sender, stream: &StreamKey) -> Option<Card> {
         let stream = access::spelling::canonical(stream.clone());
         if self.gate.channel(&stream) == Channel::Absent {

@@ -220,6 +220,11 @@ impl Sender {
         self.uri.path()
     }
 
+    /// The host that the request names, with its port.
+    pub(super) fn host(&self) -> &str {
+        host(&self.uri, &self.headers).unwrap_or_default()
+    }
+
     pub(super) fn query(&self) -> &str {
         self.uri.query().unwrap_or_default()
     }

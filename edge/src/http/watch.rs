@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use model::{StreamKey, VhostName};
+use model::{StreamKey, VhostName, url};
 
+use super::channels::Card;
 use super::refusal::refuse;
 use super::sender::Sender;
 use super::{Web, page};
@@ -110,6 +111,8 @@ fn escape(text: &str) -> String {
             '>' => escaped.push_str("&gt;"),
             '"' => escaped.push_str("&quot;"),
             '\'' => escaped.push_str("&#39;"),
+            // `page::html` would take such an attribute for a link, and change it.
+            '/' if escaped.is_empty() => escaped.push_str("&#47;"),
             other if other.is_control() => escaped.push(' '),
             other => escaped.push(other),
         }
@@ -141,15 +144,62 @@ pub(super) fn form(web: &Web) -> String {
     template(web, "")
 }
 
+/// The title and the Open Graph tags of a public channel. `site` is the URL of the edge's root, without the final slash.
+fn preview(card: &Card, site: &str, stream: &StreamKey) -> String {
+    let path = stream.path();
+    let path = url::encode_path(&path);
+    let title = match card.texts.title.as_str() {
+        "" => card.name.as_str(),
+        title => title,
+    };
+    let mut head = format!("<title>{}</title>", escape(title));
+    let mut add = |name: &str, content: &str| {
+        if !content.is_empty() {
+            let content = escape(content);
+            let _ = write!(
+                head,
+                "\n    <meta property=\"{name}\" content=\"{content}\">"
+            );
+        }
+    };
+    add("og:type", "website");
+    add("og:title", title);
+    add("og:description", &card.texts.description);
+    add("og:url", &format!("{site}/{path}"));
+    if let Some(poster) = &card.poster {
+        add(
+            "og:image",
+            &format!("{site}/selvage/poster/{path}?v={}", poster.id),
+        );
+        add("og:image:width", &poster.width.to_string());
+        add("og:image:height", &poster.height.to_string());
+        add("twitter:card", "summary_large_image");
+    }
+    head
+}
+
+/// How viewers reach this edge. `is_plain` says that the request has come without TLS.
+fn site(web: &Web, sender: &Sender, is_plain: bool) -> String {
+    if let Some(configured) = &web.page.public_url {
+        return configured.to_string();
+    }
+    let is_secure = !is_plain || super::admin::names_scheme(&sender.headers, "https");
+    let scheme = if is_secure { "https" } else { "http" };
+    format!("{scheme}://{}", sender.host())
+}
+
 /// Answers a request for a path that no other route has.
-pub(super) fn serve(web: &Web, sender: &Sender, path: &str) -> Response {
+pub(super) async fn serve(web: &Web, sender: &Sender, path: &str, is_plain: bool) -> Response {
     let key = StreamKey::at_path(VhostName::default_vhost(), path).ok();
     let Some(key) = key.filter(|it| !RESERVED.contains(&it.at.app.as_str())) else {
         let is_console = path == "selvage/admin" || path.starts_with("selvage/admin/");
         let why = if is_console { NO_CONSOLE } else { NO_SUCH_PATH };
         return refuse(StatusCode::NOT_FOUND, why);
     };
-    if !page::is_wanted(&sender.headers) {
+    let card = web.channels.card_for(sender, &key).await;
+    let card = card.filter(|it| !it.is_private);
+    // The programs that make link previews do not ask for HTML.
+    if card.is_none() && !page::is_wanted(&sender.headers) {
         return refuse(StatusCode::NOT_FOUND, NO_SUCH_PATH);
     }
     let mut attributes = String::new();
@@ -165,7 +215,11 @@ pub(super) fn serve(web: &Web, sender: &Sender, path: &str) -> Response {
     if uncounted(&web.gate, sender, &key).is_some() {
         attributes.push_str(" data-uncounted");
     }
-    let text = template(web, &attributes);
+    let mut text = template(web, &attributes);
+    if let Some(card) = card {
+        let head = preview(&card, &site(web, sender, is_plain), &key);
+        text = text.replacen("<title>Selvage</title>", &head, 1);
+    }
     let mut response = page::html(&text, sender.path());
     // The page depends on who asks, and a channel may become private at any time.
     let cached = HeaderValue::from_static("private, no-cache");
@@ -196,5 +250,6 @@ mod tests {
     #[test]
     fn escaped_text_ends_no_attribute_and_begins_no_element() {
         assert_eq!(escape("\"'><&\n\0é"), "&quot;&#39;&gt;&lt;&amp;  é");
+        assert_eq!(escape("/a/b"), "&#47;a/b");
     }
 }
