@@ -9,7 +9,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Manage",
         &[
-            "channel", "doctor", "streams", "clients", "kick", "key", "record", "app", "backup",
+            "channel", "doctor", "streams", "clients", "audience", "kick", "key", "record", "app", "backup",
             "restore",
         ],
     ),

@@ -2,6 +2,7 @@
 
 mod allocator;
 mod app;
+mod audience;
 mod backup;
 mod bench;
 mod call;
@@ -66,6 +67,7 @@ enum Command {
     Streams(inspect::Flags),
     /// List publishers and viewers.
     Clients(inspect::Clients),
+    Audience(audience::Flags),
     /// List the origins and edges.
     Nodes(inspect::Flags),
     /// Run a whole cluster in one process, for trials.
@@ -148,6 +150,7 @@ fn main() -> ExitCode {
         Command::Channel(command) => channel::main(&command),
         Command::Streams(flags) => inspect::streams(&flags),
         Command::Clients(flags) => inspect::clients(&flags),
+        Command::Audience(flags) => audience::main(&flags),
         Command::Nodes(flags) => inspect::nodes(&flags),
         Command::Dev(flags) => dev::main(&flags),
         Command::Origin(flags) => origin::main(&flags, &keys::<edge::Config>()),

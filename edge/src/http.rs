@@ -24,7 +24,6 @@ mod visits;
 mod watch;
 
 use model::StreamKey;
-use std::collections::HashMap;
 
 pub(crate) use self::admin::admin_routes;
 pub(crate) use self::channels::ChannelPages;
@@ -44,6 +43,7 @@ use crate::egress::Readers;
 use crate::egress::Recordings;
 use crate::egress::segments::Lives;
 use crate::observe::metrics::Share;
+use crate::observe::viewers::HlsViewers;
 use crate::transport::tunnel::Tunnels;
 
 /// What HTTP clients find, whichever port they use. Clones are the same.
@@ -88,18 +88,15 @@ impl Web {
     pub(crate) fn audience(&self) -> Vec<(StreamKey, Share)> {
         let readers = self.readers.audience().into_iter();
         let readers = readers.map(|(key, count)| (key, Share::whole(count)));
-        readers.chain(self.hls_audience()).collect()
+        readers.chain(self.hls_viewers().shares()).collect()
     }
 
-    /// This edge's share of the HLS viewers of each stream. Visits count only where no segment was loaded, as behind a cache.
-    pub(crate) fn hls_audience(&self) -> HashMap<StreamKey, Share> {
-        let visits = self.visits.audience().into_iter();
-        let mut audience: HashMap<_, _> = visits
-            .map(|(key, count)| (key, Share::whole(count)))
-            .collect();
-        audience.extend(self.segments.audience());
-        audience.retain(|_, share| share.0 > 0);
-        audience
+    /// This edge's share of the HLS viewers.
+    pub(crate) fn hls_viewers(&self) -> HlsViewers {
+        HlsViewers {
+            variants: self.segments.audience(),
+            visits: self.visits.audience(),
+        }
     }
 }
 

@@ -5,3 +5,4 @@ pub(crate) mod publishes;
 pub(crate) mod sessions;
 pub(crate) mod tally;
 pub(crate) mod trace;
+pub(crate) mod viewers;

@@ -73,6 +73,18 @@ export function find(target) {
 }
 
 /**
+ * Saves a response as a file. A link cannot send the token.
+ * @param {string} target
+ * @param {string} name
+ */
+export async function download(target, name) {
+  const href = URL.createObjectURL(await (await request(target, {})).blob());
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  // Browsers read the file after the click has returned.
+  setTimeout(() => URL.revokeObjectURL(href), 60000);
+}
+
+/**
  * Reads the server-sent events until the connection ends. `EventSource` cannot send the token.
  * @param {AbortSignal} signal
  * @param {(kind: string, data: Json) => void} handle

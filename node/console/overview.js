@@ -1,10 +1,11 @@
-// The first page: totals, graphs since the console was opened, and the cluster.
+// The first page: totals, their history, and the cluster.
 
 import { find, get } from "./api.js";
+import { graph, menu, people } from "./graph.js";
 import { map } from "./map.js";
 import { problemList } from "./problems.js";
 import { streamTable } from "./streams.js";
-import { card, h, scaled, show, svg } from "./view.js";
+import { attempt, card, h, row, scaled, show } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 
@@ -13,6 +14,21 @@ const SAMPLES_MAX = 300;
 
 /** Edges add up their traffic in steps, so a rate is taken over this many samples. */
 const RATE_SAMPLES = 5;
+
+/** A sample stands for the time since the one before, unless the events have paused for longer than this. */
+const SAMPLE_MAX_MS = 5000;
+
+/** How long a loaded history is used. */
+const HISTORY_MS = 8000;
+
+/** @type {[string, string][]} Seconds, and their names. */
+const PERIODS = [
+  ["300", "Last 5 minutes"],
+  ["3600", "Last hour"],
+  ["86400", "Last day"],
+  ["604800", "Last week"],
+  ["2592000", "Last 30 days"],
+];
 
 /** @type {Json[]} */
 const samples = [];
@@ -30,31 +46,56 @@ export function addSample(totals) {
 }
 
 /**
- * @param {string} title
- * @param {string} field
- * @param {(value: number) => string | null} format
+ * The stored history, and the samples of this page for the times that it lacks: the newest seconds, and traffic while nothing is on air.
+ * @param {Json} history
+ * @param {(stored: Json) => {values: number[], peak?: number}} ofStored
+ * @param {string} field Of a sample.
+ * @returns {import("./graph.js").Series}
  */
-function graph(title, field, format) {
-  const values = samples.map((it) => it[field]);
-  const most = Math.max(0, ...values);
-  const width = Math.max(30, values.length - 1);
-  const first = width - values.length + 1;
-  const points = values.map((value, index) => `${first + index},${(98 - (90 * value) / (most || 1)).toFixed(1)}`).join(" ");
-  const size = { class: "graph", role: "img", "aria-label": title, viewBox: `0 0 ${width} 100`, preserveAspectRatio: "none" };
-  const drawn = svg("svg", size, svg("polygon", { points: `${first},100 ${points} ${width},100` }), svg("polyline", { points }));
-  return card(title, drawn, h("p", { class: "dim" }, `Last ${values.length} s; at most ${format(most)}`));
+function series(history, ofStored, field) {
+  const { from, step } = history;
+  /** @type {Json[]} */
+  const steps = history.samples;
+  const stored = steps.map((it) => ({ at: it.at, until: Math.min(history.to, it.at + step), ...ofStored(it) }));
+  const own = samples.slice(1).map((it, index) => ({ at: Math.max(samples[index].at_ms, it.at_ms - SAMPLE_MAX_MS) / 1000, until: it.at_ms / 1000, values: [it[field]] }));
+  const lacking = own.filter((it) => it.at >= from && it.values[0] > 0 && !stored.some(({ at, until }) => at <= it.at && it.at < until));
+  const points = [...stored, ...lacking].sort((a, b) => a.at - b.at);
+  return { from, to: Math.max(history.to, own.at(-1)?.until ?? 0), names: [], points };
+}
+
+/** The graphs of viewers and traffic, with a menu for their length. */
+function graphs() {
+  const [viewers, traffic] = [graph("Viewers", people), graph("Outgoing traffic", (it) => scaled(it, "bit/s"))];
+  const period = menu("History", () => attempt(refresh));
+  period.offer(PERIODS);
+  period.select.value = "3600";
+  /** @type {{seconds: string, at: number, history: Json} | undefined} */
+  let loaded;
+  async function refresh() {
+    const seconds = period.select.value;
+    if (loaded?.seconds !== seconds || performance.now() - loaded.at > HISTORY_MS) {
+      const now = (samples.at(-1)?.at_ms ?? Date.now()) / 1000;
+      // An origin of 0.3.0 has no history.
+      const history = (await find(`/history?seconds=${seconds}`)) ?? { from: now - Number(seconds), to: now, step: 1, samples: [] };
+      loaded = { seconds, at: performance.now(), history };
+    }
+    viewers.draw(series(loaded.history, (it) => ({ values: [it.viewers], peak: it.peak }), "viewers"));
+    traffic.draw(series(loaded.history, (it) => ({ values: [it.bitrate_out] }), "sent"));
+  }
+  const cards = h("div", { class: "columns" }, card("Viewers", viewers.element), card("Outgoing traffic", traffic.element));
+  return { nodes: [row(period.element), cards], refresh };
 }
 
 /** @returns {import("./view.js").Page} */
 export function overview() {
-  const [wrong, figures, graphs] = [h("div"), h("div", { class: "figures" }), h("div", { class: "columns" })];
+  const [wrong, figures, history] = [h("div"), h("div", { class: "figures" }), graphs()];
   const [cluster, live] = [h("div"), h("div")];
   const refresh = async () => {
     // First, because an edge without origins answers only this.
     const problems = await find("/problems?limit=5");
     const isWell = !problems || (problems.total === 0 && problems.status === "ok");
     show(wrong, !isWell && card("Problems", problemList(problems), problems.next !== null && h("a", { href: "#/problems" }, `All ${problems.total} problems`)));
-    const [nodes, streams] = await Promise.all([get("/nodes"), get("/streams?limit=10")]);
+    const [nodes, streams] = await Promise.all([get("/nodes"), get("/streams?limit=10"), history.refresh()]);
     /** @type {Json} */
     const now = { received: 0, sent: 0, ...(samples.at(-1) ?? (await get("/overview"))) };
     const totals = [
@@ -64,9 +105,8 @@ export function overview() {
       ["Outgoing", scaled(now.sent, "bit/s")],
     ];
     show(figures, ...totals.map(([name, value]) => card("", h("span", { class: "dim" }, name), h("strong", {}, value))));
-    show(graphs, graph("Viewers", "viewers", String), graph("Outgoing traffic", "sent", (it) => scaled(it, "bit/s")));
     show(cluster, map(nodes));
     show(live, streamTable(streams), streams.next !== null && h("a", { href: "#/streams" }, `All ${streams.total} streams`));
   };
-  return { nodes: [h("h1", {}, "Overview"), wrong, figures, graphs, card("Live now", live), card("Cluster", cluster)], refresh };
+  return { nodes: [h("h1", {}, "Overview"), wrong, figures, ...history.nodes, card("Live now", live), card("Cluster", cluster)], refresh };
 }

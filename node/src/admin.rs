@@ -35,10 +35,11 @@ use serde_json::Value;
 
 pub use self::adapters::plain_status;
 pub use self::api::{SEGMENT_MAX, VERSION};
-pub use self::call::{Api, ApiCall, ApiReply};
+pub use self::call::{Api, ApiCall, ApiReply, Content};
 pub use self::guard::Tokens;
 use self::guard::{Guard, LONG_TOKEN, is_long};
 pub use self::keys::new_key;
+pub use self::view::Preview;
 use self::view::View;
 use crate::config::{Invalid, Secret, Validate};
 use crate::http::Server;

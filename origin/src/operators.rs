@@ -2,6 +2,7 @@
 
 mod access;
 mod apps;
+mod audience;
 mod backup;
 mod channels;
 mod recordings;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use api::{Error, Request};
 use fabric::v1;
 use fabric::v1::operate_server::{Operate, OperateServer};
-use node::admin::{Admin, ApiCall, ApiReply, Left, Status};
+use node::admin::{Admin, ApiCall, ApiReply, Content, Left, Status};
 use node::shutdown::Drain;
 use node::task::boxed;
 use serde_json::Value;
@@ -134,7 +135,8 @@ impl Operate for Operators {
         Ok(tonic::Response::new(v1::ApiReply {
             status: reply.status.into(),
             body: reply.body,
-            is_segment: reply.is_segment,
+            is_segment: reply.content == Content::Segment,
+            is_csv: reply.content == Content::Csv,
             version: node::admin::VERSION.to_owned(),
         }))
     }

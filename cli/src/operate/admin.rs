@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use model::url;
-use node::admin::ApiReply;
+use node::admin::{ApiReply, Content};
 use node::config::Secret;
 use node::http::ClientSettings;
 use serde_json::{Value, json};
@@ -253,7 +253,7 @@ fn reply(status: StatusCode, body: Bytes) -> ApiReply {
         true => ApiReply {
             status: status.as_u16(),
             body,
-            is_segment: false,
+            content: Content::Json,
         },
         false => ApiReply::error(
             status.as_u16(),

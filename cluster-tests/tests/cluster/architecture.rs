@@ -48,6 +48,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         ],
     ),
     ("problems", &["model"]),
+    ("audience", &["ledger"]),
     // The protocol between edges and origins.
     ("fabric", &["media", "model"]),
     (
@@ -55,6 +56,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         &[
             "access",
             "amf",
+            "audience",
             "fabric",
             "jobs",
             "ledger",
@@ -106,6 +108,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "access",
             "amf",
             "api",
+            "audience",
             "client",
             "consensus",
             "fabric",

@@ -1,6 +1,7 @@
 //! What operators use: `selvage serve`, the admin API and the console.
 
 mod api;
+mod audience;
 mod churn;
 mod commands;
 mod console;

@@ -360,6 +360,9 @@ impl Grant<Play> {
     /// The right to play a stream includes its renditions. For any other key, the grant stays as it is.
     pub(crate) fn of_rendition(&self, rendition: Option<StreamKey>) -> Self {
         let own = rendition.filter(|it| it.source() == *self.named());
+        if let (Some(rendition), Some(session)) = (&own, self.trace().session()) {
+            session.set_rendition(rendition);
+        }
         Self(self.0.clone(), own.map(Arc::new))
     }
 

@@ -6,7 +6,7 @@ use api::Error;
 use fabric::v1::operate_client::OperateClient;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use node::admin::{ApiCall, ApiReply};
+use node::admin::{ApiCall, ApiReply, Content};
 use node::metrics::Timed;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -79,7 +79,11 @@ impl Origin {
         Ok(ApiReply {
             status: reply.status.try_into().unwrap_or(500),
             body: reply.body,
-            is_segment: reply.is_segment,
+            content: match (reply.is_segment, reply.is_csv) {
+                (true, _) => Content::Segment,
+                (false, true) => Content::Csv,
+                (false, false) => Content::Json,
+            },
         })
     }
 }

@@ -15,7 +15,7 @@ use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::aligner::Selection;
 use segment::multivariant::PartId;
-use segment::{Audience, Packager, Popular};
+use segment::{Audience, Count, Packager, Popular};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -26,8 +26,8 @@ use crate::access::{Grant, Play};
 use crate::cluster::jobs::Directory;
 use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::limits::ABSENT_STREAMS_MAX;
-use crate::observe::metrics::Share;
 use crate::observe::trace::{Fault, Spans};
+use crate::observe::viewers::quality;
 
 /// All of them. Clones are the same.
 #[derive(Clone)]
@@ -128,18 +128,19 @@ impl Lives {
         self.streams.jobs()
     }
 
-    /// This edge's share of the viewers of each stream whose segments were loaded, over all variants.
-    pub(crate) fn audience(&self) -> HashMap<StreamKey, Share> {
-        let all: Vec<_> = lock(&self.by_key).values().cloned().collect();
-        let mut shares = HashMap::<_, Share>::new();
-        for live in all {
+    /// For each stream, the quality and the count of each variant whose segments were loaded.
+    pub(crate) fn audience(&self) -> HashMap<StreamKey, Vec<(String, Count)>> {
+        let all = lock(&self.by_key).clone();
+        let mut counts = HashMap::<_, Vec<_>>::new();
+        for ((variant, selection), live) in all {
             if let Some((stream, audience)) = &*lock(&live.audience)
-                && let Some(viewers) = live.look(|packager| audience.viewers(packager))
+                && let Some(count) = live.look(|packager| audience.count(packager))
             {
-                *shares.entry(stream.clone()).or_default() += Share::of(viewers);
+                let variants = counts.entry(stream.clone()).or_default();
+                variants.push((quality(&variant, selection.video), count));
             }
         }
-        shares
+        counts
     }
 
     /// Whether the stream is received with these tracks.

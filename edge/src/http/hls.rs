@@ -123,6 +123,7 @@ pub(super) async fn serve(
                 guest.keep_live();
                 if matches!(wanted, Wanted::Segment(_))
                     && !sender.is_head
+                    && !guest.is_preview
                     && !is_extra_audio(folder, &live)
                 {
                     live.count(guest.grant.stream(), file);

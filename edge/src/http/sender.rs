@@ -45,6 +45,8 @@ pub(super) struct Sender {
     pub(super) headers: HeaderMap,
     /// Whether the method is `HEAD`.
     pub(super) is_head: bool,
+    /// Whether it is the console's player, at the admin port.
+    pub(super) is_console: bool,
     uri: Uri,
     /// Whether a trusted proxy has named the address.
     pub(super) is_forwarded: bool,
@@ -128,6 +130,7 @@ impl Senders {
             peer,
             headers,
             is_head,
+            is_console: false,
             uri,
             is_forwarded,
             senders: self.clone(),
@@ -211,7 +214,9 @@ impl FromRequestParts<Senders> for Sender {
         };
         let head = (parts.uri.clone(), parts.headers.clone());
         let sender = senders.identify(socket, head, parts.method == axum::http::Method::HEAD);
-        sender.map_err(|refusal| *refusal)
+        let mut sender = sender.map_err(|refusal| *refusal)?;
+        sender.is_console = parts.extensions.get::<node::admin::Preview>().is_some();
+        Ok(sender)
     }
 }
 

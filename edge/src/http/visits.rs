@@ -6,6 +6,8 @@
 //! Requests from one address for one stream belong to one visit if they agree in everything that the gate's decision
 //! depends on; see [`Link`].
 
+mod wanted;
+
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,9 +25,10 @@ use node::telemetry::SpanPlace;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+pub(super) use self::wanted::Wanted;
 use super::sender::{FIRST_NUMBER, Sender};
 use crate::access::{Caller, Cause, Gate, Grant, Play, Progress, Refusal, Request};
-use crate::observe::trace::{Failed, Fault, Source};
+use crate::observe::trace::{Failed, Fault};
 use crate::prices;
 
 /// All visits. Clones are the same.
@@ -76,42 +79,6 @@ struct Listing {
     players: Vec<Player>,
 }
 
-/// What a request is for.
-#[derive(Clone, Copy)]
-pub(super) enum Wanted<'a> {
-    /// A playlist of HLS, with its name.
-    Playlist(&'a str),
-    /// A segment of HLS, with its name. Some browsers do not name their page for segments.
-    Segment(&'a str),
-    /// A recording as one file, of which a player asks for several ranges.
-    File,
-    /// An endless response. It is a viewer of its own.
-    Stream,
-}
-
-impl<'a> Wanted<'a> {
-    /// The playlist or segment, or an empty text.
-    pub(super) const fn file(self) -> &'a str {
-        match self {
-            Self::Playlist(file) | Self::Segment(file) => file,
-            Self::File | Self::Stream => "",
-        }
-    }
-
-    const fn source(self) -> Source {
-        Source {
-            protocol: "http",
-            client: None,
-            format: Some(match self {
-                Self::Playlist(_) | Self::Segment(_) => "hls",
-                Self::File => "file",
-                Self::Stream => "flv",
-            }),
-            context: None,
-        }
-    }
-}
-
 struct Visit {
     /// Scheme and host of the page that the player is on, or empty.
     page: String,
@@ -156,6 +123,8 @@ struct Usage {
 /// One request of a visit. The visit does not become idle while this lives.
 pub(super) struct Guest {
     pub(super) grant: Grant<Play>,
+    /// Whether the request is an operator's, and so not part of the audience. Viewers at the same address may share its visit.
+    pub(super) is_preview: bool,
     stay: Stay,
 }
 
@@ -219,10 +188,24 @@ impl Visits {
     ) -> Result<Guest, Box<Response>> {
         let deny = |refusal: Refusal| Box::new(sender.deny("play", &refusal));
         let stay = self.enter(sender, stream, wanted).map_err(deny)?;
+        let is_preview = sender.is_console;
         let mut state = stay.visit.state.subscribe();
         loop {
             match state.borrow_and_update().clone() {
-                State::Granted(grant) => return Ok(Guest { grant, stay }),
+                State::Granted(grant) => {
+                    let has_own_visit = matches!(wanted, Wanted::Stream);
+                    if is_preview
+                        && has_own_visit
+                        && let Some(session) = grant.trace().session()
+                    {
+                        session.set_uncounted();
+                    }
+                    return Ok(Guest {
+                        grant,
+                        is_preview,
+                        stay,
+                    });
+                }
                 State::Over(refusal) => return Err(deny(refusal)),
                 State::Undecided => {}
             }
@@ -594,7 +577,11 @@ impl Guest {
             visit: Arc::new(Visit::new("", false, State::Granted(grant.clone()))),
             is_listed: false,
         };
-        Self { grant, stay }
+        Self {
+            grant,
+            is_preview: true,
+            stay,
+        }
     }
 
     /// The player has got a part of a recording, so its visit waits for the next request. Requests for streams that do
@@ -608,7 +595,9 @@ impl Guest {
     /// As [`Self::keep`], for a viewer of the live stream, who counts in its audience and asks regularly.
     pub(super) fn keep_live(&self) {
         lock(&self.stay.visit.usage).is_kept = self.stay.is_listed;
-        self.stay.visit.is_live.store(true, Ordering::Relaxed);
+        if !self.is_preview {
+            self.stay.visit.is_live.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Tells the visit's trace how one of its requests is answered. `publish` returns the span of the stream's publish.

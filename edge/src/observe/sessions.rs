@@ -18,11 +18,10 @@ use problems::losses::Losses;
 use relay::Priority;
 use remux::Notice;
 use remux::limits::NOTICES_MAX;
+use segment::aligner::Take;
 use tracing::info;
 
-use super::metrics::Share;
-
-const HLS: &str = "hls";
+use super::viewers::{self, HLS, HlsViewers};
 
 /// The sessions that have begun, by number. Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +59,10 @@ pub(crate) struct Session {
     epoch: OnceLock<Epoch>,
     priority: OnceLock<Priority>,
     bytes: AtomicU64,
+    /// Set if a viewer plays a rendition.
+    quality: OnceLock<String>,
+    /// The play is that of a script or of an operator's preview, and so no viewer.
+    is_uncounted: AtomicBool,
     is_recorded: AtomicBool,
     is_kicked: AtomicBool,
     is_over: AtomicBool,
@@ -101,6 +104,8 @@ impl Sessions {
             epoch: OnceLock::new(),
             priority: OnceLock::new(),
             bytes: AtomicU64::new(0),
+            quality: OnceLock::new(),
+            is_uncounted: AtomicBool::new(false),
             is_recorded: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
@@ -132,33 +137,32 @@ impl Sessions {
         lock(&self.0).all.contains_key(&number)
     }
 
-    /// All publishers, and the viewers of live streams in numbers. `hls` replaces the sessions of HLS, which are addresses.
-    pub(crate) fn summary(&self, hls: HashMap<StreamKey, Share>) -> SessionAnswer {
+    /// All publishers, and the viewers in numbers. `hls` replaces the sessions of HLS, which are addresses.
+    pub(crate) fn summary(&self, hls: &HlsViewers) -> SessionAnswer {
         let all: Vec<_> = lock(&self.0).all.values().cloned().collect();
         let (mut answer, mut counts) = (SessionAnswer::default(), HashMap::new());
-        for session in &all {
+        for session in all.iter().filter(|it| !it.is_uncounted.load(Relaxed)) {
             let about = &session.about;
             if about.is_publish {
                 answer.sessions.extend(session.describe());
-            } else if !session.is_recorded.load(Relaxed) && about.protocol != HLS {
-                *counts.entry((&about.stream, about.protocol)).or_default() += 1;
+            } else if session.is_recorded.load(Relaxed) {
+                answer.recording_viewers += 1;
+            } else if about.protocol != HLS {
+                let quality = session.quality.get().map_or("", String::as_str);
+                let group = (&about.stream, about.protocol, quality);
+                *counts.entry(group).or_default() += 1;
             }
         }
         let viewers = counts
             .into_iter()
-            .map(|((stream, protocol), count)| Viewers {
+            .map(|((stream, protocol, quality), count)| Viewers {
                 stream: stream.path(),
                 protocol: protocol.to_owned(),
+                quality: quality.to_owned(),
                 count,
-                thousandths: None,
+                ..Viewers::default()
             });
-        let shares = hls.into_iter().map(|(stream, share)| Viewers {
-            stream: stream.path(),
-            protocol: HLS.to_owned(),
-            count: share.rounded(),
-            thousandths: Some(share.0),
-        });
-        answer.viewers = viewers.chain(shares).collect();
+        answer.viewers = viewers.chain(hls.reports()).collect();
         answer
     }
 
@@ -286,6 +290,16 @@ impl Session {
 
     pub(crate) fn set_recorded(&self, is_recorded: bool) {
         self.is_recorded.store(is_recorded, Relaxed);
+    }
+
+    pub(crate) fn set_rendition(&self, rendition: &StreamKey) {
+        self.quality
+            .get_or_init(|| viewers::quality(rendition, Take::Main));
+    }
+
+    /// Leaves a play out of the numbers of viewers.
+    pub(crate) fn set_uncounted(&self) {
+        self.is_uncounted.store(true, Relaxed);
     }
 
     pub(crate) fn set_encoder(&self, encoder: Encoder) {

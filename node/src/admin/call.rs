@@ -27,10 +27,21 @@ pub struct ApiCall {
 pub struct ApiReply {
     /// The HTTP status code.
     pub status: u16,
-    /// JSON, unless `is_segment`.
+    /// Its bytes.
     pub body: Bytes,
-    /// Whether the body is the file of a recording segment.
-    pub is_segment: bool,
+    /// What the bytes are.
+    pub content: Content,
+}
+
+/// The format of an [`ApiReply`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// JSON, also for every error.
+    Json,
+    /// The file of a recording segment.
+    Segment,
+    /// A table for spreadsheets.
+    Csv,
 }
 
 /// Answers the API.
@@ -62,7 +73,7 @@ impl ApiReply {
         Self {
             status,
             body,
-            is_segment: false,
+            content: Content::Json,
         }
     }
 
@@ -72,7 +83,17 @@ impl ApiReply {
         Self {
             status: 200,
             body,
-            is_segment: true,
+            content: Content::Segment,
+        }
+    }
+
+    /// A response with a table.
+    #[must_use]
+    pub fn csv(text: String) -> Self {
+        Self {
+            status: 200,
+            body: text.into(),
+            content: Content::Csv,
         }
     }
 
@@ -122,10 +143,10 @@ impl ApiReply {
 impl IntoResponse for ApiReply {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
-        let kind = if self.is_segment {
-            "video/x-flv"
-        } else {
-            "application/json"
+        let kind = match self.content {
+            Content::Json => "application/json",
+            Content::Segment => "video/x-flv",
+            Content::Csv => "text/csv; charset=utf-8",
         };
         let headers = [
             (header::CONTENT_TYPE, kind),

@@ -17,7 +17,10 @@ const INDEX: &str = include_str!("../../console/index.html");
 const FILES: &[(&str, &str)] = files![
     "api.js"
     "apps.js"
+    "audience.js"
     "console.css"
+    "graph.css"
+    "graph.js"
     "icon.svg"
     "jobs.js"
     "keys.js"

@@ -12,6 +12,10 @@ use tower::ServiceExt as _;
 
 use crate::config::Secret;
 
+/// The extension of a request of the console's player, which is no viewer in the audience.
+#[derive(Clone, Copy, Debug)]
+pub struct Preview;
+
 /// The viewers' routes, with a secret that lasts as long as the process.
 #[derive(Clone)]
 pub(super) struct View {
@@ -45,6 +49,7 @@ impl View {
         // A forwarded port makes every client come from the loopback. With this header, none gets the rights of a local client.
         let via = HeaderValue::from_static("1.1 selvage-console");
         request.headers_mut().append(header::VIA, via);
+        request.extensions_mut().insert(Preview);
         self.viewers.oneshot(request).await.into_response()
     }
 

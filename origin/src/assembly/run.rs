@@ -174,6 +174,9 @@ impl Origin {
             apps: scripts.clone(),
             backups: Backups::new(config.folder().join("apps")),
         });
+        let session_gap = config.record.session_gap;
+        let counting = operators.clone().count_audience(lead.clone(), session_gap);
+        reporting.spawn(node::task::boxed(counting));
         let media =
             service::media::Service::new(id.clone(), hub.clone(), recorder.clone(), raft.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));

@@ -16,7 +16,7 @@ use fabric::v1::recordings_server::Recordings as _;
 use fabric::v1::{ApiCall, RecordingNames, RecordingNamesQuery, RecordingQuery};
 use futures_util::TryStreamExt as _;
 use model::{StreamKey, VhostName};
-use node::admin::{ApiReply, VERSION};
+use node::admin::{ApiReply, Content, VERSION};
 use node::task::boxed;
 use serde_json::{Value, json};
 use tracing::info;
@@ -157,7 +157,7 @@ impl Running {
         Ok(ApiReply {
             status: reply.status.try_into().unwrap_or(500),
             body: reply.body,
-            is_segment: false,
+            content: Content::Json,
         })
     }
 }

@@ -111,6 +111,7 @@ impl Running {
                     .await
                     .map(done),
                 Request::Backup(request) => return boxed(self.backup(request)).await,
+                Request::Audience(request) => return boxed(self.audience(request)).await,
                 Request::Objects(page) => {
                     self.objects(Box::new(move |it| Ok(api::state::objects(it, &page))))
                         .await

@@ -50,7 +50,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
             "up": answer.is_some(),
             "version": site.map(|it| compat::version(&it.version)),
             "publishers": answer.map(|it| it.sessions.len()),
-            "viewers": answer.map(|it| it.viewers.iter().map(|it| it.count).sum::<u64>()),
+            "viewers": answer.map(crate::viewers::at_edge),
             "rtmp_port": site.and_then(|it| port(it.rtmp_port)),
             "rtmps_port": site.and_then(|it| port(it.rtmps_port)),
             "srt_port": site.and_then(|it| port(it.srt_port)),

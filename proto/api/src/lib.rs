@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apps;
+pub mod audience;
 pub mod backup;
 pub mod channels;
 pub mod cluster;
@@ -23,6 +24,7 @@ pub mod recordings;
 mod request;
 pub mod sessions;
 pub mod state;
+mod viewers;
 
 use tonic::{Code, Status};
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ::audience::{Observation, Published, SOURCE, Segment, Source, Traffic, Viewers};
 use ::problems::{Code, OnAir, Problem};
 use fabric::v1::{Encoder, Session, SessionAnswer};
 use ledger::claim::StreamState;
@@ -9,6 +10,7 @@ use model::StreamKey;
 use serde_json::{Value, json};
 
 use crate::problems::Known;
+use crate::viewers::{self, Report, rounded};
 use crate::{ClientId, Error, Page, compat, some};
 
 /// The protocol of a publish that is a pull.
@@ -76,10 +78,7 @@ struct Stream<'a> {
     state: &'a StreamState,
     publisher: Option<(&'a str, &'a Session)>,
     standby: Vec<(&'a str, &'a Session)>,
-    /// Edge, protocol and number.
-    viewers: Vec<(&'a str, &'a str, u64)>,
-    /// The sum of the edges' shares of the HLS viewers.
-    thousandths: u64,
+    reports: Vec<Report<'a>>,
     problems: Vec<&'a Problem>,
 }
 
@@ -92,14 +91,14 @@ impl<'a> Live<'a> {
         known: &'a Known,
     ) -> Self {
         let mut problems = known.by_stream();
+        let mut reports = viewers::by_stream(&edges.answers);
         let named = published.iter().map(|(key, state)| {
             let path = key.clone().canonical().path();
             let stream = Stream {
                 state,
                 publisher: None,
                 standby: Vec::new(),
-                viewers: Vec::new(),
-                thousandths: 0,
+                reports: reports.remove(path.as_str()).unwrap_or_default(),
                 problems: problems.remove(path.as_str()).unwrap_or_default(),
             };
             (path, stream)
@@ -120,11 +119,6 @@ impl<'a> Live<'a> {
                         .is_none_or(|(_, known)| age(session) < age(known))
                 {
                     stream.publisher = Some((edge, session));
-                }
-            }
-            for viewers in &answer.viewers {
-                if let Some(stream) = streams.get_mut(&viewers.stream) {
-                    stream.add_viewers(edge, viewers);
                 }
             }
         }
@@ -166,6 +160,25 @@ impl<'a> Live<'a> {
         overview
     }
 
+    /// The viewers and the traffic, for the statistics of the audience.
+    #[must_use]
+    pub fn observation(&self) -> Observation {
+        let answers = &self.edges.answers;
+        let traffic = answers.iter().filter_map(|(edge, answer)| {
+            let site = answer.site.as_ref()?;
+            let (received, sent) = (site.bytes_received, site.bytes_sent);
+            Some((edge.clone(), Traffic { received, sent }))
+        });
+        let streams = self.streams.iter();
+        Observation {
+            streams: streams
+                .map(|(name, it)| (name.clone(), it.observed()))
+                .collect(),
+            recording_viewers: answers.values().map(|it| it.recording_viewers).sum(),
+            traffic: traffic.collect(),
+        }
+    }
+
     /// A page of the streams, in the order of their names.
     #[must_use]
     pub fn streams(&self, page: &Page) -> Value {
@@ -205,7 +218,7 @@ impl<'a> Live<'a> {
 
     fn show(&self, name: &str, stream: &Stream<'_>) -> Value {
         let (mut by_edge, mut by_protocol) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
-        for (edge, protocol, count) in &stream.viewers {
+        for (edge, protocol, count) in stream.whole_viewers() {
             *by_edge.entry(edge).or_default() += count;
             *by_protocol.entry(protocol).or_default() += count;
         }
@@ -256,17 +269,36 @@ impl<'a> Live<'a> {
 }
 
 impl<'a> Stream<'a> {
-    /// Shares are rounded so that they add up to their rounded sum.
-    fn add_viewers(&mut self, edge: &'a str, viewers: &'a fabric::v1::Viewers) {
-        let rounded = |thousandths: u64| thousandths.saturating_add(500) / 1_000;
-        let before = self.thousandths;
-        self.thousandths = before.saturating_add(viewers.thousandths.unwrap_or(0));
-        let count = match viewers.thousandths {
-            Some(_) => rounded(self.thousandths) - rounded(before),
-            None => viewers.count,
-        };
-        self.viewers
-            .extend((count > 0).then_some((edge, viewers.protocol.as_str(), count)));
+    /// Edge, protocol and number. Shares are rounded so that they add up to their rounded sum.
+    fn whole_viewers(&self) -> impl Iterator<Item = (&'a str, &'a str, u64)> {
+        let mut sum = 0_u64;
+        self.reports.iter().filter_map(move |report| {
+            let before = sum;
+            sum = before.saturating_add(report.thousandths);
+            let count = rounded(sum) - rounded(before);
+            (count > 0).then_some((report.edge, report.viewers.protocol.as_str(), count))
+        })
+    }
+
+    fn observed(&self) -> Published {
+        let viewers = self.reports.iter().map(|report| Viewers {
+            protocol: report.viewers.protocol.clone(),
+            quality: some(&report.viewers.quality).unwrap_or(SOURCE).to_owned(),
+            thousandths: report.thousandths,
+            segment: report.viewers.segment.map(|it| Segment {
+                number: it.number,
+                duration_ms: it.duration_ms,
+            }),
+        });
+        Published {
+            epoch: self.state.epoch.0,
+            source: match self.publisher {
+                Some((_, it)) if it.protocol == FALLBACK => Source::Fallback,
+                Some(_) => Source::Encoder,
+                None => Source::Unknown,
+            },
+            viewers: viewers.collect(),
+        }
     }
 
     fn edge(&self) -> Option<&str> {
@@ -278,7 +310,7 @@ impl<'a> Stream<'a> {
     }
 
     fn viewers(&self) -> u64 {
-        self.viewers.iter().map(|(_, _, count)| count).sum()
+        self.whole_viewers().map(|(_, _, count)| count).sum()
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a method, a path, a query and a body ask for.
 
+mod audience;
 mod backup;
 mod channels;
 mod fields;
@@ -19,6 +20,7 @@ use recording::Piece;
 pub use self::backup::Backup;
 use self::fields::{Body, Query};
 pub use self::import::Import;
+use crate::audience::AudienceRequest;
 use crate::channels::ChannelRequest;
 use crate::recordings::ImportPosition;
 use crate::sessions::SessionRequest;
@@ -38,6 +40,8 @@ pub enum Request {
     Problems(Option<StreamKey>, Page),
     /// What has happened.
     EventLog(crate::events::Wanted),
+    /// The audience of broadcasts, or the history of the totals.
+    Audience(AudienceRequest),
     /// The origins and edges.
     Nodes,
     /// The live streams.
@@ -218,6 +222,8 @@ impl Request {
                     resumes: query.flag("resumes")?,
                 })
             }
+            ("GET", "audience", _) => Self::Audience(audience::parse(rest, &mut query)?),
+            ("GET", "history", _) => Self::Audience(audience::history(&mut query)?),
             ("GET", "nodes", _) => Self::Nodes,
             ("GET", "streams", None) => Self::Streams(query.page()?),
             ("GET", "streams", Some(_)) => Self::Stream(named_stream()?),
@@ -335,6 +341,8 @@ fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
             _,
         )
         | ("streams" | "objects", _, _)
+        | ("audience", _, None)
+        | ("history", None, _)
         | ("apps", Some("log"), _) => "GET",
         ("kicks" | "tickets", None, _)
         | ("sessions", Some("stop"), _)

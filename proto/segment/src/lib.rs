@@ -54,7 +54,7 @@ mod track;
 mod tracks;
 pub mod transport;
 
-pub use audience::Audience;
+pub use audience::{Audience, Count};
 pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
 pub use ending::Ending;

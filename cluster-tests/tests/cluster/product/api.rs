@@ -316,7 +316,7 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
     python.args(options.split_whitespace());
     let done = Process::spawn("schemathesis", &python).wait(PLAYER * 4);
     assert!(
-        done.status.success() && done.stdout.contains("Tested: 70"),
+        done.status.success() && done.stdout.contains("Tested: 73"),
         "{}{}",
         done.stdout,
         done.stderr

@@ -56,7 +56,7 @@ impl Witness {
                 });
                 return SessionAnswer {
                     site,
-                    ..gate.sessions().summary(self.status.web.hls_audience())
+                    ..gate.sessions().summary(&self.status.web.hls_viewers())
                 };
             }
             Wanted::Page(page) => gate.sessions().page(id, page),

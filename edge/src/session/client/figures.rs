@@ -213,6 +213,9 @@ impl State {
         let bytes = sent.saturating_sub(std::mem::replace(counted, sent));
         plays.retain(|session| !session.is_over());
         plays.iter().for_each(|session| session.count(bytes));
+        if let Some(session) = new.filter(|_| own.is_script()) {
+            session.set_uncounted();
+        }
         plays.extend(new.cloned());
     }
 

@@ -1,0 +1,168 @@
+//! The audience of broadcasts and the history of the totals, as they are stored.
+
+mod csv;
+
+use ::audience::{Broadcast, Dimension, History, Share, Summary};
+use ledger::tables::Tables;
+use model::StreamKey;
+use serde_json::{Map, Value, json};
+
+use crate::{Error, Page};
+
+/// A request below `/audience`, or for `/history`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AudienceRequest {
+    /// The totals of broadcasts, the newest first.
+    List {
+        /// Only those of this stream.
+        stream: Option<StreamKey>,
+        /// `None` asks for all of them as CSV.
+        page: Option<Page>,
+    },
+    /// One broadcast with its samples.
+    Broadcast {
+        /// Its stream.
+        stream: StreamKey,
+        /// `None` for the latest one.
+        id: Option<u64>,
+        /// Whether the response is CSV.
+        is_csv: bool,
+    },
+    /// The totals of the cluster in so many last seconds.
+    History(u64),
+}
+
+/// The body of a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Shown {
+    /// The usual form.
+    Json(Value),
+    /// A table for spreadsheets.
+    Csv(String),
+}
+
+impl AudienceRequest {
+    /// # Errors
+    /// There is no such broadcast.
+    pub fn answer(&self, tables: &Tables, now_ms: u64) -> Result<Shown, Error> {
+        Ok(match self {
+            Self::List { stream, page } => {
+                let all = summaries(tables, stream.as_ref());
+                match page {
+                    Some(page) => {
+                        let named = all.map(|it| (position(&it), it));
+                        Shown::Json(page.of("broadcasts", named, |_, it| show(it)))
+                    }
+                    None => {
+                        let mut all: Vec<_> = all.collect();
+                        all.sort_by_cached_key(position);
+                        Shown::Csv(csv::totals(&all))
+                    }
+                }
+            }
+            Self::Broadcast { stream, id, is_csv } => {
+                let broadcast = find(tables, stream, *id)?;
+                match is_csv {
+                    true => Shown::Csv(csv::samples(&broadcast)),
+                    false => Shown::Json(show_samples(&broadcast)),
+                }
+            }
+            Self::History(seconds) => Shown::Json(show_history(tables, *seconds, now_ms)),
+        })
+    }
+}
+
+fn summaries(tables: &Tables, stream: Option<&StreamKey>) -> impl Iterator<Item = Summary> {
+    let path = stream.map(StreamKey::path);
+    Summary::all(tables).filter(move |it| path.as_ref().is_none_or(|path| it.stream == *path))
+}
+
+fn find(tables: &Tables, stream: &StreamKey, id: Option<u64>) -> Result<Broadcast, Error> {
+    let latest = || {
+        let latest = summaries(tables, Some(stream)).max_by_key(|it| (it.is_live, it.began));
+        latest.map(|it| it.began)
+    };
+    let path = stream.path();
+    let key = id.or_else(latest).map(|id| Summary::key_of(&path, id));
+    key.and_then(|key| tables.get(&key).row).ok_or_else(|| {
+        Error::NotFound(match id {
+            Some(id) => format!("{path} has no broadcast {id}; selvage audience lists the IDs"),
+            None => format!("no broadcast of {path} is known"),
+        })
+    })
+}
+
+/// A text that sorts newer broadcasts first.
+fn position(summary: &Summary) -> String {
+    format!("{:016x}-{}", u64::MAX - summary.began, summary.stream)
+}
+
+/// Rounds to `digits` places after the point.
+fn rounded(value: f64, digits: i32) -> f64 {
+    let factor = 10_f64.powi(digits);
+    (value * factor).round() / factor
+}
+
+/// Four places show a single second.
+fn hours(ms: u64) -> f64 {
+    rounded(ms as f64 / 3_600_000.0, 4)
+}
+
+/// An object with a value for each share of one dimension. `show` gets the share's index.
+fn by(summary: &Summary, dimension: Dimension, show: impl Fn(usize, &Share) -> Value) -> Value {
+    let shares = summary.shares.iter().enumerate();
+    let shares = shares.filter(|(_, it)| it.dimension == dimension);
+    let fields = shares.map(|(index, it)| (it.name.clone(), show(index, it)));
+    fields.collect::<Map<_, _>>().into()
+}
+
+fn show(summary: &Summary) -> Value {
+    let totals = |_, it: &Share| json!({"peak": it.peak, "hours_watched": hours(it.watched_ms)});
+    json!({
+        "id": summary.began,
+        "stream": summary.stream,
+        "began": summary.began,
+        "ended": (!summary.is_live).then_some(summary.seen_ms / 1_000),
+        "live": summary.is_live,
+        "seconds": summary.seconds(),
+        "peak": summary.peak,
+        "peak_at": (summary.peak > 0).then_some(summary.peak_at),
+        "average": rounded(summary.average(), 2),
+        "hours_watched": hours(summary.watched_ms),
+        "by_protocol": by(summary, Dimension::Protocol, totals),
+        "by_quality": by(summary, Dimension::Quality, totals),
+    })
+}
+
+fn show_samples(broadcast: &Broadcast) -> Value {
+    let summary = &broadcast.summary;
+    let samples = broadcast.samples().map(|sample| {
+        let viewers = |index: usize, _: &Share| json!(rounded(sample.shares[index], 2));
+        json!({
+            "at": sample.at,
+            "viewers": rounded(sample.viewers, 2),
+            "peak": sample.peak,
+            "by_protocol": by(summary, Dimension::Protocol, viewers),
+            "by_quality": by(summary, Dimension::Quality, viewers),
+        })
+    });
+    let mut shown = show(summary);
+    shown["step"] = broadcast.step().into();
+    shown["samples"] = samples.collect();
+    shown
+}
+
+fn show_history(tables: &Tables, seconds: u64, now_ms: u64) -> Value {
+    let window = History::of(tables).window(seconds, now_ms);
+    let samples = window.samples.iter().map(|it| {
+        json!({
+            "at": it.at,
+            "viewers": rounded(it.viewers, 2),
+            "peak": it.peak,
+            "streams": rounded(it.streams, 2),
+            "bitrate_in": it.bitrate_in.round(),
+            "bitrate_out": it.bitrate_out.round(),
+        })
+    });
+    json!({"from": window.from, "to": window.to, "step": window.step, "samples": samples.collect::<Vec<_>>()})
+}
