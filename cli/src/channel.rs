@@ -68,6 +68,14 @@ pub(crate) enum Command {
     Fallback(One<jobs::Fallback>),
     /// List the recorded broadcasts. `selvage record` names, hides, exports and deletes them.
     Sessions(Named),
+    /// Show the peak, the hours watched and the viewers over time of its broadcasts.
+    Audience {
+        /// Name of the channel, such as main.
+        #[arg(id = "channel", value_name = "CHANNEL", value_parser = name)]
+        name: ChannelName,
+        #[command(flatten)]
+        options: crate::audience::Options,
+    },
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -157,6 +165,9 @@ async fn run(command: &Command) -> Result<(), Failure> {
         Command::Camera(command) => command.run("camera").await,
         Command::Qualities(command) => command.run("qualities").await,
         Command::Fallback(command) => command.run("fallback").await,
+        Command::Audience { name, options } => {
+            crate::audience::run(Some(&name.path()), options).await
+        }
         Command::Sessions(Named { name, admin }) => {
             crate::record::sessions::list(&name.path(), admin).await
         }

@@ -9,8 +9,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Manage",
         &[
-            "channel", "doctor", "streams", "clients", "audience", "kick", "key", "record", "app", "backup",
-            "restore",
+            "channel", "doctor", "streams", "clients", "audience", "kick", "key", "record", "app",
+            "backup", "restore",
         ],
     ),
     (

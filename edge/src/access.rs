@@ -85,6 +85,11 @@ impl Gate {
         self.machine().has_key_in(stream)
     }
 
+    /// Whether a query has the key of an operator's preview.
+    pub(crate) fn has_preview_key(&self, query: &str) -> bool {
+        model::url::values(query, "key").any(|key| self.machine().is_preview(key))
+    }
+
     /// Loads the rules, and loads them again when files with keys change. Must be called within a tokio runtime.
     ///
     /// # Errors

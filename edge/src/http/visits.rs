@@ -188,7 +188,7 @@ impl Visits {
     ) -> Result<Guest, Box<Response>> {
         let deny = |refusal: Refusal| Box::new(sender.deny("play", &refusal));
         let stay = self.enter(sender, stream, wanted).map_err(deny)?;
-        let is_preview = sender.is_console;
+        let is_preview = sender.is_console || self.0.gate.has_preview_key(sender.query());
         let mut state = stay.visit.state.subscribe();
         loop {
             match state.borrow_and_update().clone() {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
+use access::channel::Role;
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
 use model::{Epoch, Frame, StreamKey};
 use node::clock::now_ms;
@@ -92,12 +93,19 @@ struct Began {
     wall_ms: u64,
 }
 
+impl About {
+    fn is_preview(&self) -> bool {
+        !self.is_publish && self.key.as_deref().is_some_and(Role::is_preview)
+    }
+}
+
 impl Sessions {
     /// A session that has not begun.
     pub(crate) fn prepare(&self, about: About) -> Arc<Session> {
         Arc::new(Session {
             sessions: self.clone(),
             measured: about.is_publish.then(Box::default),
+            is_uncounted: AtomicBool::new(about.is_preview()),
             about,
             began: OnceLock::new(),
             link: OnceLock::new(),
@@ -105,7 +113,6 @@ impl Sessions {
             priority: OnceLock::new(),
             bytes: AtomicU64::new(0),
             quality: OnceLock::new(),
-            is_uncounted: AtomicBool::new(false),
             is_recorded: AtomicBool::new(false),
             is_kicked: AtomicBool::new(false),
             is_over: AtomicBool::new(false),

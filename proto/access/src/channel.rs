@@ -115,6 +115,12 @@ impl<'a> Role<'a> {
         Some((channel, role))
     }
 
+    /// Whether the key with this name is an operator's preview.
+    #[must_use]
+    pub fn is_preview(key_name: &'a str) -> bool {
+        matches!(Self::of(key_name), Some((_, Self::Preview(_))))
+    }
+
     /// Whether a viewer who presents the key may watch.
     #[must_use]
     pub const fn admits(self) -> bool {

@@ -4,36 +4,63 @@
 //! the first segments of every variant, and a player that switches downloads a segment again. Neither does the sum over edges that
 //! have counted different segments. Such a sum counts only once it has lasted for some segments.
 
-use std::collections::VecDeque;
-
 use crate::observation::{Viewers, total};
 
 /// Probing takes three segments of each variant, and edges average two. Players that join together may begin one segment apart.
 const SEGMENTS: u64 = 6;
 
 const WINDOW_MIN_MS: u64 = SEGMENTS * 2_000;
+
+/// Longer than an edge reports the last count of a variant that has stalled.
 const WINDOW_MAX_MS: u64 = SEGMENTS * 10_000;
 
 /// The recent counts of one stream's HLS viewers, the oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct Steady(VecDeque<(u64, Vec<Viewers>)>);
+#[derive(Debug)]
+pub(crate) struct Steady(Vec<Count>);
+
+#[derive(Debug)]
+struct Count {
+    at_ms: u64,
+    /// The segment of the report that lags most.
+    number: u64,
+    reports: Vec<Viewers>,
+}
+
+impl Count {
+    fn new(reports: &[Viewers], at_ms: u64) -> Self {
+        let segments = reports.iter().filter_map(|it| it.segment);
+        Self {
+            at_ms,
+            number: segments.map(|it| it.number).min().unwrap_or(0),
+            reports: reports.to_vec(),
+        }
+    }
+}
 
 impl Steady {
-    /// For a stream that had no HLS viewers at this time.
-    pub(crate) fn without_viewers(at_ms: u64) -> Self {
-        Self([(at_ms, Vec::new())].into())
+    /// For a stream with its first reports. Before them, it had at most `before` thousandths of HLS viewers.
+    pub(crate) fn new(reports: &[Viewers], before: u64, now_ms: u64) -> Self {
+        let (mut count, all) = (Count::new(reports, now_ms), total(reports));
+        for it in &mut count.reports {
+            it.thousandths = it.thousandths.saturating_mul(before.min(all)) / all.max(1);
+        }
+        count.reports.retain(|it| it.thousandths > 0);
+        Self(vec![count])
     }
 
     /// Takes the reports about HLS viewers, and returns those that count.
     pub(crate) fn filter(&mut self, reports: Vec<Viewers>, now_ms: u64) -> Vec<Viewers> {
         let segments = reports.iter().filter_map(|it| it.segment);
         let longest_ms = segments.map(|it| it.duration_ms).max().unwrap_or(0);
-        let window_ms = SEGMENTS
-            .saturating_mul(longest_ms)
-            .clamp(WINDOW_MIN_MS, WINDOW_MAX_MS);
-        self.0
-            .retain(|(at_ms, _)| at_ms.abs_diff(now_ms) <= window_ms);
-        self.0.push_back((now_ms, reports.clone()));
+        let window_ms = SEGMENTS.saturating_mul(longest_ms).max(WINDOW_MIN_MS);
+        let now = Count::new(&reports, now_ms);
+        // A late transcoder or late players slow the count of a variant, so its segments must have passed, too.
+        self.0.retain(|it| {
+            let age_ms = it.at_ms.abs_diff(now_ms);
+            let has_passed = age_ms > window_ms && now.number.saturating_sub(it.number) >= SEGMENTS;
+            !has_passed && age_ms <= WINDOW_MAX_MS
+        });
+        self.0.push(now);
         let number = |it: &Viewers| it.segment.map(|segment| segment.number);
         let is_exact = reports
             .windows(2)
@@ -41,7 +68,7 @@ impl Steady {
         if is_exact {
             return reports;
         }
-        let newest_first = self.0.iter().rev().map(|(_, it)| it);
+        let newest_first = self.0.iter().rev().map(|it| &it.reports);
         let lowest = newest_first.min_by_key(|it| total(it));
         lowest.cloned().unwrap_or(reports)
     }

@@ -12,7 +12,7 @@ use crate::broadcast::{Broadcast, Listed, Summary};
 use crate::limits::{
     BROADCASTS_MAX, BYTES_MAX, REVIEW_EVERY_MS, SKEW_MAX_MS, TRACKED_MAX, WRITES_MAX,
 };
-use crate::observation::{Observation, Published, Source};
+use crate::observation::{Observation, Published, Source, total};
 use crate::saving::{Saving, Urgency};
 use crate::steady::Steady;
 
@@ -191,12 +191,26 @@ impl Tracker {
             viewers.retain(|it| it.thousandths > 0);
             let hls: Vec<_> = viewers.extract_if(.., |it| it.segment.is_some()).collect();
             if !hls.is_empty() {
-                let new = || self.observed_ms.map(Steady::without_viewers);
-                let mut steady = before.remove(stream).or_else(new).unwrap_or_default();
+                let mut steady = before.remove(stream).unwrap_or_else(|| {
+                    let inherited = self
+                        .inherited_viewers(stream)
+                        .saturating_sub(total(viewers));
+                    Steady::new(&hls, inherited, now_ms)
+                });
                 viewers.extend(steady.filter(hls, now_ms));
                 self.steady.insert(stream.clone(), steady);
             }
         }
+    }
+
+    /// At the first observation: the thousandths of viewers that the previous leader has stored for a stream on air.
+    fn inherited_viewers(&self, stream: &str) -> u64 {
+        let key = self
+            .current
+            .get(stream)
+            .filter(|_| self.observed_ms.is_none());
+        let summary = key.and_then(|key| Some(&self.tracked.get(key)?.broadcast.summary));
+        summary.filter(|it| it.is_live).map_or(0, |it| it.viewers)
     }
 
     fn count(&mut self, stream: &str, published: &Published, now_ms: u64) {

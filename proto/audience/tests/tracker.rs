@@ -70,6 +70,16 @@ impl Cluster {
 
     fn count_after(&mut self, ms: u64) {
         self.now_ms += ms;
+        let reports = self
+            .seen
+            .streams
+            .values_mut()
+            .flat_map(|it| &mut it.viewers);
+        for report in reports.filter(|it| it.quality != "stalled") {
+            if let Some(segment) = &mut report.segment {
+                segment.number = self.now_ms / segment.duration_ms;
+            }
+        }
         self.tracker.observe(self.seen.clone(), self.now_ms);
         let changes = self.tracker.changes(self.ledger.tables(), self.now_ms);
         assert!(changes.len() <= 2 * WRITES_MAX + 1);
@@ -248,6 +258,25 @@ fn players_that_probe_every_variant_do_not_raise_the_peak() {
     let summary = cluster.only();
     assert_eq!(summary.peak, 15);
     assert!(summary.shares.iter().all(|it| it.name != "720p"));
+}
+
+#[test]
+fn probing_does_not_raise_the_peak_at_a_new_leader_or_with_a_stalled_rendition() {
+    let mut cluster = Cluster::new();
+    let playing = [rtmp(2), vec![viewers("hls", "source", 15)]].concat();
+    cluster.publish("live/a", 1, playing.clone());
+    cluster.run(4);
+    let probing = [playing, vec![viewers("hls", "stalled", 15)]].concat();
+    cluster.publish("live/a", 1, probing);
+    cluster.run(30);
+    cluster.elect(1_000);
+    cluster.run(30);
+    cluster.go_off_air(4);
+    let summary = cluster.only();
+    assert!(
+        summary.peak == 17 && summary.average() > 16.9,
+        "{summary:?}"
+    );
 }
 
 #[test]

@@ -109,7 +109,11 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
     assert!(previews.iter_mut().all(|it| it.ended().is_none()));
     drop((players, previews, encoder));
     let ended = eventually(&api, LATEST, |it| it["live"] == false);
-    assert_eq!((&ended["id"], &ended["peak"]), (&counted["id"], &json!(6)));
+    assert_eq!(
+        (&ended["id"], &ended["peak"]),
+        (&counted["id"], &json!(6)),
+        "{counted}\n{ended}"
+    );
     let protocols = json!({"rtmp": 2, "flv": 1, "hls": 3});
     assert_eq!(peaks(&ended["by_protocol"]), protocols, "{ended}");
     let qualities = json!({"source": 4, "low": 2});
@@ -227,8 +231,9 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
 fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
     let site = Site::start(1, 1);
     let (api, origin) = (&site.edges[0], &site.cluster.origins[0]);
-    let _live = Live::publish(site.public(0), "live", "a", Pace::real());
-    let _viewer = Viewer::play(from_elsewhere(site.public(0)), "live", "a");
+    let _live = Live::publish(from_elsewhere(site.public(0)), "live", "a", Pace::real());
+    // The nodes listen at the other address.
+    let _viewer = Viewer::play(site.public(0), "live", "a");
     api.until("/audience", |it| it["broadcasts"][0]["peak"] == 1);
     let clients = api.must("GET /clients");
     let [publisher, address] = [0, 1].map(|it| clients["clients"][it]["address"].as_str().unwrap());
@@ -244,7 +249,6 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
         "/streams",
         "/event-log?after=0",
         "/problems",
-        "/node",
     ];
     for target in targets {
         let answer = api.must(&format!("GET {target}")).to_string();
@@ -265,4 +269,31 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
         r#"POST /kicks {{"address":"{address}","seconds":60}}"#
     ));
     assert!(is_on_disk());
+}
+
+#[test]
+fn the_preview_of_a_channel_is_no_viewer() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.edges[0], site.public(0));
+    let key = |answer: Value| answer["key"].as_str().unwrap().to_owned();
+    let stream_key = key(api.must(r#"POST /channels {"name":"a"}"#));
+    let preview = key(api.must("POST /channels/a/preview {}"));
+    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", &stream_key));
+    let _players = [
+        format!("rtmp://{edge}/live/a?key={preview}"),
+        format!("http://{edge}/live/a.flv?key={preview}"),
+        format!("http://{edge}/live/a/index.m3u8?key={preview}"),
+        format!("rtmp://{edge}/live/a"),
+    ]
+    .map(|url| {
+        api.until("/streams/live/a", |_| true);
+        player(Ffmpeg::Modern, "", &url)
+    });
+    eventually(api, "/clients", |it| len(&it["clients"]) == 5);
+    let stream = api.must("GET /streams/live/a");
+    assert_eq!(stream["viewers_by_protocol"], json!({"rtmp": 1}));
+    api.until(LATEST, |it| it["peak"] == 1);
+    let listed = site.command(api, "channel audience a --json");
+    let listed: Value = serde_json::from_str(&listed).unwrap();
+    assert_eq!(listed["broadcasts"][0]["peak"], 1);
 }

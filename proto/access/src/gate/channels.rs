@@ -74,6 +74,13 @@ impl Gate {
         }
     }
 
+    /// Whether a secret is that of an operator's preview. This decides nothing: such plays are only left out of the audience.
+    #[must_use]
+    pub fn is_preview(&self, secret: &str) -> bool {
+        let found = self.issued.find(secret);
+        found.is_some_and(|it| Role::is_preview(&it.key.name))
+    }
+
     /// The cluster has reported which publishes are renditions. Returns whether that is new.
     pub fn learn_suffixes(&mut self, suffixes: Vec<Suffixes>) -> bool {
         let is_new = self.suffixes.as_ref() != Some(&suffixes);
