@@ -89,10 +89,8 @@ impl Replica {
                     });
                     let earlier = self.outputs.len();
                     self.object_changed(&key, epoch, change, answer, now)?;
-                    for output in self.outputs.range_mut(earlier..).filter(|_| by.is_none()) {
-                        if let Output::Update { is_operation, .. } = output {
-                            *is_operation = true;
-                        }
+                    if by.is_none() {
+                        self.mark_as_operation(&key, earlier);
                     }
                 }
                 Effect::Claim(claim::Effect::Stream { key, state }) => self.stream_is(key, state),
@@ -129,6 +127,19 @@ impl Replica {
         }
         self.pump_own(now);
         Ok(())
+    }
+
+    /// Lets the update at this place of the outputs be combined with later ones, if all subscribers get it.
+    fn mark_as_operation(&mut self, key: &ObjectKey, place: usize) {
+        let count = self.objects.get(key).map(|object| object.subscribers.len());
+        if let Some(Output::Update {
+            to: Recipients::Many { subscribers, .. },
+            is_operation,
+            ..
+        }) = self.outputs.get_mut(place)
+        {
+            *is_operation = Some(subscribers.len()) == count;
+        }
     }
 
     fn object_changed(

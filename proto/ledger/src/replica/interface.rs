@@ -101,7 +101,7 @@ pub enum Output {
         update: Arc<ObjectUpdate>,
         /// How far the edge has got with the object's messages. If the update is a message, this is its position.
         position: Position,
-        /// The update has only the changes of operations, so it may be combined with later ones.
+        /// The update has only the changes of operations, and goes to all subscribers, so it may be combined with later ones.
         is_operation: bool,
     },
     /// Tell these followers about their sequence of messages.
