@@ -44,6 +44,9 @@ impl World {
         // The old edge notices the end of the connection at once, or after the guest has arrived elsewhere.
         let notices = dice.between(Duration::ZERO, Duration::from_secs(chance as u64 % 3));
         self.at(pause, Event::Guest { guest });
+        if !self.healed && chance >= 997 {
+            self.count_as_lost(edge);
+        }
         if let Some(line) = self.line_of(guest) {
             let is_frozen = self.edges[line.edge].paused.is_some();
             if !self.healed && chance < if is_frozen { 100 } else { 10 } {
@@ -59,6 +62,18 @@ impl World {
             self.guests[guest].connection = Some((edge, SubscriberId(self.next_subscriber)));
         }
         self.guest_calls(guest);
+    }
+
+    /// A leader that has not heard of an edge counts it as lost, although the edge is attached to another origin.
+    fn count_as_lost(&mut self, edge: usize) {
+        let life = self.edges[edge]
+            .replica
+            .as_ref()
+            .map(|it| it.life().clone());
+        let mut running = self.origins.iter_mut().filter(|it| it.paused.is_none());
+        if let (Some(life), Some(member)) = (life, running.find_map(|it| it.member.as_mut())) {
+            member.handle_proposal(&ledger::Command::EdgeLost(life));
+        }
     }
 
     fn line_of(&self, guest: usize) -> Option<Line> {
