@@ -6,7 +6,7 @@ mod show;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use access::channel::ChannelName;
+use api::channels::ChannelName;
 use http::Method;
 use serde_json::{Value, json};
 

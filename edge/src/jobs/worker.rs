@@ -392,7 +392,8 @@ impl Worker {
             return self.configured.get(&offer.id.rule).cloned();
         };
         let rule = Rule::new(stored.clone()).ok()?;
-        let is_allowed = self.report.refused_host(&rule.about).is_none();
+        let (listed, takes_confirmed) = (&self.report.hosts, self.report.takes_confirmed);
+        let is_allowed = rule.about.refused_host(listed, takes_confirmed).is_none();
         (is_allowed && stored.ca.is_none()).then_some(rule)
     }
 

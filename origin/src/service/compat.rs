@@ -62,6 +62,12 @@ impl Withheld {
         Self(call.get::<Release>().is_none().then(|| raft.clone()))
     }
 
+    /// Marks a call of this origin to its own service, which passes no link and so announces no release.
+    pub(crate) fn nothing<T>(mut call: tonic::Request<T>) -> tonic::Request<T> {
+        call.extensions_mut().insert(Release::THIS);
+        call
+    }
+
     /// Whether the caller must not get this stream, rendition or recording.
     pub(super) fn has(&self, key: &StreamKey) -> bool {
         let (Some(raft), Some(channel)) = (&self.0, ChannelName::of(&key.source().canonical()))

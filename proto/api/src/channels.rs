@@ -5,7 +5,7 @@ mod presets;
 mod rules;
 mod view;
 
-use access::channel::ChannelName;
+pub use access::channel::ChannelName;
 use bytes::Bytes;
 use jobs::{Definition, Kind};
 use ledger::tables::{Schema, Tables};

@@ -379,6 +379,14 @@ impl About {
         }
     }
 
+    /// The first of its hosts that a worker does not connect to, if the rule is from the API. `listed` and `takes_confirmed` are the
+    /// worker's `jobs.hosts` and `jobs.confirm_hosts`.
+    #[must_use]
+    pub fn refused_host(&self, listed: &[String], takes_confirmed: bool) -> Option<&Host> {
+        let unlisted = self.hosts.iter().find(|it| !it.is_in(listed));
+        unlisted.filter(|_| !(self.is_confirmed && takes_confirmed))
+    }
+
     /// The lease of its job for a stream. Jobs that must not run side by side have the same one.
     #[must_use]
     pub fn lease(&self, stream: &str) -> String {

@@ -313,7 +313,7 @@ impl Scheduler {
         self.refuses_hosts(about)?;
         let mut reports = self.edges.values().map(|it| &it.report);
         let worker = reports.find(|it| it.is_worker && it.takes_confirmed)?;
-        worker.refused_host(about)
+        about.refused_host(&worker.hosts, true)
     }
 
     /// All jobs, in the order of their rules.
@@ -674,7 +674,7 @@ impl Job {
 const NO_WORKER: &str = "no edge with jobs.worker = true answers";
 
 fn unlisted(report: &Report, about: &About) -> Option<String> {
-    let host = report.refused_host(about)?;
+    let host = about.refused_host(&report.hosts, report.takes_confirmed)?;
     Some(format!(
         "{host} is not in jobs.hosts of any worker: add it to that list in the workers' configuration"
     ))

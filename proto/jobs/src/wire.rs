@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::endpoint::Host;
 use crate::fallback::Memo;
 use crate::via::Via;
 use crate::{About, Definition};
@@ -61,15 +60,6 @@ pub struct Report {
     pub routes: BTreeMap<String, Via>,
     /// The jobs that it was offered.
     pub jobs: Vec<Status>,
-}
-
-impl Report {
-    /// The first host of a rule from the API that this edge does not connect to.
-    #[must_use]
-    pub fn refused_host<'a>(&self, about: &'a About) -> Option<&'a Host> {
-        let unlisted = about.hosts.iter().find(|it| !it.is_in(&self.hosts));
-        unlisted.filter(|_| !(about.is_confirmed && self.takes_confirmed))
-    }
 }
 
 /// A rule and a stream.

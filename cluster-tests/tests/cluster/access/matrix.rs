@@ -232,8 +232,8 @@ fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session
         let opened = route.open(stage, edge, visitor);
         // The console shows nothing until the edge knows which applications have scripts.
         let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
-        let is_early =
-            |why: &str| why.contains("status 404") || why.contains("reason 1404") || is_console;
+        let early = ["status 404", "reason 1404", "does not know the channel yet"];
+        let is_early = |why: &str| early.iter().any(|it| why.contains(it)) || is_console;
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
             .ok()

@@ -111,6 +111,9 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
         assert_eq!(server.api.must("GET /channels/choir")[part], Value::Null);
     }
 
+    server
+        .api
+        .until("/recordings/live/choir", |it| it["recording"] == false);
     let archive = restored.join("backup");
     ask(&format!("backup {}", archive.display())).well("backup");
     let before = server.api.must("GET /channels/stage");

@@ -72,6 +72,7 @@ fn only_its_links_and_previews_open_a_private_channel() {
 #[test]
 fn a_link_opens_no_other_stream() {
     let mut gate = private(running(rules([keyed(Verb::Play, "file")])));
+    gate.learn_suffixes(Vec::new());
     assert_eq!(plays(&mut gate, "live/a/b", "key=link"), "Denied");
 }
 
@@ -95,6 +96,7 @@ fn a_play_ends_with_its_link_and_when_the_channel_becomes_private() {
 #[test]
 fn a_webhook_cannot_open_a_private_channel_under_another_name() {
     let mut gate = running(with_webhook());
+    gate.learn_suffixes(Vec::new());
     let [mut early, mut late] = [(); 2].map(|()| {
         let request = Request::play(caller(FAR, ""), stream("live/alias"));
         let Step::Webhook(pending) = gate.admit(request, at(0)) else {
