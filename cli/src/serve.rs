@@ -72,7 +72,7 @@ pub(crate) struct Flags {
 }
 
 const HELP: &str = "\
-The first start prints the settings for OBS with a new key, the address for viewers, and the console's token.
+The first start makes a channel, and prints its settings for OBS, its URL for viewers, and the console's token.
 The file has the keys of an edge, and data, record, vod, apps, events and fms_admin of an origin.
 Exit code 64 is a refused configuration, 1 a failure.";
 

@@ -175,7 +175,7 @@ impl Renewer {
 const fn local_failure(cause: String) -> Failed {
     Failed {
         cause,
-        is_answered: true,
+        is_counted: true,
         retry_after: Duration::ZERO,
     }
 }

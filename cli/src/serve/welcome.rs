@@ -1,4 +1,4 @@
-//! What a start prints for people. The first one also issues a key.
+//! What a start prints for people. The first one also makes a channel with a key.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use edge::Edge;
 use node::address::reachable;
-use node::admin::{Api, ApiCall};
+use node::admin::{Api, ApiCall, ApiReply};
 use node::certificate::write_private;
 use node::process::Failure;
 use serde_json::{Value, json};
@@ -17,8 +17,9 @@ use tracing::warn;
 
 use super::settings::Settings;
 
-/// The first key, and the stream that it stands for.
+/// The first key, the first channel, and their stream.
 const KEY: &str = "studio";
+const CHANNEL: &str = "main";
 const STREAM: &str = "live/main";
 
 /// A file in the data folder that says that the first key was shown.
@@ -100,6 +101,7 @@ impl Server {
             return Ok(());
         }
         let key = self.first_key().await?;
+        self.first_channel().await;
         let text = self.text(Some(&key), &[format!("/{STREAM}")], without_tls)?;
         match self.show_key(&text, file) {
             Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
@@ -127,17 +129,33 @@ impl Server {
     }
 
     async fn first_key(&self) -> Result<String, Failure> {
-        let post = |target: &str, body: String| (self.api)(ApiCall::new("POST", target, body));
+        let body = json!({"name": KEY, "as": STREAM}).to_string();
+        let mut reply = self.ask("POST", "/keys", &body).await;
+        if reply.status == 409 {
+            reply = self.ask("POST", &format!("/keys/{KEY}/rotate"), "").await;
+        }
+        let issued = reply
+            .value()
+            .map_err(|why| format!("cannot issue the first key: {why}"))?;
+        Ok(issued["key"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Makes the channel, which adopts the first key. The key works without it, too.
+    async fn first_channel(&self) {
+        let body = json!({"name": CHANNEL}).to_string();
+        let reply = self.ask("POST", "/channels", &body).await;
+        // An interrupted start may have made it.
+        if let (Err(why), false) = (reply.value(), reply.status == 409) {
+            warn!("cannot make the channel {CHANNEL}: {why}");
+        }
+    }
+
+    /// Repeats a call until the Raft log is available.
+    async fn ask(&self, method: &str, target: &str, body: &str) -> ApiReply {
         loop {
-            let mut reply = post("/keys", json!({"name": KEY, "as": STREAM}).to_string()).await;
-            if reply.status == 409 {
-                reply = post(&format!("/keys/{KEY}/rotate"), String::new()).await;
-            }
+            let reply = (self.api)(ApiCall::new(method, target, body.to_owned())).await;
             if reply.status != 503 {
-                let key = reply
-                    .value()
-                    .map_err(|why| format!("cannot issue the first key: {why}"))?;
-                return Ok(key["key"].as_str().unwrap_or_default().to_owned());
+                return reply;
             }
             tokio::time::sleep(AGAIN).await;
         }
@@ -171,17 +189,12 @@ impl Server {
 
     /// The first page of a list of the API. It is empty if the Raft log does not answer in time.
     async fn list(&self, name: &str) -> Vec<Value> {
-        let ask = async {
-            loop {
-                let reply = (self.api)(ApiCall::get(&format!("/{name}"))).await;
-                if reply.status != 503 {
-                    return reply.value().ok()?[name].as_array().cloned();
-                }
-                tokio::time::sleep(AGAIN).await;
-            }
-        };
-        let listed = tokio::time::timeout(LIST_TIMEOUT, ask).await;
-        listed.ok().flatten().unwrap_or_default()
+        let target = format!("/{name}");
+        let reply = tokio::time::timeout(LIST_TIMEOUT, self.ask("GET", &target, "")).await;
+        let list = reply
+            .ok()
+            .and_then(|it| it.value().ok()?[name].as_array().cloned());
+        list.unwrap_or_default()
     }
 
     fn text(
@@ -216,9 +229,7 @@ impl Server {
             text += &format!("  Console      {console}\n  Token        {token}\n");
         }
         if key.is_some() {
-            text += &format!(
-                "\nThe stream key is not shown again; `selvage key rotate {KEY}` replaces it.\n"
-            );
+            text += "\nThe stream key is not shown again. The channel's page in the console makes a new one.\n";
         }
         Ok(text)
     }

@@ -8,8 +8,8 @@ use crate::inspection::{Inspection, Now};
 /// Seconds between refused orders. Let's Encrypt allows five failed validations at once, and then one in twelve minutes.
 const AFTER_REFUSAL: [u64; 8] = [5, 15, 60, 240, 900, 900, 1_800, 3_600];
 
-/// Seconds between attempts that do not reach the authority, and so count against none of its limits.
-const AFTER_NO_ANSWER: [u64; 6] = [1, 2, 5, 10, 30, 60];
+/// Seconds between attempts that count against no rate limit, such as those that do not reach the authority.
+const AFTER_UNCOUNTED: [u64; 6] = [1, 2, 5, 10, 30, 60];
 
 /// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -28,8 +28,8 @@ pub struct Validity {
 pub struct Failed {
     /// Sentences that say what has happened, and what to check.
     pub cause: String,
-    /// Whether the authority has answered, and may count the attempt against its rate limits.
-    pub is_answered: bool,
+    /// Whether the authority may count the attempt against its rate limits.
+    pub is_counted: bool,
     /// How long the authority wants the server to wait.
     pub retry_after: Duration,
 }
@@ -43,7 +43,7 @@ pub struct Renewal {
     issued: Option<Now>,
     failure: Option<String>,
     refusals: usize,
-    unanswered: usize,
+    uncounted: usize,
     /// The uptime before which a failed order is not repeated.
     retry_at: Duration,
 }
@@ -58,7 +58,7 @@ impl Renewal {
             issued: None,
             failure: None,
             refusals: 0,
-            unanswered: 0,
+            uncounted: 0,
             retry_at: Duration::ZERO,
         }
     }
@@ -94,9 +94,9 @@ impl Renewal {
 
     /// An order has failed. Returns the time until the next one.
     pub fn handle_failed(&mut self, failed: Failed, now: Now) -> Duration {
-        let (pauses, count) = match failed.is_answered {
+        let (pauses, count) = match failed.is_counted {
             true => (&AFTER_REFUSAL[..], &mut self.refusals),
-            false => (&AFTER_NO_ANSWER[..], &mut self.unanswered),
+            false => (&AFTER_UNCOUNTED[..], &mut self.uncounted),
         };
         let pause = Duration::from_secs(pauses[(*count).min(pauses.len() - 1)]);
         *count += 1;
@@ -133,11 +133,10 @@ impl Renewal {
     pub fn inspect(&self, inspection: &mut Inspection) {
         let domain = &self.domain;
         if let Some(cause) = self.why_missing(inspection.now) {
-            let stall = inspection.settings.stall;
-            let finding = inspection.find_here(Code::CertificateMissing, domain, &cause);
-            if !self.has_failed() {
-                // An order takes a few seconds.
-                finding.confirm = stall;
+            // The first order of a start takes a few seconds.
+            if self.has_failed() || inspection.now.uptime >= inspection.settings.stall {
+                let finding = inspection.find_here(Code::CertificateMissing, domain, &cause);
+                finding.confirm = Duration::ZERO;
             }
         } else if let Some((cause, validity)) = self.failure.as_ref().zip(self.validity) {
             let end = date(validity);
@@ -173,10 +172,10 @@ mod tests {
         }
     }
 
-    fn failed(is_answered: bool, retry_after: u64) -> Failed {
+    fn failed(is_counted: bool, retry_after: u64) -> Failed {
         Failed {
             cause: "Check port 80.".into(),
-            is_answered,
+            is_counted,
             retry_after: Duration::from_secs(retry_after),
         }
     }
@@ -208,6 +207,15 @@ mod tests {
         };
         renewal.handle_issued(next, expired);
         assert_eq!(codes(&renewal, expired), []);
+    }
+
+    #[test]
+    fn the_first_order_is_a_problem_as_soon_as_it_fails_or_takes_long() {
+        let mut renewal = Renewal::new("tv".into(), None);
+        assert_eq!(codes(&renewal, at(0, FIRST)), []);
+        assert_eq!(codes(&renewal, at(1, FIRST)), [Code::CertificateMissing]);
+        renewal.handle_failed(failed(true, 0), at(0, FIRST));
+        assert_eq!(codes(&renewal, at(0, FIRST)), [Code::CertificateMissing]);
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Authority {
         domain: &str,
         plain: &Plain,
     ) -> Result<String, Failed> {
-        let mut is_answered = false;
+        let mut has_account = false;
         let ordered = async {
             let key = Key::from_pkcs8_der(account_key.clone_key())?;
             // The authority returns the account of a key that it knows, and creates one otherwise.
@@ -95,7 +95,7 @@ impl Authority {
                     self.directory.clone(),
                 )
                 .await?;
-            is_answered = true;
+            has_account = true;
             let names = [Identifier::Dns(domain.to_owned())];
             let mut order = account.new_order(&NewOrder::new(&names)).await?;
             validate(&mut order, plain).await?;
@@ -105,7 +105,7 @@ impl Authority {
         let ordered = node::task::boxed(ordered).await;
         let retry_after = self.transport.retry_after.swap(0, Ordering::Relaxed);
         ordered.map_err(|error| Failed {
-            is_answered: is_answered || !matches!(error, Error::Other(_)),
+            is_counted: is_counted(&error, has_account),
             cause: self.explain(&error, domain),
             retry_after: Duration::from_secs(retry_after),
         })
@@ -137,14 +137,13 @@ impl Authority {
         }
     }
 
-    /// What to check after one of the errors of RFC 8555, 6.7.
+    /// What to check after a refusal.
     fn advice(&self, problem: &Problem, domain: &str) -> String {
-        let kind = problem.r#type.as_deref().unwrap_or_default();
         let port = match self.port {
             80 => "TCP port 80 is open in every firewall".to_owned(),
             port => format!("TCP port 80 is forwarded to port {port}"),
         };
-        match kind.trim_start_matches("urn:ietf:params:acme:error:") {
+        match kind(problem) {
             "dns" => format!("Check that {domain} has an A or AAAA record in the public DNS."),
             "connection" | "tls" => {
                 format!(
@@ -172,6 +171,20 @@ impl Authority {
             _ => "Check the status of the certificate authority.".to_owned(),
         }
     }
+}
+
+/// Whether the authority may count a failed attempt against its rate limits.
+fn is_counted(error: &Error, has_account: bool) -> bool {
+    if let Error::Api(problem) = error {
+        return kind(problem) != "badNonce";
+    }
+    has_account
+}
+
+/// The short name of an error of RFC 8555, 6.7.
+fn kind(problem: &Problem) -> &str {
+    let name = problem.r#type.as_deref().unwrap_or_default();
+    name.trim_start_matches("urn:ietf:params:acme:error:")
 }
 
 /// Proves that the domain leads to this server, unless the authority remembers an earlier proof.

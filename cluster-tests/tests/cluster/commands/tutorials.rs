@@ -1,8 +1,8 @@
-//! The commands of the tutorials, as written. Those of Certbot and systemd are left out; `tools/package/test` runs the
-//! command of the service.
+//! The commands of the tutorials, as written. Those of systemd are left to `tools/package/test`.
 
 mod needs_system {
-    use selvage_cluster_tests::lab::browser::playwright;
+    use selvage_cluster_tests::lab::browser::{self, playwright};
+    use selvage_cluster_tests::lab::pebble::Pebble;
     use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until_ok};
 
     use crate::commands::manual::{Reader, until_said};
@@ -48,61 +48,118 @@ mod needs_system {
         )
     }
 
-    #[test]
-    fn one_server_streams_from_another_machine_to_a_browser_and_gets_https() {
-        let mut server = Reader::of("docs/tutorial-one-server.md");
-        let (address, etc) = (
-            server.host.addr().to_string(),
-            server.folder.path().join("etc"),
-        );
-        let page = server
-            .page
-            .replace("203.0.113.7", &address)
-            .replace("tv.example.com", &address);
-        server.page = page.replace("/etc/selvage", etc.to_str().unwrap());
-        let studio = server.beside("studio");
-        let mut serve = server.start("selvage serve");
-        serve.listening("edge-0", "rtmp");
-        let [obs, key, watch] = ["OBS server", "Stream key", "Watch"].map(|it| printed(&serve, it));
-        assert!(
-            server.block("text", "OBS").contains(&obs)
-                && server.block("text", "OBS").contains(&watch)
-        );
-        let ffmpeg = studio.find("ffmpeg").replace("KEY", &key);
-        let encoder = studio.start_line(&ffmpeg);
-        studio.browse(&plays(&watch));
-        assert!(server.run("selvage streams").stdout.contains("live/main"));
-        assert!(
-            server
-                .run("selvage clients")
-                .stdout
-                .contains(&studio.host.addr().to_string())
-        );
-        server.run("selvage key new");
-        server.until_prints("selvage record list", |it| it.contains("live/main"));
-        drop(encoder);
-        serve.kill();
+    /// Publishes the reader's file.
+    fn encoder(reader: &Reader, url: &str) -> Process {
+        reader.start_line(&format!(
+            "ffmpeg -re -stream_loop -1 -i FILE.flv -c copy -f flv {url}"
+        ))
+    }
 
-        let as_root = |words: &str| server.find(words).replacen("sudo ", "", 1);
-        server
+    #[test]
+    fn one_command_leads_to_a_public_site_and_two_more_to_a_service() {
+        let mut reader = Reader::of("docs/tutorial-one-server.md");
+        let folder = reader.folder.path().display().to_string();
+        let localize = |text: &str| {
+            text.replace("tv.example.com", "site.test")
+                .replace("/var/lib/selvage", &format!("{folder}/data"))
+                .replace("/etc/selvage", &format!("{folder}/etc"))
+        };
+        reader.page = localize(&reader.page);
+        assert_eq!(reader.page.matches("\nsudo ").count(), 3);
+        let place = |command| reader.host.place(&command);
+        let pebble = Pebble::start_on(&place, ([127, 0, 0, 1], 80).into(), 86_400);
+        let authority = format!(
+            "SELVAGE_ACME__DIRECTORY={} SELVAGE_ACME__CA={}",
+            pebble.directory,
+            pebble.ca.display()
+        );
+        let as_root = |words: &str| {
+            reader
+                .find(words)
+                .replacen("sudo", &format!("env {authority}"), 1)
+        };
+        let mut serve = reader.start_line(&as_root("sudo selvage serve"));
+        serve.listening("edge-0", "rtmps");
+        let [key, token, watch, console] =
+            ["Stream key", "Token", "Watch", "Console"].map(|it| printed(&serve, it));
+        let said = serve.stderr().replace(&key, "KEY").replace(&token, "TOKEN");
+        assert!(said.contains(reader.block("text", "OBS")), "{said}");
+
+        let _encoder = encoder(&reader, &format!("rtmps://127.0.0.1:443/live/{key}"));
+        // The tutorial has the console's labels in bold.
+        let labels: Vec<_> = reader.page.split("**").skip(1).step_by(2).collect();
+        reader.browse(&format!(
+            r#"{}
+            const page = await browser.newPage({{ ignoreHTTPSErrors: true }});
+            page.on("dialog", (it) => it.accept());
+            await page.goto("{}");
+            await page.getByLabel("Admin token").fill("{token}");
+            await page.keyboard.press("Enter");
+            await page.getByRole("link", {{ name: "main", exact: true }}).click();
+            for (const label of {labels:?}) {{
+                await sees(page, label);
+                if (label === "Make private") await page.getByRole("button", {{ name: label }}).click();
+            }}"#,
+            plays(&watch),
+            console.replace("https:", "http:"),
+        ));
+        serve.terminate();
+        serve.wait(SOON).well("serve");
+
+        reader
             .start_line(&as_root("sudo selvage init"))
             .wait(SOON)
             .well("init");
-        std::fs::write(etc.join("selvage.toml"), server.block("toml", "rtmps")).unwrap();
+        let unit = include_str!("../../../../tools/package/selvage.service");
+        let setting = |key| localize(unit.lines().find_map(|it| it.strip_prefix(key)).unwrap());
+        let [directory, command] = ["WorkingDirectory=", "ExecStart=/usr/bin/"].map(setting);
+        let mut service = reader.start_line(&format!("env -C {directory} {authority} {command}"));
+        service.listening("edge-0", "rtmps");
+        assert_eq!(
+            printed(&service, "Watch"),
+            format!("{watch} (private: viewers need a share link)")
+        );
+        assert!(service.stderr().contains("Selvage is ready.") && pebble.issued() == 1);
+    }
+
+    #[test]
+    fn one_server_without_a_domain_streams_to_another_machine_and_takes_a_certificate_file() {
+        let server = Reader::of("docs/tutorial-one-server.md");
+        let (address, studio) = (server.host.addr(), server.beside("studio"));
+        let mut serve = server.start("selvage serve");
+        serve.listening("edge-0", "rtmp");
+        let [obs, key, watch] = ["OBS server", "Stream key", "Watch"].map(|it| printed(&serve, it));
+        assert_eq!(obs, format!("rtmp://{address}:1935/live"));
+        let first = encoder(&studio, &format!("{obs}/{key}"));
+        studio.browse(&plays(&watch));
+        server.until_prints("selvage record list", |it| it.contains("live/main"));
+        drop(first);
+        serve.kill();
+
+        let config = Reader::of("docs/https.md")
+            .block("toml", "rtmps")
+            .replace("/etc/selvage", ".");
+        let config = config.replace("tv.example.com", &address.to_string());
+        std::fs::write(server.folder.path().join("selvage.toml"), config).unwrap();
         let certificate = format!(
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=tv -addext subjectAltName=IP:{address} \
-             -keyout etc/privkey.pem -out etc/fullchain.pem"
+             -keyout privkey.pem -out fullchain.pem"
         );
         server.start_line(&certificate).wait(SOON).well("openssl");
-        let check = as_root("sudo selvage serve");
-        let checked = server.start_line(&check).wait(SOON).well("--check");
+        let checked = server
+            .start_line("selvage serve --check")
+            .wait(SOON)
+            .well("--check");
         assert!(!checked.stderr.contains("warning"), "{}", checked.stderr);
-        let mut again = server.start_line(&check.replace("--check", ""));
+        let mut again = server.start("selvage serve");
         again.listening("edge-0", "rtmps");
-        let _encoder = studio.start_line(&ffmpeg.replace("rtmp:", "rtmps:").replace("1935", "443"));
+        let [obs, watch, console] =
+            ["OBS server", "Watch", "Console"].map(|it| printed(&again, it));
+        assert_eq!(watch, format!("https://{address}/live/main"));
+        let _encoder = encoder(&studio, &format!("{obs}/{key}"));
         let [live, recorded] =
-            ["live", "recordings/live"].map(|it| plays(&format!("https://{address}/{it}/main")));
-        let (console, token) = (printed(&again, "Console"), printed(&serve, "Token"));
+            [watch.clone(), watch.replace("/live/", "/recordings/live/")].map(|it| plays(&it));
+        let token = printed(&serve, "Token");
         studio.browse(&format!(
             r#"{recorded}{live}
             const page = await browser.newPage({{ ignoreHTTPSErrors: true }});
@@ -111,6 +168,56 @@ mod needs_system {
             await page.keyboard.press("Enter");
             await sees(page, "live/main");"#
         ));
+    }
+
+    #[test]
+    fn only_users_of_the_back_office_watch() {
+        let reader = Reader::of("docs/tutorial-back-office.md");
+        for (file, language, words) in [
+            ("selvage.toml", "toml", "tokens"),
+            ("office.py", "python", "sign"),
+        ] {
+            std::fs::write(
+                reader.folder.path().join(file),
+                reader.block(language, words),
+            )
+            .unwrap();
+        }
+        reader.run("openssl");
+        reader.run("chmod");
+        let mut serve = reader.start("selvage serve");
+        serve.listening("edge-0", "rtmp");
+        let _encoder = reader.start_line(
+            &reader
+                .find("ffmpeg")
+                .replace("KEY", &printed(&serve, "Stream key")),
+        );
+        let _office = reader.start("python3");
+        let expect = |target: &str, status: &str| {
+            let line =
+                format!("curl -s --noproxy '*' -m 5 -o /dev/null -w '%{{http_code}}' {target}");
+            reader.until_prints(&line, |it| it == status);
+        };
+        expect("-u amy:wrong http://127.0.0.1:8000/", "401");
+        let stream = "http://127.0.0.1:1935/live/main.flv";
+        expect(stream, "403");
+        for arguments in ["'live/other', 600", "'live/main', -600"] {
+            let line =
+                format!("python3 -c \"import office; print(office.sign('amy', {arguments}))\"");
+            let token = reader.start_line(&line).wait(SOON).well("sign").stdout;
+            expect(&format!("{stream}?token={}", token.trim()), "403");
+        }
+        let script = r#"const page = await browser.newPage({ httpCredentials: { username: "amy", password: "correct-horse" } });
+            await page.goto("http://127.0.0.1:8000/");
+            const video = page.frameLocator("iframe").locator("video");
+            while (!(await video.evaluate((it) => it.currentTime > 0.5 && it.videoWidth > 0)));
+            console.log("plays");
+            await told();"#;
+        let mut browser = Process::converse("playwright", &reader.host.place(&playwright(script)));
+        browser::until_said(&mut browser, "plays");
+        assert!(reader.run("selvage clients").stdout.contains("amy"));
+        browser.say("");
+        browser.wait(PLAYER).well("the browser");
     }
 
     #[test]

@@ -193,9 +193,13 @@ mod needs_system {
             assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, mode);
         }
         assert!(!server.process.stderr().contains("PRIVATE KEY"));
+        assert_eq!(server.api.must("GET /channels/main")["key_name"], "studio");
+        server.api.must(r#"POST /channels {"name": "choir"}"#);
+        server.api.must("DELETE /channels/main");
         server.process.kill();
         let (mut server, _) = start();
-        assert!(server.printed("Watch").unwrap().ends_with("/live/main"));
+        assert!(server.printed("Watch").unwrap().ends_with("/live/choir"));
+        assert!(!server.process.stderr().contains("/live/main"));
         assert!(!server.process.stderr().contains("ordering"));
         assert_eq!(len(&server.api.must("GET /problems")["problems"]), 0);
 
