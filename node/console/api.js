@@ -4,22 +4,28 @@
 
 const STORED = "selvage.token";
 
-/** Who is logged in, and at which node. */
-export const login = { role: "", node: "" };
+/** Who is logged in, and at which node. `view` is the path of the viewers' pages at this port, if it has them. */
+export const login = { role: "", node: "", view: /** @type {string | null} */ (null) };
+
+/** @type {Map<string, Json>} Answers that pages keep until the login ends. Some are secret. */
+export const remembered = new Map();
 
 export class ApiError extends Error {
   /**
    * @param {number} status 0 if the server does not answer.
    * @param {string} message
+   * @param {string} [confirmHost] A host that the request may name if the operator confirms it.
    */
-  constructor(status, message) {
+  constructor(status, message, confirmHost) {
     super(message);
     this.status = status;
+    this.confirmHost = confirmHost;
   }
 }
 
 /** @param {string | null} token It is forgotten when the tab is closed. */
 export function setToken(token) {
+  remembered.clear();
   if (token) {
     sessionStorage.setItem(STORED, token);
   } else {
@@ -44,7 +50,7 @@ async function request(target, options) {
   });
   if (!response.ok) {
     const answer = await response.json().catch(() => null);
-    throw new ApiError(response.status, answer?.error?.message ?? `The server answers with status ${response.status}.`);
+    throw new ApiError(response.status, answer?.error?.message ?? `The server answers with status ${response.status}.`, answer?.error?.confirm_host);
   }
   return response;
 }
@@ -52,11 +58,11 @@ async function request(target, options) {
 /**
  * @param {string} method
  * @param {string} target
- * @param {Json} [body]
+ * @param {Json | Blob} [body]
  * @returns {Promise<Json>}
  */
 export async function call(method, target, body) {
-  return (await request(target, { method, body: body && JSON.stringify(body) })).json();
+  return (await request(target, { method, body: body instanceof Blob ? body : body && JSON.stringify(body) })).json();
 }
 
 /** @param {string} target */
@@ -106,20 +112,4 @@ export async function follow(signal, handle) {
 /** @param {string} name A stream, as part of a path. */
 export function pathOf(name) {
   return name.split("/").map(encodeURIComponent).join("/");
-}
-
-/**
- * How viewers and encoders reach the cluster. Without `http.public_url`, an edge is assumed on the console's host.
- * @returns {Promise<{web: string, rtmp: string, rtmps: string | null, srt: string | null}>}
- */
-export async function site() {
-  /** @type {Json[]} */
-  const edges = (await get("/nodes")).edges;
-  const edge = edges.find((it) => it.name === login.node) ?? edges.find((it) => it.up) ?? {};
-  const port = edge.rtmp_port ?? 1935;
-  const beside = location.pathname.endsWith("/selvage/admin/") ? new URL("../..", location.href).href : null;
-  const web = (edge.public_url ?? beside ?? `http://${location.hostname}:${port}`).replace(/\/+$/, "");
-  const host = new URL(web).hostname;
-  const srt = edge.srt_port ? `srt://${host}:${edge.srt_port}` : null;
-  return { web, rtmp: `rtmp://${host}:${port}`, rtmps: edge.rtmps_port ? `rtmps://${host}:${edge.rtmps_port}` : null, srt };
 }

@@ -16,7 +16,7 @@ export function apps() {
     const reload = () => call("POST", `/apps/${encodeURIComponent(it.name)}/reload`);
     return [
       it.name,
-      it.failure ? h("span", { class: "bad", title: it.failure.error }, it.failure.error) : badge("good", "Loaded"),
+      it.failure ? h("span", { class: "wrapped bad" }, it.failure.error) : badge("good", "Loaded"),
       it.version,
       it.instances.length,
       clients,
@@ -33,7 +33,7 @@ export function apps() {
     [lines, after] = [[...more.lines.reverse(), ...lines].slice(0, LINES_MAX), more.next];
     const empty = ["There are no applications. Deploy a folder with main.asc: ", h("code", {}, "selvage app deploy FOLDER")];
     show(list, table(["Application", "State", "Version", "Instances", "Clients", ""], all.applications.map(cells), ...empty));
-    show(log, lines.length > 0 ? h("pre", {}, ...lines.map(line)) : h("p", { class: "empty" }, "What scripts pass to trace() appears here, and their errors."));
+    show(log, lines.length > 0 ? h("pre", { tabindex: 0 }, ...lines.map(line)) : h("p", { class: "empty" }, "What scripts pass to trace() appears here, and their errors."));
   };
   return { nodes: [h("h1", {}, "Applications"), card("", list), card("Log, newest first", log)], refresh };
 }
@@ -53,7 +53,7 @@ export function objects() {
 export function object(name) {
   const cells = (/** @type {Json} */ it) => [
     it.name,
-    "value" in it ? h("pre", {}, JSON.stringify(it.value)) : h("span", { class: "dim" }, "too large to show"),
+    "value" in it ? h("code", {}, JSON.stringify(it.value)) : h("span", { class: "dim" }, "too large to show"),
     scaled(it.bytes, "B"),
   ];
   const list = paged(`/objects/${encodeURIComponent(name)}?`, (answer) => table(["Slot", "Value", "Size"], answer.slots.map(cells), "It has no slots."));

@@ -1,12 +1,30 @@
 // The page of pushes, pulls and transcodes.
 
-import { call, get, login } from "./api.js";
+import { ApiError, call, get, login } from "./api.js";
 import { action, attempt, badge, card, h, link, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 
 /** @type {Record<string, "good" | "warn" | "bad" | "dim">} */
 const COLOURS = { running: "good", connecting: "warn", waiting: "bad", stalled: "bad", idle: "dim", paused: "warn" };
+
+/**
+ * Adds a rule. If the server wants its host confirmed, the operator is asked.
+ * @param {string} target
+ * @param {Json} rule
+ * @returns {Promise<Json | null>} `null` if the operator declines.
+ */
+export async function addRule(target, rule) {
+  try {
+    return await call("POST", target, rule);
+  } catch (error) {
+    if (!(error instanceof ApiError && error.confirmHost)) {
+      throw error;
+    }
+    const isConfirmed = confirm(`Let the server connect to ${error.confirmHost}? Agree only if you know this host.`);
+    return isConfirmed ? call("POST", target, { ...rule, confirm_host: true }) : null;
+  }
+}
 
 function form() {
   const kinds = [["push", "Push to"], ["pull", "Pull from"], ["renditions", "Transcode"]];
@@ -18,7 +36,7 @@ function form() {
   element.onsubmit = (event) => {
     event.preventDefault();
     const own = kind.value === "renditions" ? { transcode: true } : { url: url.value.trim() || undefined };
-    attempt(() => call("POST", "/jobs", { kind: kind.value, streams: streams.value.trim(), ...own }).then(() => element.reset()));
+    attempt(() => addRule("/jobs", { kind: kind.value, streams: streams.value.trim(), ...own }).then((added) => added && element.reset()));
   };
   return element;
 }

@@ -1,6 +1,7 @@
 // The page of issued keys.
 
-import { call, get, login, pathOf, site } from "./api.js";
+import { call, get, login, pathOf } from "./api.js";
+import { addressHint, site } from "./site.js";
 import { action, attempt, card, copyable, date, facts, h, link, row, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -11,17 +12,17 @@ import { action, attempt, card, copyable, date, facts, h, link, row, show, table
  * @param {string} secret
  */
 async function welcome(key, secret) {
-  const { web, rtmp, rtmps } = await site();
+  const urls = await site();
   const stream = key.as ?? (key.on?.includes("/") && !key.on.includes("*") ? key.on : `${key.on?.split("/")[0] ?? "live"}/NAME`);
   const [app, ...rest] = stream.split("/");
   const mayPublish = key.may.includes("publish");
   const uses = facts([
-    ["OBS server", mayPublish && copyable(`${rtmps ?? rtmp}/${encodeURIComponent(app)}`)],
+    ["OBS server", mayPublish && copyable(`${urls.encoder}/${encodeURIComponent(app)}`)],
     ["Stream key", mayPublish && copyable(key.as ? secret : `${rest.join("/")}?key=${secret}`)],
     ["Key", !mayPublish && copyable(secret)],
-    ["Watch", copyable(`${web}/${pathOf(stream)}${mayPublish ? "" : `?key=${secret}`}`)],
+    ["Watch", copyable(`${urls.web}/${pathOf(stream)}${mayPublish ? "" : `?key=${secret}`}`)],
   ]);
-  return h("section", { class: "card secret" }, h("h2", {}, `Key ${key.name}`), h("p", {}, "Copy it now: it is not shown again."), uses);
+  return h("section", { class: "card secret" }, h("h2", {}, `Key ${key.name}`), h("p", {}, "Copy it now: it is not shown again."), uses, addressHint(urls));
 }
 
 /** @param {(key: Json) => Promise<void>} issue */

@@ -2,13 +2,15 @@
 
 import { ApiError, follow, get, hasToken, login, setToken } from "./api.js";
 import { apps, object, objects } from "./apps.js";
+import { channel } from "./channel.js";
+import { channels } from "./channels.js";
 import { jobs } from "./jobs.js";
 import { keys } from "./keys.js";
 import { addSample, overview } from "./overview.js";
 import { problems, verdict } from "./problems.js";
 import { recording, recordings } from "./recordings.js";
 import { clients, stream, streams } from "./streams.js";
-import { complain, h, nodes, show } from "./view.js";
+import { changes, complain, h, nodes, show } from "./view.js";
 
 /** @typedef {import("./view.js").Page} Page */
 /** @typedef {(name: string) => Page | Promise<Page>} Make */
@@ -19,7 +21,8 @@ const STALE_MS = 10000;
 /** @type {Map<string, Make[]>} The list of each section, and the page of one item. */
 const SECTIONS = new Map(
   Object.entries({
-    "": [overview],
+    channels: [channels, channel],
+    overview: [overview],
     problems: [problems],
     streams: [streams, stream],
     clients: [clients],
@@ -60,8 +63,9 @@ function pause() {
 async function navigate() {
   shown.abort();
   const { signal } = (shown = new AbortController());
-  const [, section = "", ...name] = location.hash.split("/");
-  const [list, item = list] = SECTIONS.get(section) ?? [overview];
+  const [, named = "", ...rest] = location.hash.split("/");
+  const [section, name] = SECTIONS.has(named) ? [named, rest.join("/")] : ["channels", ""];
+  const [list, item = list] = SECTIONS.get(section) ?? [];
   for (const link of nav.querySelectorAll("a")) {
     link.ariaCurrent = link.hash === `#/${section}` ? "page" : null;
   }
@@ -70,9 +74,10 @@ async function navigate() {
   let page = null;
   let [isShown, hasFailed] = [false, false];
   while (!signal.aborted) {
+    const before = changes.count;
     let problem = null;
     try {
-      page ??= await (name.length > 0 ? item : list)(decodeURIComponent(name.join("/")));
+      page ??= await (name ? item : list)(decodeURIComponent(name));
       await page.refresh();
     } catch (error) {
       problem = error;
@@ -85,15 +90,18 @@ async function navigate() {
     }
     if (!isShown) {
       main.replaceChildren(...nodes(page?.nodes ?? []));
-      document.title = `${main.querySelector("h1")?.textContent ?? ""} · Selvage`;
+      scrollTo(0, 0);
       isShown = page !== null;
     }
+    document.title = `${main.querySelector("h1")?.textContent ?? ""} · Selvage`;
     // The failure of an action stays until the next one.
     if (problem || hasFailed) {
       complain(problem instanceof Error ? problem.message : "");
     }
     hasFailed = problem !== null;
-    await pause();
+    if (before === changes.count) {
+      await pause();
+    }
   }
 }
 
@@ -123,6 +131,8 @@ async function collectSamples(signal) {
     await follow(signal, handleEvent).catch(() => {});
     show(state, verdict(null));
     await pause();
+    // An edge that has restarted has another path for the player.
+    login.view = await get("/role").then((it) => it.view, () => login.view);
   }
 }
 
@@ -135,7 +145,7 @@ function askForToken(why) {
   nav.hidden = leave.hidden = state.hidden = true;
   complain(why);
   const token = h("input", { type: "password", name: "token", required: "", autocomplete: "current-password" });
-  const help = h("p", { class: "dim" }, "The server printed it at its first start. It is also in the file of admin.token_file.");
+  const help = h("p", { class: "dim" }, "The server printed it at its first start. It is also in the file admin.token in the server's data folder, or in that of admin.token_file.");
   const form = h("form", { class: "card login" }, h("h1", {}, "Log in"), h("label", {}, "Admin token", token), help, h("button", { class: "primary" }, "Log in"));
   form.onsubmit = (event) => {
     event.preventDefault();

@@ -1,6 +1,6 @@
 // Draws the cluster: edges with publishers, origins, and edges with viewers.
 
-import { count, h, svg } from "./view.js";
+import { count, facts, h, svg } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {{name: string, detail: string, state: string}} Box */
@@ -72,5 +72,7 @@ export function map(nodes, stream) {
   const heads = [sources.length > 0 ? "Edges with publishers" : "No publishers", "Origins", last];
   const titles = heads.map((text, column) => svg("text", { x: LEFT[column] + WIDTH / 2, y: 12, class: "detail" }, text));
   const size = { class: "map", role: "img", "aria-label": "Map of the cluster", viewBox: `0 0 740 ${TOP + rows * STEP}` };
-  return h("div", { class: "scroll" }, svg("svg", size, ...titles, ...lines.map((it) => it.path), ...boxes));
+  // A narrow window shows these lists in place of the drawing.
+  const list = facts(columns.map((all, column) => [heads[column], all.length > 0 && h("div", {}, ...all.map((it) => h("div", { class: it.state }, `${it.name}: ${it.detail}`)))]));
+  return h("div", { class: "cluster" }, svg("svg", size, ...titles, ...lines.map((it) => it.path), ...boxes), list);
 }

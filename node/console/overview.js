@@ -1,9 +1,9 @@
-// The first page: totals, their history, and the cluster.
+// The overview: totals, their history, and the cluster.
 
 import { find, get } from "./api.js";
 import { graph, menu, people } from "./graph.js";
 import { map } from "./map.js";
-import { problemList } from "./problems.js";
+import { problemCard } from "./problems.js";
 import { streamTable } from "./streams.js";
 import { attempt, card, h, row, scaled, show } from "./view.js";
 
@@ -88,13 +88,10 @@ function graphs() {
 
 /** @returns {import("./view.js").Page} */
 export function overview() {
-  const [wrong, figures, history] = [h("div"), h("div", { class: "figures" }), graphs()];
+  const [wrong, figures, history] = [problemCard(), h("div", { class: "figures" }), graphs()];
   const [cluster, live] = [h("div"), h("div")];
   const refresh = async () => {
-    // First, because an edge without origins answers only this.
-    const problems = await find("/problems?limit=5");
-    const isWell = !problems || (problems.total === 0 && problems.status === "ok");
-    show(wrong, !isWell && card("Problems", problemList(problems), problems.next !== null && h("a", { href: "#/problems" }, `All ${problems.total} problems`)));
+    await wrong.refresh();
     const [nodes, streams] = await Promise.all([get("/nodes"), get("/streams?limit=10"), history.refresh()]);
     /** @type {Json} */
     const now = { received: 0, sent: 0, ...(samples.at(-1) ?? (await get("/overview"))) };
@@ -108,5 +105,5 @@ export function overview() {
     show(cluster, map(nodes));
     show(live, streamTable(streams), streams.next !== null && h("a", { href: "#/streams" }, `All ${streams.total} streams`));
   };
-  return { nodes: [h("h1", {}, "Overview"), wrong, figures, ...history.nodes, card("Live now", live), card("Cluster", cluster)], refresh };
+  return { nodes: [h("h1", {}, "Overview"), wrong.element, figures, ...history.nodes, card("Live now", live), card("Cluster", cluster)], refresh };
 }

@@ -1,5 +1,7 @@
 // The problems of the cluster: the verdict in the header, their list, and their page.
-import { badge, card, count, duration, h, link, paged } from "./view.js";
+
+import { find } from "./api.js";
+import { badge, card, count, duration, h, link, paged, show } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 
@@ -60,6 +62,17 @@ export function problemList(answer) {
   const unknown = answer.unreported.length > 0 && h("p", { class: "warn" }, `No report from ${answer.unreported.join(", ")}, whose problems are unknown.`);
   const none = !unknown && h("p", { class: "empty" }, "There are no problems.");
   return h("div", {}, answer.problems.length > 0 ? h("ul", { class: "problems" }, ...answer.problems.map(item)) : none, unknown);
+}
+
+/** The most severe problems, if there are any. A page refreshes it first, because an edge without origins answers nothing else. */
+export function problemCard() {
+  const element = h("div");
+  const refresh = async () => {
+    const answer = await find("/problems?limit=5");
+    const isWell = !answer || (answer.total === 0 && answer.status === "ok");
+    show(element, !isWell && card("Problems", problemList(answer), answer.next !== null && h("a", { href: "#/problems" }, `All ${answer.total} problems`)));
+  };
+  return { element, refresh };
 }
 
 /** @returns {import("./view.js").Page} */

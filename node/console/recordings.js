@@ -1,6 +1,7 @@
 // The pages of recordings.
 
-import { call, find, login, pathOf, site } from "./api.js";
+import { call, find, login, pathOf, remembered } from "./api.js";
+import { playerRoot, site } from "./site.js";
 import { action, badge, button, card, date, duration, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -12,9 +13,6 @@ const SESSIONS_SHOWN = 100;
 /** A ticket lasts six hours. It is replaced early, so that a player that starts has time to finish. */
 const TICKET_USED_MS = 3600_000;
 
-/** @type {Map<string, {ticket: string, at: number}>} By stream. */
-const tickets = new Map();
-
 /**
  * The query parameter with which an edge plays a stream's protected and hidden sessions. Readers get none.
  * @param {string} name
@@ -23,14 +21,14 @@ async function ticketFor(name) {
   if (login.role !== "admin") {
     return "";
   }
-  if (Date.now() - (tickets.get(name)?.at ?? 0) > TICKET_USED_MS) {
+  if (Date.now() - (remembered.get(`ticket ${name}`)?.at ?? 0) > TICKET_USED_MS) {
     // Without a majority there is no new ticket, but public recordings still play.
     const answer = await call("POST", `/tickets?stream=${encodeURIComponent(name)}`).catch(() => null);
     if (answer) {
-      tickets.set(name, { ticket: answer.ticket, at: Date.now() });
+      remembered.set(`ticket ${name}`, { ticket: answer.ticket, at: Date.now() });
     }
   }
-  const known = tickets.get(name);
+  const known = remembered.get(`ticket ${name}`);
   return known ? `&admin_ticket=${known.ticket}` : "";
 }
 
@@ -38,8 +36,8 @@ async function ticketFor(name) {
  * A button that ends the session which is being recorded.
  * @param {string} name
  */
-export function stopping(name) {
-  return action("Stop recording", () => call("POST", `/sessions/stop?stream=${encodeURIComponent(name)}`));
+export function stopping(name, label = "Stop recording") {
+  return action(label, () => call("POST", `/sessions/stop?stream=${encodeURIComponent(name)}`));
 }
 
 /**
@@ -99,25 +97,28 @@ export function recordings() {
 }
 
 /**
+ * The sessions of a stream, with a player.
  * @param {string} name
- * @returns {Promise<Page>}
+ * @param {import("./site.js").Site} urls
+ * @param {import("./view.js").Child[]} empty Shown if there are none.
  */
-export async function recording(name) {
-  const address = `${(await site()).web}/recordings/${pathOf(name)}`;
-  const [head, player, list] = [row(), h("div"), h("div")];
+export function sessions(name, urls, ...empty) {
+  const path = `/recordings/${pathOf(name)}`;
+  const [player, list] = [h("div", { class: "stack" }), h("div")];
   let [ticket, most] = ["", SESSIONS_SHOWN];
   /** @type {number | null} */
   let playing = null;
-  const file = (/** @type {Json} */ it, /** @type {string} */ format) => `${address}.${format.toLowerCase()}?publish=${it.id}${ticket}&download`;
+  const file = (/** @type {Json} */ it, /** @type {string} */ format) => `${playerRoot(urls)}${path}.${format.toLowerCase()}?publish=${it.id}${ticket}&download`;
   const play = (/** @type {Json} */ it) => {
-    const frame = h("iframe", { src: `${address}?publish=${it.id}${ticket}`, title: "Player", allow: "autoplay; fullscreen" });
-    player.replaceChildren(frame, card("", partForm(it, (format) => file(it, format))));
+    const frame = h("iframe", { src: `${playerRoot(urls)}${path}?publish=${it.id}${ticket}`, title: "Player", allow: "autoplay; fullscreen" });
+    player.replaceChildren(frame, partForm(it, (format) => file(it, format)));
+    frame.scrollIntoView({ block: "nearest" });
     playing = it.id;
   };
-  const cells = (/** @type {Json} */ it) => {
+  const cells = (/** @type {Json} */ it, /** @type {boolean} */ isPrivate) => {
     const download = (/** @type {string} */ format) => h("a", { href: file(it, format), target: "_blank" }, format);
     // This link is meant to be passed on, so it has no ticket.
-    const page = !it.hidden && h("a", { href: `${address}?publish=${it.id}`, target: "_blank" }, "Page");
+    const page = !it.hidden && !isPrivate && h("a", { href: `${urls.web}${path}?publish=${it.id}`, target: "_blank" }, "Page");
     return [
       h("span", {}, date(it.began), it.hidden && " ", it.hidden && badge("warn", "Hidden"), it.title && h("bdi", { class: "wrapped" }, it.title)),
       duration(it.seconds),
@@ -126,18 +127,32 @@ export async function recording(name) {
       row(...changing(name, it)),
     ];
   };
-  const refresh = async () => {
+  /** Returns the recording, if there is one. */
+  const refresh = async (isPrivate = false) => {
     const found = await find(`/recordings/${encodeURIComponent(name)}`);
     ticket = found ? await ticketFor(name) : "";
-    show(head, h("h1", {}, h("bdi", {}, name)), found?.recording && badge("bad", "Recording"), found?.recording && stopping(name), found && deleting(name));
     /** @type {Json[]} */
-    const sessions = found?.sessions ?? [];
-    const rows = sessions.slice(-most).map(cells).reverse();
-    const older = sessions.length > most && row(button("Show older", () => (most += SESSIONS_SHOWN)));
-    show(list, table(["Session", "Length", "Size", "", ""], rows, "Nothing is recorded of this stream. Open ", link("streams", name), ", and press Record."), older);
-    if (!sessions.some((it) => (it.publishes ?? [it.id]).includes(playing))) {
+    const all = found?.sessions ?? [];
+    const rows = all.slice(-most).map((it) => cells(it, isPrivate));
+    const older = all.length > most && row(button("Show older", () => (most += SESSIONS_SHOWN)));
+    show(list, table(["Session", "Length", "Size", "", ""], rows.reverse(), ...empty), older);
+    if (!all.some((it) => (it.publishes ?? [it.id]).includes(playing))) {
       player.replaceChildren();
     }
+    return found;
   };
-  return { nodes: [head, player, card("Sessions", list)], refresh };
+  return { element: h("div", { class: "stack sessions" }, player, list), refresh };
+}
+
+/**
+ * @param {string} name
+ * @returns {Promise<Page>}
+ */
+export async function recording(name) {
+  const [head, list] = [row(), sessions(name, await site(), "Nothing is recorded of this stream. Open ", link("streams", name), ", and press Record.")];
+  const refresh = async () => {
+    const found = await list.refresh();
+    show(head, h("h1", {}, h("bdi", {}, name)), found?.recording && badge("bad", "Recording"), found?.recording && stopping(name), found && deleting(name));
+  };
+  return { nodes: [head, card("Sessions", list.element)], refresh };
 }

@@ -1,11 +1,14 @@
 // The pages of live streams and their clients.
 
-import { call, find, get, pathOf, site } from "./api.js";
+import { call, find, get, pathOf } from "./api.js";
+import { audience } from "./audience.js";
 import { jobTable, network } from "./jobs.js";
 import { map } from "./map.js";
+import { preview } from "./preview.js";
 import { health, problemList } from "./problems.js";
 import { stopping } from "./recordings.js";
-import { action, badge, card, copyable, date, duration, facts, h, link, paged, row, scaled, show, table } from "./view.js";
+import { addressHint, embedCode, site } from "./site.js";
+import { action, badge, card, columns, copyable, date, duration, facts, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {import("./view.js").Page} Page */
@@ -13,7 +16,7 @@ import { action, badge, card, copyable, date, duration, facts, h, link, paged, r
 const BAN_SECONDS = 3600;
 
 /** @param {Json | null} video */
-function picture(video) {
+export function picture(video) {
   const parts = [video?.codec, video?.width && `${video.width}×${video.height}`, video?.frame_rate && `${Math.round(video.frame_rate)} fps`];
   return parts.filter(Boolean).join(", ") || null;
 }
@@ -38,7 +41,7 @@ export function streamTable(answer) {
     duration(it.seconds),
   ];
   const heads = ["Stream", "", "Video", "Audio", "Bit rate", "Viewers", "Live for"];
-  return table(heads, answer.streams.map(cells), "Nothing is live. ", h("a", { href: "#/keys" }, "Create a key"), ", and start streaming in OBS.");
+  return table(heads, answer.streams.map(cells), "Nothing is live. ", h("a", { href: "#/channels" }, "Open a channel"), ", and start streaming in OBS.");
 }
 
 /** @param {Json} answer A page of clients. */
@@ -112,18 +115,18 @@ function encoder(name, live) {
  * @returns {Promise<Page>}
  */
 export async function stream(name) {
-  const [{ web, rtmp, rtmps, srt }, { keys }] = await Promise.all([site(), get("/keys")]);
+  const [urls, { keys }] = await Promise.all([site(), get("/keys")]);
+  const { web, rtmp, rtmps, srt } = urls;
   const [path, target] = [pathOf(name), encodeURIComponent(name)];
   const [app, ...rest] = name.split("/");
   const own = keys.find((/** @type {Json} */ it) => it.as === name);
   const settings = facts([
     ["Service", "Custom"],
-    ["Server", copyable(`${rtmps ?? rtmp}/${encodeURIComponent(app)}`)],
+    ["Server", copyable(`${urls.encoder}/${encodeURIComponent(app)}`)],
     ["Stream key", own ? h("span", {}, "the secret of the ", h("a", { href: "#/keys" }, `key ${own.name}`)) : h("code", {}, `${rest.join("/")}?key=KEY`)],
     ["Keyframe interval", "2 s"],
     ["Or by SRT", srt && h("code", {}, `${srt}?streamid=${own ? `${app}/KEY` : `${name}?key=KEY`}`)],
   ]);
-  const embed = `<iframe src="${web}/${path}" width="640" height="360" allow="autoplay; fullscreen"></iframe>`;
   const addresses = facts([
     ["Web page", copyable(`${web}/${path}`)],
     ["HLS", copyable(`${web}/${path}/index.m3u8`)],
@@ -132,20 +135,23 @@ export async function stream(name) {
     ["RTMP", copyable(`${rtmp}/${path}`)],
     ["RTMPS", rtmps && copyable(`${rtmps}/${path}`)],
     ["SRT", srt && copyable(`${srt}?streamid=read:${name}`)],
-    ["Embed", copyable(embed)],
+    ["Embed", embedCode(`${web}/${path}`)],
   ]);
-  const player = h("iframe", { src: `${web}/${path}`, title: "Player", allow: "autoplay; fullscreen" });
+  const [player, viewers] = [preview(urls, name), audience(name)];
+  const channelName = /^live\/([a-zA-Z0-9][\w-]{0,39})$/.exec(name)?.[1];
   const [head, wrong, figures, work, route] = [row(), h("div"), h("div"), h("div"), h("div")];
   const list = paged(`/clients?stream=${target}&`, clientTable);
   const refresh = async () => {
-    const asked = [find(`/streams/${target}`), get("/nodes"), find(`/problems?stream=${target}`), get("/jobs")];
-    const [live, nodes, problems, jobs] = await Promise.all([...asked, list.refresh().then(() => null)]);
+    const asked = [find(`/streams/${target}`), get("/nodes"), find(`/problems?stream=${target}`), get("/jobs"), channelName ? find(`/channels/${channelName}`) : null];
+    const [[live, nodes, problems, jobs, channel]] = await Promise.all([Promise.all(asked), list.refresh()]);
+    player.update(channel);
     show(wrong, problems && problems.total > 0 && card("Problems", problemList(problems)));
     show(work, jobTable(jobs?.rules ?? [], name));
     const record = (/** @type {boolean} */ isOn) => () => call("POST", `/recordings/${target}`, { record: isOn });
     show(
       head,
       h("h1", {}, h("bdi", {}, name)),
+      channel && h("a", { href: `#/channels/${channel.name}` }, "Its channel"),
       live ? health(live) : badge("dim", "Off air"),
       live && standIn(live),
       live?.recording && badge("bad", "Recording"),
@@ -155,16 +161,17 @@ export async function stream(name) {
     );
     show(figures, ...encoder(name, live));
     show(route, map(nodes ?? {}, live ?? { viewers_by_edge: {} }));
+    await viewers.refresh();
   };
-  const columns = (/** @type {Node[]} */ ...children) => h("div", { class: "columns" }, ...children);
   return {
     nodes: [
       head,
       wrong,
-      columns(player, card("Encoder", figures)),
+      columns(player.element, card("Encoder", figures)),
       card("Jobs", work),
       card("Clients", list.element),
-      columns(card("Watch", addresses), card("Settings for OBS", settings)),
+      viewers.element,
+      columns(card("Watch", addresses), card("Settings for OBS", settings, addressHint(urls))),
       card("Path through the cluster", route),
     ],
     refresh,

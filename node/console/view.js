@@ -69,10 +69,38 @@ export function show(parent, ...children) {
   }
 }
 
+/** @param {string} text A message of the API, which begins in lower case. */
+export function sentence(text) {
+  // A name such as `live/a` or `jobs.hosts` keeps its spelling.
+  return text.replace(/^[a-z](?=[a-z]*[ ,])/, (it) => it.toUpperCase());
+}
+
 /** @param {string} [text] Shown at the top of the page. */
 export function complain(text = "") {
   const problem = /** @type {HTMLElement} */ (document.getElementById("problem"));
-  problem.textContent = text.charAt(0).toUpperCase() + text.slice(1);
+  problem.textContent = sentence(text);
+}
+
+const NOTICE_MS = 3000;
+
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let noticeEnd;
+
+/** @param {string} text Confirms an action whose effect is not visible, for a moment. */
+export function notify(text) {
+  const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
+  notice.textContent = text;
+  clearTimeout(noticeEnd);
+  noticeEnd = setTimeout(() => (notice.textContent = ""), NOTICE_MS);
+}
+
+/** Counts the calls of `announceChange`, so that a refresh can tell that its answers are outdated. */
+export const changes = { count: 0 };
+
+/** Has the page refreshed. */
+export function announceChange() {
+  changes.count++;
+  dispatchEvent(new Event("selvage:changed"));
 }
 
 /**
@@ -86,7 +114,7 @@ export async function attempt(act) {
   } catch (error) {
     complain(error instanceof Error ? error.message : String(error));
   }
-  dispatchEvent(new Event("selvage:changed"));
+  announceChange();
 }
 
 /**
@@ -126,8 +154,13 @@ export function row(...children) {
   return h("div", { class: "row" }, ...children);
 }
 
+/** @param {Child[]} children Side by side, where the window is wide enough. */
+export function columns(...children) {
+  return h("div", { class: "columns" }, ...children);
+}
+
 /**
- * @param {"good" | "warn" | "bad" | "dim"} state
+ * @param {"good" | "warn" | "bad" | "dim" | "live"} state
  * @param {string} text
  */
 export function badge(state, text) {
@@ -143,15 +176,20 @@ export function link(page, name) {
   return h("a", { href: `#/${page}/${encodeURIComponent(name)}` }, h("bdi", {}, name));
 }
 
-/** @param {string} text */
-export function copyable(text) {
-  const code = h("code", {}, text);
-  const copy = async () => {
-    // Browsers have the clipboard only on HTTPS and on localhost.
-    getSelection()?.selectAllChildren(code);
-    await navigator.clipboard?.writeText(text);
+/**
+ * @param {string} text
+ * @param {string} [what] Tells several Copy buttons apart for screen readers.
+ */
+export function copyable(text, what) {
+  const copy = h("button", { type: "button", ...(what && { "aria-label": `Copy ${what}` }) }, "Copy");
+  copy.onclick = async ({ currentTarget }) => {
+    // `show` may have moved this handler to an older button.
+    getSelection()?.selectAllChildren(/** @type {Element} */ (/** @type {Element} */ (currentTarget).previousElementSibling));
+    // Browsers have `navigator.clipboard` only on HTTPS and on localhost.
+    const isCopied = (await navigator.clipboard?.writeText(text).then(() => true, () => false)) || document.execCommand("copy");
+    notify(isCopied ? "Copied." : "Press Ctrl+C to copy.");
   };
-  return row(code, button("Copy", copy));
+  return h("div", { class: "row copyable" }, h("code", {}, text), copy);
 }
 
 /** @param {[string, Child][]} pairs Those without a value are left out. */
@@ -159,6 +197,9 @@ export function facts(pairs) {
   const known = pairs.filter(([, value]) => value !== false && value != null);
   return h("dl", {}, ...known.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
 }
+
+/** Characters of a table's cell that stays on one line. */
+const UNBROKEN_MAX = 12;
 
 /**
  * @param {string[]} heads
@@ -169,15 +210,19 @@ export function table(heads, rows, ...empty) {
   if (rows.length === 0) {
     return h("p", { class: "empty" }, ...empty);
   }
-  const head = h("tr", {}, ...heads.map((text) => h("th", {}, text)));
-  const body = rows.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, cell ?? "–"))));
-  return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, ...body)));
+  const head = h("tr", {}, ...heads.map((text) => h(text ? "th" : "td", {}, text)));
+  // A narrow window shows each row as a block, with the heads beside the values.
+  const td = (/** @type {Child} */ cell, /** @type {number} */ index) => {
+    const isShort = !(cell instanceof Node) && String(cell).length <= UNBROKEN_MAX;
+    return h("td", { "data-head": heads[index], class: cell == null || cell === false ? "none" : isShort ? "short" : "" }, cell ?? "–");
+  };
+  return h("table", {}, h("thead", {}, head), h("tbody", {}, ...rows.map((cells) => h("tr", {}, ...cells.map(td)))));
 }
 
 /**
  * A list of the API, one page at a time.
  * @param {string} target It ends with `?` or `&`.
- * @param {(answer: Json) => Child} render
+ * @param {(answer: Json, isFirst: boolean) => Child} render
  */
 export function paged(target, render) {
   const element = h("div");
@@ -188,7 +233,7 @@ export function paged(target, render) {
     const back = starts.length > 1 && button("Previous", () => starts.pop());
     const next = answer.next !== null && button("Next", () => starts.push(answer.next));
     const silent = answer.silent?.length > 0 && h("p", { class: "warn" }, `No answer from ${answer.silent.join(", ")}.`);
-    show(element, render(answer), silent, (back || next) && row(back, next));
+    show(element, render(answer, starts.length === 1), silent, (back || next) && row(back, next));
   };
   return { element, refresh };
 }
@@ -200,6 +245,13 @@ export function duration(seconds) {
   }
   const two = (/** @type {number} */ number) => String(Math.floor(number)).padStart(2, "0");
   return `${Math.floor(seconds / 3600)}:${two((seconds / 60) % 60)}:${two(seconds % 60)}`;
+}
+
+/** @param {number} seconds In the largest unit that divides them: "7 days". */
+export function span(seconds) {
+  const units = Object.entries({ year: 365 * 86400, day: 86400, hour: 3600, minute: 60 });
+  const [unit, size] = units.find(([, size]) => seconds % size === 0) ?? ["second", 1];
+  return count(seconds / size, unit);
 }
 
 /** @param {number} seconds Since 1970. */

@@ -118,7 +118,8 @@ impl Browser {
 
 /// Runs a script of Playwright, which has a `browser` with a camera, and prints what the test reads. `sees(page, text)`
 /// waits for a text, and `told()` for the next line that the test [says](Process::say). The host `site.test`
-/// is 127.0.0.1. `showStatistics(page)` opens the statistics of the viewers' page, with its menu of protocols.
+/// is 127.0.0.1, and `tv.example.com` is this test's [address](super::ports::host).
+/// `showStatistics(page)` opens the statistics of the viewers' page, with its menu of protocols.
 ///
 /// The browser is Chromium's headless shell, which opens a page in a fifth of the CPU time. A busy machine may still need a
 /// minute for that, so start it before anything that expires.
@@ -132,6 +133,7 @@ pub fn browse(script: &str) -> Process {
 /// The command of [`browse`], with the full browser.
 #[must_use]
 pub fn playwright(script: &str) -> std::process::Command {
+    let host = super::ports::host();
     let script = format!(
         r#"const {{ chromium }} = require("playwright-core");
         const sees = (page, text) => page.getByText(text).first().waitFor().catch(async (error) => {{
@@ -145,7 +147,7 @@ pub fn playwright(script: &str) -> std::process::Command {
         const told = async () => (await lines.next()).value;
         (async () => {{
             const browser = await chromium.launch({{ executablePath: process.env.CHROMIUM,
-                args: ["--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--host-resolver-rules=MAP site.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 198.18.*",
+                args: ["--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--host-resolver-rules=MAP site.test 127.0.0.1, MAP tv.example.com {host}, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 198.18.*",
                     "--autoplay-policy=no-user-gesture-required", "--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream"] }});
             // Playwright waits 30 s by default, which a busy machine can exceed.
             for (const method of ["newContext", "newPage"]) {{

@@ -2,6 +2,7 @@
 
 mod api;
 mod audience;
+mod channel_page;
 mod churn;
 mod commands;
 mod console;

@@ -12,8 +12,8 @@ mod needs_system {
 
     const HOSTILE: &str = "<img src=x onerror=alert(1)>'\"";
 
-    /// `SELVAGE_SCREENSHOTS` names a folder for pictures of all pages.
-    const SHARED: &str = r#"
+    const SHARED: &str = concat!(
+        r#"
         const context = await browser.newContext({ viewport: { width: 1200, height: 800 } });
         const page = await context.newPage();
         const [faults, hosts] = [[], new Set()];
@@ -22,18 +22,12 @@ mod needs_system {
         page.on("request", (it) => it.url().startsWith("http") && hosts.add(new URL(it.url()).hostname));
         const check = (is, what) => { if (!is) throw new Error(what); };
         const plays = async (video) => { while (!(await video.evaluate((it) => it.currentTime > 0.5 && it.videoWidth > 0))); };
-        const shoot = async (name) => {
-            const folder = process.env.SELVAGE_SCREENSHOTS;
-            for (const [width, colorScheme] of [[390, "dark"], [1200, "light"]]) {
-                await page.setViewportSize({ width, height: 800 });
-                check(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${width}`);
-                if (folder) {
-                    await page.emulateMedia({ colorScheme });
-                    await page.screenshot({ path: `${folder}/${name}-${colorScheme}.png`, fullPage: true });
-                }
-            }
-        };
-    "#;
+        const shoot = (name) => inspect(page, name);
+    "#,
+        "const { inspect } = require(String.raw`",
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/cluster/product/browser/tools.js`);"
+    );
 
     #[test]
     fn an_operator_issues_a_key_kicks_a_viewer_and_deletes_a_recording() {
@@ -79,7 +73,7 @@ mod needs_system {
             await shoot("streams");
             await page.getByRole("link", {{ name: "live/rec" }}).click();
             await plays(page.frameLocator("iframe").locator("video"));
-            await sees(page, "3 (");
+            await sees(page, "2 (");
             await sees(page, "The encoder works well");
             check((await page.locator(".map path.used").count()) === 3, "the map lacks the path");
             await shoot("stream");

@@ -34,8 +34,12 @@ impl Server {
     }
 
     pub(crate) fn start_with(folder: &Path, flags: &str) -> Self {
+        Self::start_at(folder, &ports::any(), flags)
+    }
+
+    pub(crate) fn start_at(folder: &Path, admin: &str, flags: &str) -> Self {
         let any = ports::any();
-        let words = format!("serve --rtmp {any} --http {any} --admin {any} {flags}");
+        let words = format!("serve --rtmp {any} --http {any} --admin {admin} {flags}");
         let mut process = start(folder, words.trim_end());
         let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
         let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
