@@ -196,6 +196,7 @@ impl Parts {
                     &config,
                     (gate.clone(), ingest, http, web.recordings.clone()),
                     (seed, pass, door),
+                    link.origins.following(),
                 ),
                 viewers: viewers::Settings {
                     coalesce: config.play.coalesce,
@@ -381,6 +382,7 @@ fn client_settings(
     config: &Config,
     (gate, ingest, http, recordings): (Gate, ingest::Setup, Option<Routes>, Recordings),
     (seed, pass, door): (u64, Arc<Secret>, Option<SocketAddr>),
+    following: &crate::cluster::origins::Following,
 ) -> context::Settings {
     let mut session = session::ServerSetup::new(seed);
     session.connect_timeout = config.limits.connect_time;
@@ -401,6 +403,7 @@ fn client_settings(
         pass,
         door,
         session,
+        log: following.header(),
         trace_clients: config.trace.clients,
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) door: Option<std::net::SocketAddr>,
     /// Timeouts and limits of RTMP sessions.
     pub(crate) session: session::ServerSetup,
+    /// The Raft log that the edge follows; 0 until it has reached an origin.
+    pub(crate) log: Arc<std::sync::atomic::AtomicU64>,
     /// Whether clients may send a trace context.
     pub(crate) trace_clients: bool,
 }

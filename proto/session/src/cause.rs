@@ -20,6 +20,8 @@ pub enum Cause {
     Undecided,
     /// The application has refused or failed, or has no such method.
     Application,
+    /// The script has rejected, redirected or disconnected the client. A `MultiConnection` does not dial again.
+    Dismissed,
 }
 
 impl Cause {
@@ -27,13 +29,14 @@ impl Cause {
     pub(crate) const PROPERTY: &str = "selvageCause";
 
     /// All causes.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Unreachable,
         Self::Lost,
         Self::UnknownClient,
         Self::Overloaded,
         Self::Undecided,
         Self::Application,
+        Self::Dismissed,
     ];
 
     /// The code on the wire.
@@ -46,6 +49,7 @@ impl Cause {
             Self::Overloaded => "overloaded",
             Self::Undecided => "undecided",
             Self::Application => "application",
+            Self::Dismissed => "dismissed",
         }
     }
 
@@ -61,6 +65,7 @@ impl Cause {
             Self::Overloaded => "The application is overloaded. Try again later.",
             Self::Undecided => "It is not known whether the call has taken effect.",
             Self::Application => "The call failed.",
+            Self::Dismissed => "The application has closed the connection.",
         }
     }
 
@@ -78,6 +83,13 @@ impl Cause {
             Some(code) => Some(Self::from_code(code)),
             None => compat::cause_of(description),
         }
+    }
+
+    /// Whether a status of the connection, or the refusal of `connect`, says that the script has dismissed the client.
+    #[must_use]
+    pub fn is_dismissal(info: &Value, description: &str) -> bool {
+        let cause = Self::of(info, description);
+        cause.map_or_else(|| compat::is_rejection(info), |it| it == Self::Dismissed)
     }
 
     /// The value of a failed call on its way to the edge's client, with the usual description.

@@ -11,6 +11,7 @@
 //! | `METHOD(…, tag)` | both | a call with a [`Tag`] as its last argument; a repeated one is not carried out again |
 //! | `selvage.answer(instance, request, isResult, value, tag)` | client | the response to a call of the script |
 //! | `_error({…, selvageCause})` | edge | a call has failed; the [`Cause`] says whether it may be repeated |
+//! | `onStatus({…, selvageCause: "dismissed"})` | edge | the script has disconnected the client; also in the `_error` of `connect` |
 
 use amf::Value;
 use model::SessionId;
@@ -28,6 +29,10 @@ pub const ANSWER: &str = "selvage.answer";
 
 /// The status after which a client's requests about objects have no numbers, so it must not repeat them in this session.
 pub const SESSION_LOST: &str = "NetConnection.Connect.SessionLost";
+
+/// The property of `NetConnection.Connect.Success` that identifies the cluster and the application instance. It is equal at all
+/// edges that one `MultiConnection` may use.
+pub const CLUSTER: &str = "selvageCluster";
 
 const SESSION: &str = "selvageSession";
 const ANNOUNCES: &str = "selvageCalls";

@@ -4,6 +4,7 @@
 //! [`Roster::handle_timeout`] at [`Roster::deadline`].
 
 mod calls;
+mod dismissed;
 mod kept;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 
 pub use self::calls::Incoming;
 use self::calls::{Held, Numbered, Open};
+use self::dismissed::Dismissed;
 use self::kept::Kept;
 use crate::numbered::EXACT;
 
@@ -112,6 +114,7 @@ pub struct Roster<G> {
     sessions: BTreeMap<Bytes, u64>,
     /// Clients without a connection.
     absent: BTreeSet<(Instant, u64)>,
+    dismissed: Dismissed,
     kept: Kept,
     held: VecDeque<Held>,
     /// The script's last write to a shared object before the current event, and the last one that the Raft log has answered.
@@ -133,6 +136,7 @@ impl<G: Default> Roster<G> {
             numbers: BTreeMap::new(),
             sessions: BTreeMap::new(),
             absent: BTreeSet::new(),
+            dismissed: Dismissed::default(),
             kept: Kept::default(),
             held: VecDeque::new(),
             writes: (0, 0),
@@ -226,7 +230,22 @@ impl<G: Default> Roster<G> {
         number
     }
 
-    /// The script rejects or disconnects a client. If it connects again, it is a new one.
+    /// The script disconnects a client. Its session is [refused](Self::refuses) for a while, because a `MultiConnection` may be
+    /// dialling another edge, or may have missed the news.
+    pub fn dismiss(&mut self, number: u64, now: Instant) {
+        let client = self.clients.get(&number).filter(|it| it.numbered.is_some());
+        if let Some(session) = client.and_then(|it| it.session.as_ref()) {
+            self.dismissed.insert(session, now);
+        }
+        self.end_session(number);
+    }
+
+    /// Whether a new connection belongs to a client that the script has disconnected.
+    pub fn refuses(&mut self, session: &Session, now: Instant) -> bool {
+        self.dismissed.renew(&session.key, now)
+    }
+
+    /// The script rejects a client, or the client has left. If it connects again, it is a new one.
     pub fn end_session(&mut self, number: u64) {
         let Some(client) = self.clients.get_mut(&number) else {
             return;

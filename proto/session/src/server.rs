@@ -33,6 +33,8 @@ pub struct ServerSession {
     phase: Phase,
     objects: object::Objects,
     dropped: u64,
+    /// The status that ends the session names [`Cause::Dismissed`].
+    is_dismissed: bool,
 }
 
 #[derive(Debug)]
@@ -60,6 +62,7 @@ impl ServerSession {
             phase: Phase::AwaitingConnect { until },
             objects: object::Objects::default(),
             dropped: 0,
+            is_dismissed: false,
         }
     }
 
@@ -245,6 +248,7 @@ impl ServerSession {
             Phase::AwaitingConnect { .. } => {}
             Phase::Connecting(connecting) => {
                 let status = refusal::connect(reason, &connecting.at.to_string());
+                let status = self.with_dismissal(status);
                 let transaction = Some(connecting.transaction);
                 self.out
                     .error(StreamId::CONNECTION, transaction, Value::Null, status);
@@ -264,6 +268,7 @@ impl ServerSession {
                         refusal::connect(reason, &connection.at.to_string())
                     }
                 };
+                let status = self.with_dismissal(status);
                 self.out.status(StreamId::CONNECTION, status);
                 self.send_close();
             }

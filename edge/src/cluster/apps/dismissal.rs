@@ -31,7 +31,7 @@ impl Dismissal {
         match self.cause {
             Cause::Unreachable => "origin_unreachable",
             Cause::Overloaded => "limit",
-            Cause::Lost | Cause::UnknownClient | Cause::Undecided | Cause::Application => {
+            Cause::Lost | Cause::UnknownClient | Cause::Undecided | Cause::Application | Cause::Dismissed => {
                 "script_rejected"
             }
         }

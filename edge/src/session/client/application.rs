@@ -364,6 +364,7 @@ impl State {
                 redirect,
             } => {
                 info!(client = own.number, peer = %own.peer, why = dismissal.description, "rejected by the application");
+                self.note_dismissal(&dismissal);
                 let refusal = if redirect.is_empty() {
                     self.report_rejection(&dismissal);
                     Refusal::Rejected {
@@ -386,6 +387,7 @@ impl State {
             }
             Wish::Limit(limit) => self.pace.set(limit, now),
             Wish::Close(dismissal) => {
+                self.note_dismissal(&dismissal);
                 self.report_rejection(&dismissal);
                 let description = dismissal.description;
                 self.session.close(Refusal::Failed { description }, now);
@@ -441,6 +443,12 @@ impl State {
                     member.calls.clear();
                 }
             }
+        }
+    }
+
+    fn note_dismissal(&mut self, dismissal: &Dismissal) {
+        if dismissal.cause == Cause::Dismissed {
+            self.session.mark_dismissed();
         }
     }
 

@@ -137,6 +137,10 @@ impl State {
         self.transport.begin(settings.chunk_size);
         self.begin_objects(connect, &settings.objects);
         self.limit_objects(own, grant);
+        let log = settings.log.load(std::sync::atomic::Ordering::Relaxed);
+        if connect.session.is_some() && log != 0 {
+            self.session.name_log(log);
+        }
         self.reply(request, Reply::Accept, now);
         self.count_in(own);
         if let Transport::Flows(flows) = &self.transport {

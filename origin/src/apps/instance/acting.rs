@@ -178,7 +178,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: String::new(),
-                    cause: Cause::Application.code().to_owned(),
+                    cause: Cause::Dismissed.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }
@@ -192,7 +192,7 @@ impl Running {
                     description,
                     application: unless_undefined(application),
                     redirect: address,
-                    cause: Cause::Application.code().to_owned(),
+                    cause: Cause::Dismissed.code().to_owned(),
                 };
                 self.reject(client, rejected);
             }
@@ -203,9 +203,9 @@ impl Running {
                 self.tell(client, &ToClients::Limit(bytes));
             }
             Action::Disconnect { client } => {
-                self.roster.end_session(client);
+                self.roster.dismiss(client, std::time::Instant::now());
                 for connection in self.connections_of(client) {
-                    connection.close("The application has closed the connection.");
+                    connection.close_for(Cause::Dismissed, Cause::Dismissed.description());
                 }
             }
             Action::Call {

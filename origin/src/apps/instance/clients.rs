@@ -60,6 +60,15 @@ impl Running {
             return connection.close("The application was started again. Connect again.");
         }
         self.leave(isolate, id_of(&connection), Departure::Lost);
+        let mut args = amf::amf0::read_all(&entered.args).unwrap_or_default();
+        // A copy does not keep the link's buffer.
+        let session = take_session(&mut args).map(|is_numbered| Session {
+            key: Bytes::copy_from_slice(&entered.args),
+            is_numbered,
+        });
+        if (session.as_ref()).is_some_and(|it| self.roster.refuses(it, Instant::now())) {
+            return connection.reject_for(Cause::Dismissed, Cause::Dismissed.description());
+        }
         self.seen
             .clients()
             .insert(id_of(&connection), connection.clone());
@@ -67,12 +76,6 @@ impl Running {
             let seconds = self.seconds.action();
             self.send(&connection.link, vec![connection.number], seconds);
         }
-        let mut args = amf::amf0::read_all(&entered.args).unwrap_or_default();
-        // A copy does not keep the link's buffer.
-        let session = take_session(&mut args).map(|is_numbered| Session {
-            key: Bytes::copy_from_slice(&entered.args),
-            is_numbered,
-        });
         if let Some(client) = session
             .as_ref()
             .and_then(|it| self.roster.join(id_of(&connection), it))

@@ -2,6 +2,8 @@
 //!
 //! Last needed for release 0.3.0.
 
+use amf::Value;
+
 use super::Cause;
 
 /// The cause that a node without codes means by this description.
@@ -15,4 +17,10 @@ pub fn cause_of(description: &str) -> Option<Cause> {
             .starts_with("Method not found")
             .then_some(Cause::Application)
     })
+}
+
+/// Whether a status without a code is a script's rejection: only a script adds a value or another address.
+pub(super) fn is_rejection(info: &Value) -> bool {
+    let redirect = info.get("ex").and_then(|ex| ex.get("redirect"));
+    info.get("application").or(redirect).is_some()
 }

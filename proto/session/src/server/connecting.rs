@@ -13,6 +13,7 @@ use crate::connection::Connection;
 use crate::error::{Error, Limit, Misbehaviour};
 use crate::event::{Capabilities, CloseReason, Connect, Event, Refusal, RequestId};
 use crate::limits::{WAITING_BYTES_MAX, WAITING_MESSAGES_MAX};
+use crate::numbered::{CLUSTER, Cause};
 use crate::ping::Ping;
 use crate::refusal;
 use crate::requests::Pending;
@@ -30,6 +31,8 @@ pub(super) struct Connecting {
     pub(super) waiting_bytes: usize,
     pub(super) has_application: bool,
     pub(super) calls_bandwidth_done: bool,
+    /// The value of [`CLUSTER`].
+    pub(super) cluster: Option<String>,
 }
 
 impl Connecting {
@@ -89,6 +92,7 @@ impl ServerSession {
             waiting_bytes: 0,
             has_application: false,
             calls_bandwidth_done: true,
+            cluster: None,
         }));
         self.out.event(Event::Connect {
             request,
@@ -108,6 +112,25 @@ impl ServerSession {
     pub fn omit_bandwidth_done(&mut self) {
         if let Phase::Connecting(connecting) = &mut self.phase {
             connecting.calls_bandwidth_done = false;
+        }
+    }
+
+    /// Tells the client which Raft log the edge follows, as part of [`CLUSTER`]. Call it before `connect` is accepted.
+    pub fn name_log(&mut self, log: u64) {
+        if let Phase::Connecting(connecting) = &mut self.phase {
+            connecting.cluster = Some(format!("{log:016x}/{}", connecting.at));
+        }
+    }
+
+    /// The script has rejected or disconnected the client. Call it before the refusal of `connect` or [`Self::close`].
+    pub const fn mark_dismissed(&mut self) {
+        self.is_dismissed = true;
+    }
+
+    pub(super) fn with_dismissal(&self, status: Status) -> Status {
+        match self.is_dismissed {
+            true => status.with(Cause::PROPERTY, Cause::Dismissed.code()),
+            false => status,
         }
     }
 
@@ -139,6 +162,10 @@ impl ServerSession {
             &connecting.capabilities,
             self.setup.traceparent,
         );
+        let status = match connecting.cluster {
+            Some(cluster) => status.with(CLUSTER, cluster),
+            None => status,
+        };
         self.out
             .control(UserControl::StreamBegin(StreamId::CONNECTION));
         let info = status.info(self.out.client_id());
@@ -179,7 +206,8 @@ impl ServerSession {
             | Phase::Connected(_)
             | Phase::Closed => return,
         };
-        self.reject(transaction, refusal::connect(refusal, &app));
+        let status = self.with_dismissal(refusal::connect(refusal, &app));
+        self.reject(transaction, status);
     }
 
     /// Sends `_error` and a `close` command, and ends the session.
