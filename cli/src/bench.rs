@@ -13,6 +13,7 @@ mod publisher;
 mod recorder;
 mod recordings;
 mod report;
+mod room;
 mod rtmfp;
 mod so;
 mod stream;
@@ -41,6 +42,7 @@ pub(crate) enum Command {
     Http(http::Flags),
     Recorder(recorder::Flags),
     Recordings(recordings::Flags),
+    Room(room::Flags),
     Rtmfp(rtmfp::Flags),
     So(so::Flags),
     #[command(hide = true)]
@@ -68,6 +70,7 @@ pub(crate) fn main(command: &Command) -> ExitCode {
         Command::Http(flags) => http::main(flags),
         Command::Recorder(flags) => recorder::main(flags),
         Command::Recordings(flags) => recordings::main(flags),
+        Command::Room(flags) => room::main(flags),
         Command::Rtmfp(flags) => rtmfp::main(flags),
         Command::So(flags) => so::main(flags),
         Command::Publishers(flags) => streams::publishers::main(flags),

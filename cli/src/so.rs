@@ -4,6 +4,7 @@
 //! through another.
 
 mod object;
+mod operations;
 mod trace;
 
 use std::process::ExitCode;
@@ -34,6 +35,15 @@ pub(crate) enum Command {
     /// Call a method of all clients that use an object.
     #[command(after_help = exit::HELP, override_usage = "selvage so send [OPTIONS] URL... NAME METHOD [JSON...]")]
     Send(WriteArgs),
+    /// Add to the number in a slot, and print the new number. Concurrent increments all count.
+    #[command(after_help = exit::HELP, override_usage = "selvage so increment [OPTIONS] URL... NAME SLOT [BY]")]
+    Increment(WriteArgs),
+    /// Add an item to the list in a slot, and print the new length.
+    #[command(after_help = exit::HELP, override_usage = "selvage so append [OPTIONS] URL... NAME SLOT JSON")]
+    Append(operations::Append),
+    /// Print who is present in an object. With a state, join them and print who comes and goes.
+    #[command(after_help = exit::HELP, override_usage = "selvage so presence [OPTIONS] URL... NAME [JSON]")]
+    Presence(operations::Presence),
     /// Write the time to a slot every few seconds, and print every change.
     #[command(after_help = exit::HELP)]
     Trace(trace::Flags),
@@ -56,7 +66,11 @@ pub(crate) struct ConnectArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ObjectArgs {
     /// Edges of one cluster (rtmp://HOST[:PORT]/APP), the object, and the arguments in the usage.
-    #[arg(value_name = "URL... NAME", required = true)]
+    #[arg(
+        value_name = "URL... NAME",
+        required = true,
+        allow_negative_numbers = true
+    )]
     words: Vec<String>,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -84,6 +98,10 @@ pub(crate) struct Watch {
 
 pub(crate) fn main(command: &Command) -> ExitCode {
     exit::run_traced(async {
+        if let Command::Presence(_) = command {
+            // It handles the signal itself, to leave at once.
+            return run(command).await;
+        }
         tokio::select! {
             done = run(command) => done,
             interrupted = exit::interrupted() => interrupted,
@@ -97,6 +115,9 @@ async fn run(command: &Command) -> Result<(), Failure> {
         Command::Get(flags) => get(flags).await,
         Command::Set(flags) => set(flags).await,
         Command::Send(flags) => send(flags).await,
+        Command::Increment(flags) => operations::increment(flags).await,
+        Command::Append(flags) => operations::append(flags).await,
+        Command::Presence(flags) => operations::presence(flags).await,
         Command::Trace(flags) => trace::run(flags).await,
     }
 }
@@ -205,12 +226,16 @@ fn check(what: &str, outcome: &SoOutcome) -> Result<u32, Failure> {
             )))
         }
         SoOutcome::Refused { code } => Err(Failure::Refused(format!("{what}: {code}"))),
-        SoOutcome::Undecided => Err(Failure::Ended(format!(
-            "{what}: it is not known whether it was applied, and it may still be; --await-outcome waits for the decision"
-        ))),
+        SoOutcome::Undecided => Err(undecided(what)),
         SoOutcome::Unreachable => Err(Failure::NoConnection(format!("{what}: not applied"))),
         SoOutcome::Replaced => Err(Failure::Usage(format!("{what} is given twice"))),
     }
+}
+
+fn undecided(what: &str) -> Failure {
+    Failure::Ended(format!(
+        "{what}: it is not known whether it was applied, and it may still be; --await-outcome waits for the decision"
+    ))
 }
 
 /// How long commands other than `watch` wait for an object: the election of a leader, or an edge

@@ -162,6 +162,10 @@ impl Connection {
         self.wire.write_message(&ping);
     }
 
+    pub(crate) const fn patience(&self) -> Duration {
+        self.patience
+    }
+
     /// How many pings were answered.
     #[must_use]
     pub const fn pongs(&self) -> u64 {

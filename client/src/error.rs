@@ -76,6 +76,14 @@ pub enum Error {
     /// The server refused a shared object, or a change of it.
     #[error("the server refused the shared object: {0}")]
     Object(String),
+    /// An increment, an append or a presence has no result. Only with the code `SharedObject.Undecided` may it have been applied.
+    #[error("{code}: {description}")]
+    Operation {
+        /// `SharedObject.NoWriteAccess`, `SharedObject.TooFast`, `SharedObject.Unsupported` and others.
+        code: String,
+        /// For people.
+        description: String,
+    },
     /// An invalid name of a shared object or slot.
     #[error("not a name of a shared object or a slot")]
     Name(#[from] model::NameError),
@@ -100,8 +108,8 @@ pub enum Error {
     /// A limit of the client was exceeded.
     #[error("too many {0}, or none")]
     Overloaded(&'static str),
-    /// The connection uses the shared object already.
-    #[error("the shared object {0} is in use on this connection")]
+    /// The connection uses the shared object already, as a persistent one if a temporary one was asked for, or the reverse.
+    #[error("the shared object {0} is in use on this connection with the other persistence")]
     InUse(String),
     /// The server ended the publish without an error status.
     #[error("the server ended the publish: {0}")]
@@ -161,7 +169,10 @@ impl Error {
             | Self::Tls { .. }
             | Self::Timeout { .. }
             | Self::Rejected(_) => Blame::Connection,
-            Self::Refused { .. } | Self::CallFailed(_) | Self::Object(_) => Blame::Stream,
+            Self::Refused { .. }
+            | Self::CallFailed(_)
+            | Self::Object(_)
+            | Self::Operation { .. } => Blame::Stream,
             Self::Unpublished(_)
             | Self::Closed(_)
             | Self::Disconnected
@@ -195,9 +206,10 @@ impl Error {
         match self {
             Self::Rejected(rejection) => Some(&rejection.status.code),
             Self::Refused { status, .. } | Self::CallFailed(status) => Some(&status.code),
-            Self::Unpublished(code) | Self::Object(code) | Self::Closed(Closed::ByServer(code)) => {
-                Some(code)
-            }
+            Self::Unpublished(code)
+            | Self::Object(code)
+            | Self::Operation { code, .. }
+            | Self::Closed(Closed::ByServer(code)) => Some(code),
             Self::Closed(Closed::Here | Closed::Rejected | Closed::ConnectTimeout)
             | Self::Url(_)
             | Self::Name(_)

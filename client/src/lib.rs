@@ -67,6 +67,7 @@
 //! let (connection, _events) = NetConnection::connect(&server, &Options::player()).await?;
 //! let (score, _events) = SharedObject::connect(&connection, "score", ObjectKind::Temporary).await?;
 //! score.set("home", Value::from(1.0)).await?;
+//! let likes = score.increment("likes", 1.0).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -80,9 +81,11 @@ pub mod limits;
 mod multi;
 mod net;
 mod options;
+mod outlet;
 mod peers;
 mod player;
 mod publisher;
+mod room;
 mod sync;
 mod tls;
 mod traces;
@@ -114,6 +117,7 @@ pub use options::{Fallback, Options, Trust};
 pub use peers::{NotAPeerId, PeerId};
 pub use player::{Ended, Item, Player};
 pub use publisher::Publisher;
+pub use room::{Member, Presence};
 pub use rtmp::{Message, MessageKind, StreamId};
 pub use session::client::{
     CallId, Closed, Event, PlayRequest, Progress, Rejection, RemoteObject, Setup, Status, Welcome,

@@ -133,3 +133,10 @@ pub const NETWORKS_CHECKED: Duration = Duration::from_secs(10);
 
 /// How many routers may pass on a stream that is sent by IP multicast: those of a large site.
 pub const SITE_HOPS: u32 = 32;
+
+/// How long the events of a shared object or a `MultiConnection` wait for the program's first read. After that, those that do not
+/// fit into the receiver are skipped until it is read.
+pub const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request about a shared object waits before the server is pinged, and the pause between two such pings.
+pub const PROBE_AFTER: Duration = Duration::from_secs(5);

@@ -27,6 +27,12 @@
 //! left as soon as another of the list is connected. A server that carries a publish is kept until
 //! the publish is closed or the server ends.
 //!
+//! Messages arrive once and in order, also across a change of servers. If some may be missing, because no edge was reached for
+//! over a minute or the server is of an earlier release, the program gets a [`MultiEvent::SoStatus`] with `SharedObject.Missed`.
+//!
+//! A lost server is dialled again. A rejection or disconnection by the application's script is final: its
+//! [`MultiEvent::NetStatus`] [is a dismissal](crate::Status::is_dismissal), and all servers become [`ServerState::Closed`].
+//!
 //! Servers of other vendors work with one restriction: writes that were pending when a server was
 //! lost may be applied twice ([`ServerState::Unnumbered`]).
 
@@ -37,9 +43,11 @@ mod limits;
 mod machine;
 mod messages;
 mod mirror;
+mod operations;
 mod publish;
 mod server;
 mod source;
+mod token;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -55,8 +63,10 @@ use tokio_rustls::rustls::crypto::ring;
 use self::driver::{Driver, Job, Primary};
 use self::history::Expected;
 use self::publish::Publishing;
-use crate::limits::{EVENTS_MAX, TURNS_MAX};
-use crate::sync::{self, Data};
+use self::token::TokenSource;
+use crate::limits::TURNS_MAX;
+use crate::outlet::{self, Inlet, Outlet};
+use crate::sync::{self, Data, EVENTS_SKIPPED};
 use crate::{Error, Options, Target};
 
 pub use self::event::{MultiEvent, SetupStatus, SoOutcome};
@@ -68,16 +78,17 @@ pub use self::source::{Source, SourceFrame};
 pub struct MultiConnection {
     jobs: mpsc::Sender<Job>,
     primary: watch::Receiver<Primary>,
-    events: mpsc::Sender<MultiEvent>,
+    events: Outlet<MultiEvent>,
     publishing: Arc<tokio::sync::Mutex<Option<Publishing>>>,
-    session: SessionId,
+    session: watch::Receiver<SessionId>,
 }
 
 /// The events of a facade. Read or drop this receiver: while it is full, no server is read, and
-/// requests make no progress.
+/// requests make no progress. If it is not read at all for five seconds, events are skipped instead, and a
+/// [`MultiEvent::NetStatus`] with the code `SharedObject.EventsSkipped` takes their place.
 #[derive(Debug)]
 pub struct MultiEvents {
-    events: mpsc::Receiver<MultiEvent>,
+    events: Inlet<MultiEvent>,
 }
 
 /// The options of a facade.
@@ -110,10 +121,10 @@ impl MultiConnection {
     #[must_use]
     pub fn with(options: MultiOptions) -> (Self, MultiEvents) {
         let (jobs, inbox) = mpsc::channel(TURNS_MAX);
-        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let (sender, events) = outlet::channel();
         let (primary, watch) = watch::channel(None);
-        let session = identity();
-        let driver = Driver::new(Arc::new(options), session, sender.clone(), primary);
+        let (identity, session) = watch::channel(identity());
+        let driver = Driver::new(Arc::new(options), identity, sender.clone(), primary);
         tokio::spawn(driver.run(inbox));
         let this = Self {
             jobs,
@@ -125,7 +136,9 @@ impl MultiConnection {
         (this, MultiEvents { events })
     }
 
-    /// Connects to all servers; [`MultiEvent::OnStatus`] has the result. Ends earlier connections.
+    /// Connects to all servers; [`MultiEvent::OnStatus`] has the result. Ends earlier connections, and forgets their shared objects.
+    ///
+    /// The setup fails if the servers belong to different clusters, or the URLs name different application instances.
     ///
     /// # Errors
     /// An invalid address, none, or too many.
@@ -153,10 +166,10 @@ impl MultiConnection {
     }
 
     /// Subscribes to a shared object on every server. Its first [`MultiEvent::Sync`] has the
-    /// content.
+    /// content. Further calls share the subscription, and cause no event; [`Self::so_data`] has the content then.
     ///
     /// # Errors
-    /// An invalid name, too many objects, or no [`Self::connect`] before.
+    /// An invalid name, too many objects, the same name with the other persistence, or no [`Self::connect`] before.
     pub async fn shared_object_setup(&self, name: &str, persistent: bool) -> Result<(), Error> {
         let name = ObjectName::new(name)?;
         let kind = if persistent {
@@ -168,7 +181,38 @@ impl MultiConnection {
             .await
     }
 
-    /// Lets writes and messages wait for their outcome while the cluster has no majority, for up to `limit` (at most nine
+    /// Undoes one [`Self::shared_object_setup`]. After the last, the object has no more events and takes no more writes. Writes
+    /// and messages that are under way still get their results.
+    ///
+    /// # Errors
+    /// An object that is not set up.
+    pub async fn shared_object_close(&self, name: &str) -> Result<(), Error> {
+        let name = ObjectName::new(name)?;
+        self.with_driver(move |driver| driver.close_object(&name))
+            .await
+    }
+
+    /// Calls `token` before each attempt to connect to a server, and presents the result as `token=` in place of the one in the
+    /// URL. An error, or no result within [`Options::patience`], fails that attempt; the next one calls `token` again. A
+    /// connection is replaced when its token expires.
+    ///
+    /// # Errors
+    /// The facade has ended.
+    pub async fn refresh_token<F>(
+        &self,
+        token: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Result<(), Error>
+    where
+        F: Future<Output = Result<String, String>> + Send + 'static,
+    {
+        self.with_driver(move |driver| {
+            driver.token = Some(TokenSource::new(token));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Lets writes, operations and messages wait for their outcome while the cluster has no majority, for up to `limit` (at most nine
     /// minutes) after they were sent. Without this call they end with [`SoOutcome::Undecided`] after the edge's
     /// `objects.write_wait`.
     ///
@@ -248,8 +292,8 @@ impl MultiConnection {
         self.with_driver(move |driver| driver.data(&name)).await
     }
 
-    /// Since when the primary delivers the messages of a shared object; `None` while it does not. After a failover, messages
-    /// that were sent before this time may be missing.
+    /// Since when the primary delivers the messages of a shared object; `None` while it does not. After a failover to a server
+    /// other than Selvage 0.4.0 or later, messages that were sent before this time may be missing.
     ///
     /// # Errors
     /// An object that is not set up.
@@ -367,8 +411,8 @@ impl MultiConnection {
         let (method, args) = (method.to_owned(), Vec::from_iter(args));
         // Methods of the edge itself, such as locks, belong to one connection.
         if method.starts_with("selvage.") {
-            let (_, primary) = self.primary.borrow().clone().ok_or(Error::Disconnected)?;
-            return primary.call(&method, args).await;
+            let call = move |driver: &mut Driver, answer| driver.call_edge(method, args, answer);
+            return self.settled(call).await?;
         }
         self.settled(move |driver, answer| driver.call(&method, args, answer))
             .await?
@@ -406,7 +450,7 @@ impl MultiConnection {
         nc.answer(request, answer).await
     }
 
-    /// Closes all connections. The results of pending requests are unknown.
+    /// Closes all connections. The results of pending requests are unknown. A setup that is under way fails.
     ///
     /// # Errors
     /// The facade has already ended.
@@ -415,18 +459,24 @@ impl MultiConnection {
         if let Some(publishing) = &mut *publishing {
             publishing.close();
         }
-        self.with_driver(|driver| {
-            driver.close();
+        let closed = self.with_driver(|driver| {
+            driver.abort_setup();
+            let leaving = driver.close();
             driver.publishes(false);
-            Ok(())
-        })
-        .await
+            Ok(leaving)
+        });
+        if let Some(leaving) = closed.await? {
+            // The task only ends early with its runtime.
+            let _ = leaving.await;
+        }
+        Ok(())
     }
 
-    /// The identity of this facade towards all servers.
+    /// The identity of this facade towards all servers. Each [`Self::connect`] after the first draws a new one, and so does the
+    /// facade if the cluster has forgotten it.
     #[must_use]
-    pub const fn session(&self) -> SessionId {
-        self.session
+    pub fn session(&self) -> SessionId {
+        *self.session.borrow()
     }
 
     async fn publishes(&self, publishes: bool) -> Result<(), Error> {
@@ -472,7 +522,9 @@ impl MultiConnection {
 impl MultiEvents {
     /// The next event; `None` when the facade has ended. Cancel-safe.
     pub async fn next(&mut self) -> Option<MultiEvent> {
-        self.events.recv().await
+        let why = "events were skipped, because the receiver was not read";
+        let skipped = || MultiEvent::warning(0, EVENTS_SKIPPED, why);
+        self.events.recv(skipped).await
     }
 }
 
@@ -489,7 +541,7 @@ fn split(path: &str) -> Result<(ObjectName, SlotName), Error> {
     let (object, slot) = path
         .split_once(".data.")
         .ok_or_else(|| Error::Path(path.to_owned()))?;
-    Ok((ObjectName::new(object)?, SlotName::new(slot)?))
+    Ok((ObjectName::new(object)?, crate::room::writable(slot)?))
 }
 
 /// A random ID that cannot be guessed: servers trust its holder to be this client.

@@ -17,6 +17,7 @@ mod stream;
 mod task;
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use amf::Value;
 use model::SessionId;
@@ -27,7 +28,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::task::{Job, Task};
 use crate::connection::EndReason;
-use crate::limits::{EVENTS_MAX, TURNS_MAX};
+use crate::limits::{EVENTS_MAX, PROBE_AFTER, TURNS_MAX};
 use crate::{Connection, Error, FellBack, Options, PeerId, Scheme, Target, UdpOptions, What};
 
 pub use self::group::{GroupEvent, GroupInfo, NetGroup, NetGroupEvents};
@@ -142,6 +143,7 @@ impl NetConnection {
                 fell_back: connection.fell_back().cloned(),
                 near_id: connection.near_id(),
                 far_id: connection.far_id(),
+                patience: connection.patience(),
             }),
             of: None,
         };
@@ -266,7 +268,7 @@ impl NetConnection {
     }
 
     /// Closes every stream, sends everything that is queued and closes the connection, for every
-    /// handle to it.
+    /// handle to it. Writes to shared objects that wait for their turn get two seconds.
     ///
     /// # Errors
     /// Why the close was not graceful; the connection is closed anyway.
@@ -350,13 +352,15 @@ struct ConnectionInfo {
     fell_back: Option<FellBack>,
     near_id: Option<PeerId>,
     far_id: Option<PeerId>,
+    patience: Duration,
 }
 
 /// A dropped handle.
 #[derive(Clone, Debug)]
 pub(crate) enum Dropped {
     Stream(rtmp::StreamId),
-    Object(model::ObjectName),
+    /// One handle of an object, by its number.
+    Object(model::ObjectName, u64),
     Group(::group::host::MembershipId),
     /// See [`NetConnection::abandon`].
     Everything,
@@ -383,6 +387,28 @@ impl TaskHandle {
         let (sender, answer) = oneshot::channel();
         self.post(move |task| act(task, sender)).await?;
         answer.await.map_err(|_| end_error(&self.over))
+    }
+
+    /// Awaits `work` for as long as the server answers pings. The kernel keeps the connection to a frozen server open.
+    pub(crate) async fn while_alive<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let patience = self.info.patience;
+        let silence = async {
+            loop {
+                tokio::time::sleep(PROBE_AFTER).await;
+                let ping = tokio::time::timeout(patience, self.ask(Task::ping));
+                if ping.await.is_err() {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            () = silence => Err(Error::Timeout { step: "a request about a shared object", patience }),
+        }
     }
 
     /// Queues `act` for the task.

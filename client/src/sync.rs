@@ -7,6 +7,9 @@ use model::{SlotName, SlotValue, Version};
 
 pub use session::client::object::SyncCode;
 
+/// The code that takes the place of events which a receiver has lost, because it was not read.
+pub(crate) const EVENTS_SKIPPED: &str = "SharedObject.EventsSkipped";
+
 /// All changes in one message of the server: the `list` of ActionScript's SyncEvent, and the
 /// version after it.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +63,7 @@ pub(crate) fn read(value: &SlotValue) -> Value {
 pub(crate) fn data(version: Version, slots: &BTreeMap<SlotName, SlotValue>) -> Data {
     let slots = slots
         .iter()
+        .filter(|(slot, _)| !crate::room::is_presence(slot.as_str()))
         .map(|(slot, value)| (slot.as_str().to_owned(), read(value)));
     Data {
         slots: slots.collect(),

@@ -3,7 +3,7 @@
 
 mod etcd;
 mod floor;
-mod ours;
+pub(super) mod ours;
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -236,7 +236,7 @@ fn millis(micros: u64) -> f64 {
 }
 
 /// The total CPU time of several processes.
-fn cpu_of(pids: &[u32]) -> Duration {
+pub(super) fn cpu_of(pids: &[u32]) -> Duration {
     pids.iter().filter_map(|pid| usage::cpu(*pid)).sum()
 }
 

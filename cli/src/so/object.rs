@@ -31,6 +31,8 @@ pub(super) struct Object {
     name: String,
     urls: Vec<String>,
     json: bool,
+    /// The setup has succeeded.
+    is_connected: bool,
     /// The first sync event.
     first: Option<MultiEvent>,
     /// A server has sent the slots, so the failure of another one is not the end.
@@ -119,12 +121,14 @@ impl Object {
             name: name.to_owned(),
             urls,
             json: connect.json,
+            is_connected: false,
             first: None,
             is_open: false,
             lost: BTreeMap::new(),
         };
         loop {
             if let MultiEvent::OnStatus(status) = this.next().await? {
+                this.is_connected = status.complete;
                 return match status.complete {
                     true => Ok(this),
                     false => Err(Failure::NoConnection(status.to_string())),
@@ -149,7 +153,17 @@ impl Object {
                 if code == "SharedObject.NoReadAccess" || code == FAILED && !self.is_open {
                     return Err(Failure::Refused(format!("{}: {code}", self.name)));
                 }
-                warn(&format!("{}: {code}", self.url(*server)));
+                let why = match code.as_str() {
+                    session::room::MISSED => ": some messages may be missing",
+                    _ => "",
+                };
+                warn(&format!("{}: {code}{why}", self.url(*server)));
+            }
+            MultiEvent::NetStatus { status, .. } if status.is_dismissal() && self.is_connected => {
+                return Err(Failure::NoConnection(status.description.clone()));
+            }
+            MultiEvent::NetStatus { server, status } if status.code.ends_with(".Unverified") => {
+                warn(&format!("{}: {}", self.url(*server), status.description));
             }
             // The reason of a refusal.
             MultiEvent::NetStatus { status, .. } if status.code.starts_with("SharedObject.") => {
@@ -170,18 +184,25 @@ impl Object {
         &mut self,
         tasks: &mut JoinSet<T>,
     ) -> Result<Option<T>, Failure> {
+        let done = self.meanwhile(tasks.join_next()).await?;
+        done.transpose().map_err(|error| Failure::Here {
+            what: "a task failed".to_owned(),
+            source: io::Error::other(error),
+        })
+    }
+
+    /// Handles events until `work` is done.
+    pub(super) async fn meanwhile<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Failure> {
+        tokio::pin!(work);
         loop {
             tokio::select! {
                 // The reason for a refusal arrives before the refusal, and must be printed before the command ends.
                 biased;
                 event = self.next() => drop(event?),
-                done = tasks.join_next() => {
-                    let done = done.transpose().map_err(|error| Failure::Here {
-                        what: "a task failed".to_owned(),
-                        source: io::Error::other(error),
-                    });
-                    return done;
-                }
+                done = &mut work => return Ok(done),
             }
         }
     }

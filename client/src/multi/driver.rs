@@ -1,6 +1,7 @@
 //! The task of a facade: it connects the machine to its servers and the clock.
 
 mod calls;
+mod operations;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,18 +10,28 @@ use std::time::{Duration, Instant};
 use amf::Value;
 use model::{ObjectName, SessionId, SlotName, SlotValue, Version};
 use session::client::calls::Calls;
+use session::client::operations::Outcome;
+use session::numbered::{CLUSTER, SESSION_LOST};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::history::{Dirty, Expected};
-use super::machine::{Machine, Notice, Output, ServerState, Settled, Step, StepCode, Ticket};
-use super::server::{self, Reporter, ServerCommand, ServerEvent, ServerReport};
+use super::machine::{
+    Greeting, Machine, Notice, Output, ServerState, Settled, Step, StepCode, Ticket,
+};
+use super::server::{self, Caller, Reporter, ServerCommand, ServerEvent, ServerReport};
+use super::token::TokenSource;
 use super::{MultiEvent, MultiOptions, SetupStatus, SoOutcome};
 use crate::handover;
 use crate::limits::EVENTS_MAX;
 use crate::net::NetConnection;
+use crate::outlet::Outlet;
+use crate::room::{self, Members};
 use crate::sync::{self, Change, Data, SyncCode, SyncEvent};
 use crate::{Error, Target};
+
+/// The code of the warning that a server may belong to another cluster than the others.
+const UNVERIFIED: &str = "NetConnection.Setup.Unverified";
 
 /// A job that a handle gives to the task.
 pub(super) type Job = Box<dyn FnOnce(&mut Driver) + Send>;
@@ -31,15 +42,20 @@ pub(super) type Primary = Option<(usize, NetConnection)>;
 /// The task's state.
 pub(super) struct Driver {
     options: Arc<MultiOptions>,
-    session: SessionId,
+    session: watch::Sender<SessionId>,
+    pub(super) token: Option<TokenSource>,
+    /// Counts the connections of all setups, so that a late report of an earlier setup is recognised.
+    attempts: u64,
     machine: Option<Machine>,
     servers: Vec<Server>,
     reporter: mpsc::Sender<ServerReport>,
     reports: mpsc::Receiver<ServerReport>,
-    events: mpsc::Sender<MultiEvent>,
+    events: Outlet<MultiEvent>,
     /// Events for which the program has no room yet.
     undelivered: VecDeque<MultiEvent>,
     tickets: BTreeMap<Ticket, oneshot::Sender<SoOutcome>>,
+    operations: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
+    members: BTreeMap<ObjectName, Members>,
     next_ticket: Ticket,
     calls: Calls,
     responders: BTreeMap<u64, calls::Responder>,
@@ -56,21 +72,23 @@ struct Server {
     task: Option<JoinHandle<()>>,
     inbox: Option<mpsc::UnboundedSender<ServerCommand>>,
     nc: Option<NetConnection>,
-    /// The last state other than closed, for the report of a failed setup.
+    /// For the report of the setup.
     state: ServerState,
 }
 
 impl Driver {
     pub(super) fn new(
         options: Arc<MultiOptions>,
-        session: SessionId,
-        events: mpsc::Sender<MultiEvent>,
+        session: watch::Sender<SessionId>,
+        events: Outlet<MultiEvent>,
         primary: watch::Sender<Primary>,
     ) -> Self {
         let (reporter, reports) = mpsc::channel(EVENTS_MAX);
         Self {
             options,
             session,
+            token: None,
+            attempts: 0,
             machine: None,
             servers: Vec::new(),
             reporter,
@@ -78,6 +96,8 @@ impl Driver {
             events,
             undelivered: VecDeque::new(),
             tickets: BTreeMap::new(),
+            operations: BTreeMap::new(),
+            members: BTreeMap::new(),
             next_ticket: 1,
             calls: Calls::default(),
             responders: BTreeMap::new(),
@@ -92,7 +112,9 @@ impl Driver {
         loop {
             self.act();
             // A failed setup has closed everything. Later requests get an error.
-            self.machine.take_if(|machine| machine.is_over());
+            if self.machine.as_ref().is_some_and(Machine::is_over) {
+                self.close();
+            }
             let deadline = self.machine.as_ref().and_then(Machine::deadline);
             let deadline = deadline.into_iter().chain(self.calls.deadline()).min();
             // While the program does not read its events, the servers are not read either, so their
@@ -100,19 +122,17 @@ impl Driver {
             let readable = self.undelivered.is_empty();
             tokio::select! {
                 biased;
-                room = events.reserve(), if !readable => match room {
-                    Ok(room) => {
-                        if let Some(event) = self.undelivered.pop_front() {
-                            room.send(event);
-                        }
+                () = events.room(), if !readable => {
+                    if let Some(event) = self.undelivered.pop_front()
+                        && let Some(event) = events.try_send(event)
+                    {
+                        self.undelivered.push_front(event);
                     }
-                    // The receiver is dropped.
-                    Err(_) => self.undelivered.clear(),
-                },
+                }
                 Some(report) = self.reports.recv(), if readable => self.handle_report(report),
                 job = jobs.recv() => match job {
                     Some(job) => job(&mut self),
-                    None => return,
+                    None => return drop(self.close()),
                 },
                 () = sleep_until(deadline), if readable => {
                     if let Some(machine) = &mut self.machine {
@@ -127,6 +147,10 @@ impl Driver {
     /// Begins a new setup, after closing earlier connections.
     pub(super) fn connect(&mut self, targets: Vec<Target>) {
         self.close();
+        if !self.servers.is_empty() {
+            // Request numbers start over. In the old session the Raft log would take them for repetitions.
+            self.session.send_replace(super::identity());
+        }
         self.servers = targets
             .into_iter()
             .map(|target| Server {
@@ -145,12 +169,23 @@ impl Driver {
         self.machine = Some(machine);
     }
 
-    pub(super) fn close(&mut self) {
+    /// Fails a setup that is under way, so that a program which waits for its result gets one.
+    pub(super) fn abort_setup(&mut self) {
+        if let Some(machine) = &mut self.machine {
+            machine.abort_setup();
+        }
+    }
+
+    /// Returns the task that ends the client's presence, if it has one.
+    pub(super) fn close(&mut self) -> Option<JoinHandle<()>> {
+        let leaving = self.leave_rooms();
         if let Some(machine) = &mut self.machine {
             machine.close();
             self.act();
         }
         self.machine = None;
+        self.members.clear();
+        leaving
     }
 
     pub(super) fn publishes(&mut self, publishes: bool) {
@@ -173,10 +208,22 @@ impl Driver {
         kind: model::ObjectKind,
     ) -> Result<(), Error> {
         let machine = self.machine.as_mut().ok_or(Error::Disconnected)?;
-        if machine.objects() >= super::limits::OBJECTS_MAX {
+        if machine.objects() >= super::limits::OBJECTS_MAX && !machine.has_object(name) {
             return Err(Error::Overloaded("shared objects"));
         }
-        machine.object(name, kind);
+        if machine.kind(name).is_some_and(|it| it != kind) {
+            return Err(Error::InUse(name.as_str().to_owned()));
+        }
+        machine.object(name, kind, Instant::now());
+        Ok(())
+    }
+
+    pub(super) fn close_object(&mut self, name: &ObjectName) -> Result<(), Error> {
+        let machine = self.machine(name)?;
+        machine.close_object(name, Instant::now());
+        if !machine.has_object(name) {
+            self.members.remove(name);
+        }
         Ok(())
     }
 
@@ -276,8 +323,20 @@ impl Driver {
         let now = Instant::now();
         match event {
             ServerEvent::Up(nc) => {
-                this.nc = Some(nc);
-                machine.up(server, now);
+                let greeting = Greeting {
+                    cluster: nc.welcome().and_then(|it| it.info.get(CLUSTER)?.as_str()),
+                    has_rooms: room::has_rooms(nc.welcome()),
+                };
+                let is_unverified = greeting.cluster.is_none() && !greeting.has_rooms;
+                if machine.admits(server, greeting, now) {
+                    this.nc = Some(nc);
+                    machine.up(server, now);
+                }
+                if is_unverified && self.servers.len() > 1 {
+                    let why = "this server does not name its cluster, as Selvage does from 0.4.0 on; \
+                        writes go to one server only, so all must be edges of one cluster";
+                    self.notify(MultiEvent::warning(server, UNVERIFIED, why));
+                }
             }
             ServerEvent::Down(why) => {
                 this.disconnect();
@@ -295,7 +354,11 @@ impl Driver {
             }
             ServerEvent::Status(status) => {
                 machine.received(server, false, at);
-                if self.options.connect.follow && handover::is_request(&status) {
+                if status.is_dismissal() {
+                    machine.dismissed(server, &format!("{} {}", status.code, status.description));
+                } else if status.code == SESSION_LOST {
+                    machine.renew(now);
+                } else if self.options.connect.follow && handover::is_request(&status) {
                     machine.asked_to_leave(server, now);
                 }
                 self.notify(MultiEvent::NetStatus { server, status });
@@ -308,9 +371,19 @@ impl Driver {
                 machine.received(server, false, at);
                 self.handle_call(server, request, name, args);
             }
-            ServerEvent::Response(request, response) => {
+            ServerEvent::Progress(object, progress) => {
                 machine.received(server, false, at);
-                self.calls.handle_response(request, response, now);
+                machine.progress(server, &object, progress);
+            }
+            ServerEvent::Response(caller, response) => {
+                machine.received(server, false, at);
+                match caller {
+                    Caller::Script(request) => self.calls.handle_response(request, response, now),
+                    Caller::Operation(number) => machine.operated(server, number, response, now),
+                    Caller::Program(responder) => {
+                        let _ = responder.send(response.map_err(Error::CallFailed));
+                    }
+                }
             }
         }
     }
@@ -323,9 +396,12 @@ impl Driver {
                 Output::HangUp(server) => {
                     self.calls.handle_down(server, Instant::now());
                     if let Some(server) = self.servers.get_mut(server) {
-                        server.attempt += 1;
+                        server.attempt = 0;
                         server.disconnect();
                     }
+                }
+                Output::Renew => {
+                    self.session.send_replace(super::identity());
                 }
                 Output::Ping(server) => self.ask(server, ServerCommand::Ping),
                 Output::Resume { server, next } => self.ask(server, ServerCommand::Resume { next }),
@@ -343,6 +419,34 @@ impl Driver {
                         ask,
                     };
                     self.ask(server, ask);
+                }
+                Output::Follow {
+                    server,
+                    object,
+                    kind,
+                    version,
+                    after,
+                } => {
+                    let follow = ServerCommand::Follow {
+                        object,
+                        kind,
+                        version,
+                        after,
+                    };
+                    self.ask(server, follow);
+                }
+                Output::Operate { server, call } => {
+                    let call = ServerCommand::Call {
+                        caller: Caller::Operation(call.number),
+                        method: call.method.to_owned(),
+                        args: call.args,
+                    };
+                    self.ask(server, call);
+                }
+                Output::Operated(ticket, outcome) => {
+                    if let Some(answer) = self.operations.remove(&ticket) {
+                        let _ = answer.send(outcome);
+                    }
                 }
                 Output::Notify(reported) => self.translate(reported),
                 Output::Settle(ticket, settled) => {
@@ -372,7 +476,9 @@ impl Driver {
         let Some(server) = self.servers.get_mut(index) else {
             return;
         };
-        server.attempt += 1;
+        self.attempts += 1;
+        server.attempt = self.attempts;
+        let session = *self.session.borrow();
         let (inbox, orders) = mpsc::unbounded_channel();
         let reporter = Reporter {
             server: index,
@@ -383,11 +489,12 @@ impl Driver {
         options
             .setup
             .args
-            .insert(0, session::numbered::announcement(self.session));
+            .insert(0, session::numbered::announcement(session));
         let serve = server::serve(
             server.target.clone(),
             options,
-            self.session,
+            self.token.clone(),
+            session,
             orders,
             reporter,
         );
@@ -416,9 +523,7 @@ impl Driver {
                 self.notify(MultiEvent::OnStatus(status));
             }
             Notice::Server { server, state } => {
-                if let Some(this) = self.servers.get_mut(server)
-                    && state != ServerState::Closed
-                {
+                if let Some(this) = self.servers.get_mut(server) {
                     this.state = state.clone();
                 }
                 self.notify(MultiEvent::Server { server, state });
@@ -428,10 +533,17 @@ impl Driver {
                 version,
                 steps,
             } => {
-                let event = sync_event(version, steps);
+                let mut event = sync_event(version, steps);
                 let name = object.as_str().to_owned();
-                self.notify(MultiEvent::Sync { name, event });
+                if self.members.entry(object).or_default().absorb(&mut event) {
+                    self.notify(MultiEvent::Sync { name, event });
+                }
             }
+            Notice::Missed { object, server } => self.notify(MultiEvent::SoStatus {
+                name: object.as_str().to_owned(),
+                server,
+                code: session::room::MISSED.to_owned(),
+            }),
             Notice::Send { object, payload } => {
                 let Ok(values) = amf::amf0::read_all(&payload) else {
                     return;
@@ -458,14 +570,11 @@ impl Driver {
     }
 
     pub(super) fn notify(&mut self, event: MultiEvent) {
-        if self.undelivered.is_empty() {
-            match self.events.try_send(event) {
-                Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => {}
-                Err(mpsc::error::TrySendError::Full(event)) => self.undelivered.push_back(event),
-            }
-        } else {
-            self.undelivered.push_back(event);
-        }
+        let waiting = match self.undelivered.is_empty() {
+            true => self.events.try_send(event),
+            false => Some(event),
+        };
+        self.undelivered.extend(waiting);
     }
 }
 

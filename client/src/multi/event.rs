@@ -36,7 +36,7 @@ pub enum MultiEvent {
         /// Its arguments.
         args: Vec<Value>,
     },
-    /// A server refused a shared object or a request about it.
+    /// A server refused a shared object or a request about it. Or, with `SharedObject.Missed`, some of its messages may be missing.
     SoStatus {
         /// The object.
         name: String,
@@ -70,6 +70,19 @@ pub enum MultiEvent {
         /// The arguments.
         args: Vec<Value>,
     },
+}
+
+impl MultiEvent {
+    /// A warning of the facade itself.
+    pub(super) fn warning(server: usize, code: &str, description: &str) -> Self {
+        let status = Box::new(Status {
+            code: code.to_owned(),
+            level: "warning".to_owned(),
+            description: description.to_owned(),
+            info: Value::Undefined,
+        });
+        Self::NetStatus { server, status }
+    }
 }
 
 /// The result of a setup. Its text names the missing servers and the reasons.
@@ -112,10 +125,12 @@ impl std::fmt::Display for SetupStatus {
             write!(f, "{separator}{url}: {why}")?;
             missing += 1;
         }
+        let is_connected = |(_, state): &(String, ServerState)| *state == ServerState::Standby;
         match missing {
+            0 if !self.complete => f.write_str("the program has closed the connections"),
             0 => f.write_str("all servers are connected"),
             // All servers were required.
-            _ if !self.complete && missing < self.servers.len() => {
+            _ if !self.complete && self.servers.iter().any(is_connected) => {
                 f.write_str(" (Need::One continues with the connected servers)")
             }
             _ => Ok(()),

@@ -16,10 +16,12 @@ use super::mirror::Mirror;
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) kind: ObjectKind,
+    /// How often the program has set it up and not closed it. At 0 it stays until its requests are answered.
+    pub(super) users: usize,
     pub(super) reported: BTreeMap<SlotName, SlotValue>,
     pub(super) version: Version,
     /// The first sync event was reported.
-    begun: bool,
+    pub(super) begun: bool,
     /// The primary's copy is older than what was reported: nothing is reported until it catches up.
     pub(super) behind: bool,
     /// Results that arrived meanwhile.
@@ -79,6 +81,7 @@ impl History {
     pub(super) fn new(kind: ObjectKind) -> Self {
         Self {
             kind,
+            users: 1,
             reported: BTreeMap::new(),
             version: Version(0),
             begun: false,
@@ -88,6 +91,17 @@ impl History {
             dirty: Vec::new(),
             queue: VecDeque::new(),
         }
+    }
+
+    /// How many changes and messages are not requested yet.
+    pub(super) fn waiting(&self) -> usize {
+        self.dirty.len() + self.queue.len()
+    }
+
+    /// Drops those changes and messages, and returns their tickets.
+    pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = Ticket> {
+        let dirty = self.dirty.drain(..).map(|it| it.ticket);
+        dirty.chain(self.queue.drain(..).map(|it| it.ticket))
     }
 
     /// Switches to another primary. Returns the messages that the last one did not deliver.
@@ -210,8 +224,11 @@ impl History {
     }
 
     /// Takes the changes of the next batch: at most one of each slot. Updates whose slot has changed since they were computed
-    /// come second, with the slot's value.
-    pub(super) fn take_batch(&mut self) -> (Vec<Dirty>, Vec<(Ticket, Option<SlotValue>)>) {
+    /// come second, with the slot's value. A change that `is_held` waits, and so do the later ones.
+    pub(super) fn take_batch(
+        &mut self,
+        is_held: impl Fn(&Dirty) -> bool,
+    ) -> (Vec<Dirty>, Vec<(Ticket, Option<SlotValue>)>) {
         let (mut batch, mut stale, mut slots) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut bytes = 0;
         for dirty in std::mem::take(&mut self.dirty) {
@@ -225,6 +242,7 @@ impl History {
                 || batch.len() >= BATCH_SLOTS_MAX
                 || !batch.is_empty() && bytes + size > REQUEST_BYTES_MAX
                 || slots.contains(&dirty.slot)
+                || is_held(&dirty)
             {
                 self.dirty.push(dirty);
             } else if matches!(&dirty.expected, Expected::Value(it) if it.as_ref() != current) {

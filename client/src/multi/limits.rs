@@ -39,6 +39,12 @@ pub(super) const SETUP_PATIENCE: Duration = Duration::from_secs(3);
 /// How much longer the setup waits for slow servers if one is enough.
 pub(super) const SETUP_OVERTIME: Duration = Duration::from_secs(7);
 
+/// How long a setup that needs one server waits for the others, to see that they belong to the same cluster.
+pub(super) const SETUP_GRACE: Duration = Duration::from_millis(500);
+
+/// The pause before a server that could not open an object is asked again.
+pub(super) const REOPEN_PAUSE: Duration = Duration::from_secs(2);
+
 /// Silence after which a server is pinged.
 pub(super) const PING_AFTER: Duration = Duration::from_secs(1);
 

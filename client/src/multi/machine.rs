@@ -16,11 +16,14 @@
 //!   ([`Output::Resume`]) and all requests from there on, unchanged: those that were applied are
 //!   answered again, but not applied again.
 
+mod following;
 mod leaving;
 mod objects;
+mod operations;
 mod output;
 mod requests;
 mod server;
+mod setup;
 #[cfg(test)]
 mod tests;
 
@@ -28,21 +31,27 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use model::ObjectName;
+use session::client::operations::Operations;
 
 use self::requests::Requests;
 use self::server::{Link, Resume, Server};
 use super::history::History;
-use super::limits::{ANSWER_PATIENCE, PING_AFTER, SETUP_OVERTIME, SETUP_PATIENCE, SILENCE_MAX};
+use super::limits::{
+    ANSWER_PATIENCE, OUTCOME_WAIT_MAX, PING_AFTER, SETUP_OVERTIME, SETUP_PATIENCE, SILENCE_MAX,
+};
 use super::mirror::Mirror;
 
 pub(super) use self::output::{Full, Notice, Output, Settled, Step, StepCode, Ticket};
 pub use self::output::{Need, ServerState};
+pub(super) use self::setup::Greeting;
 
 /// The machine.
 #[derive(Debug)]
 pub(super) struct Machine {
     need: Need,
     phase: Phase,
+    /// The cluster and application instance of the servers, once one has named them.
+    cluster: Option<String>,
     servers: Vec<Server>,
     primary: Option<usize>,
     /// The program publishes, through the primary.
@@ -50,7 +59,10 @@ pub(super) struct Machine {
     objects: BTreeMap<ObjectName, History>,
     /// The copies of the last primary, for the next one.
     last: BTreeMap<ObjectName, Mirror>,
+    /// When the last primary was last heard, once one was lost.
+    last_heard: Option<Instant>,
     requests: Requests,
+    operations: Operations,
     output: VecDeque<Output>,
 }
 
@@ -61,6 +73,10 @@ enum Phase {
     },
     /// The time of the setup is over, but one server is enough, and some have neither accepted nor failed yet.
     Overtime {
+        until: Instant,
+    },
+    /// One server is enough and is connected. Others that are being dialled may still turn out to belong to another cluster.
+    Grace {
         until: Instant,
     },
     Running,
@@ -75,12 +91,15 @@ impl Machine {
             phase: Phase::Setup {
                 until: now + SETUP_PATIENCE,
             },
+            cluster: None,
             servers: Vec::new(),
             primary: None,
             publishes: false,
             objects: BTreeMap::new(),
             last: BTreeMap::new(),
+            last_heard: None,
             requests: Requests::default(),
+            operations: Operations::default(),
             output: VecDeque::new(),
         };
         for server in 0..servers {
@@ -88,6 +107,8 @@ impl Machine {
                 link: Link::Dialling,
                 attempts: 0,
                 answers: false,
+                has_rooms: false,
+                cluster: None,
                 mirrors: BTreeMap::new(),
             });
             machine.output.push_back(Output::Dial(server));
@@ -96,7 +117,8 @@ impl Machine {
     }
 
     pub(super) fn poll_output(&mut self) -> Option<Output> {
-        self.output.pop_front()
+        let operated = |(ticket, outcome)| Output::Operated(ticket, outcome);
+        (self.output.pop_front()).or_else(|| self.operations.poll_result().map(operated))
     }
 
     /// A server is connected.
@@ -124,13 +146,7 @@ impl Machine {
         for object in objects {
             self.subscribe(server, &object);
         }
-        if let Phase::Setup { .. } | Phase::Overtime { .. } = self.phase {
-            let missing = self.servers.iter().any(|s| !s.is_up());
-            if !missing || self.need == Need::One {
-                self.phase = Phase::Running;
-                self.notify(Notice::Setup { complete: true });
-            }
-        }
+        self.advance_setup(now);
         self.leave(now);
         self.elect(now);
     }
@@ -143,11 +159,19 @@ impl Machine {
         let Some(this) = self.servers.get_mut(server) else {
             return;
         };
+        if let Link::Up { received, .. } = this.link
+            && self.primary == Some(server)
+        {
+            self.last_heard = Some(received);
+        }
         this.lost(now);
         let mirrors = std::mem::take(&mut this.mirrors);
         self.notify_server(server, ServerState::Lost(why.to_owned()));
         if matches!(self.phase, Phase::Overtime { .. }) && !self.is_undecided() {
             return self.fail_setup();
+        }
+        if matches!(self.phase, Phase::Grace { .. }) && !self.is_undecided() {
+            self.end_grace(now);
         }
         if self.primary == Some(server) {
             self.primary = None;
@@ -207,7 +231,9 @@ impl Machine {
 
     /// How long requests wait for their outcome after the answer `Undecided`; with `None` that answer is their result.
     pub(super) fn await_outcomes(&mut self, limit: Option<Duration>) {
+        let limit = limit.map(|limit| limit.min(OUTCOME_WAIT_MAX));
         self.requests.await_outcomes(limit);
+        self.operations.await_outcomes(limit);
     }
 
     /// The server that writes go through.
@@ -244,14 +270,14 @@ impl Machine {
         self.primary = None;
         for server in 0..self.servers.len() {
             self.output.push_back(Output::HangUp(server));
-            self.notify_server(server, ServerState::Closed);
+            self.close_server(server);
         }
         for (ticket, settled) in self.requests.abandon() {
             self.output.push_back(Output::Settle(ticket, settled));
         }
+        self.operations.close();
         for history in self.objects.values_mut() {
-            let dirty = history.dirty.drain(..).map(|d| d.ticket);
-            for ticket in dirty.chain(history.queue.drain(..).map(|q| q.ticket)) {
+            for ticket in history.take_waiting() {
                 self.output
                     .push_back(Output::Settle(ticket, Settled::Unreachable));
             }
@@ -264,7 +290,9 @@ impl Machine {
             return None;
         }
         let setup = match self.phase {
-            Phase::Setup { until } | Phase::Overtime { until } => Some(until),
+            Phase::Setup { until } | Phase::Overtime { until } | Phase::Grace { until } => {
+                Some(until)
+            }
             Phase::Running | Phase::Over => None,
         };
         let servers = self.servers.iter().filter_map(Server::deadline);
@@ -279,6 +307,10 @@ impl Machine {
             .chain(setup)
             .chain(waiting.map(|since| since + super::limits::SETTLE_PATIENCE))
             .chain(requests)
+            .chain(self.reopen_deadline())
+            .chain(self.forgotten_at())
+            .chain(self.operations.deadline())
+            .chain(self.operation_overdue_at())
             .min()
     }
 
@@ -290,7 +322,12 @@ impl Machine {
                 self.phase = Phase::Overtime { until };
             }
             Phase::Setup { until } | Phase::Overtime { until } if until <= now => self.fail_setup(),
-            Phase::Setup { .. } | Phase::Overtime { .. } | Phase::Running | Phase::Over => {}
+            Phase::Grace { until } if until <= now => self.end_grace(now),
+            Phase::Setup { .. }
+            | Phase::Overtime { .. }
+            | Phase::Grace { .. }
+            | Phase::Running
+            | Phase::Over => {}
         }
         if self.phase == Phase::Over {
             return;
@@ -298,9 +335,13 @@ impl Machine {
         for server in 0..self.servers.len() {
             self.check_server(server, now);
         }
+        if self.forgotten_at().is_some_and(|at| at <= now) {
+            self.renew(now);
+        }
         if let Some(primary) = self.primary
             && self.others() > 0
-            && self.requests.overdue(now)
+            && (self.requests.overdue(now)
+                || self.operation_overdue_at().is_some_and(|at| at <= now))
         {
             self.give_up(primary, "it does not answer requests", now);
         }
@@ -316,19 +357,10 @@ impl Machine {
             self.requests.unsent();
             self.resume(primary, now);
         }
+        self.operations.handle_timeout(now);
+        self.reopen_failed(now);
         self.expire_waiting(now);
         self.flush(now);
-    }
-
-    /// Whether the setup may still succeed by the first attempt of a slow server.
-    fn is_undecided(&self) -> bool {
-        let is_first = |server: &Server| server.link == Link::Dialling && server.attempts == 0;
-        self.need == Need::One && self.servers.iter().any(is_first)
-    }
-
-    fn fail_setup(&mut self) {
-        self.notify(Notice::Setup { complete: false });
-        self.close();
     }
 
     fn check_server(&mut self, server: usize, now: Instant) {
@@ -336,7 +368,7 @@ impl Machine {
             return;
         };
         match &mut this.link {
-            Link::Dialling => {}
+            Link::Dialling | Link::Closed => {}
             Link::Down { again } => {
                 if *again <= now {
                     this.link = Link::Dialling;
@@ -367,6 +399,29 @@ impl Machine {
         self.down(server, why, now);
     }
 
+    fn forgotten_at(&self) -> Option<Instant> {
+        self.resumed_primary().and(self.requests.forgotten_at())
+    }
+
+    /// The Raft log has forgotten the session, as after ten minutes without a connection. Connects anew with another.
+    pub(super) fn renew(&mut self, now: Instant) {
+        self.output.push_back(Output::Renew);
+        for (ticket, settled) in self.requests.restart() {
+            self.output.push_back(Output::Settle(ticket, settled));
+        }
+        self.operations.handle_new_session(now);
+        // The primary goes last, so that no other takes its place.
+        let mut servers = Vec::from_iter(0..self.servers.len());
+        servers.sort_by_key(|it| Some(*it) == self.primary);
+        for server in servers {
+            self.give_up(
+                server,
+                "the cluster has forgotten this client's session",
+                now,
+            );
+        }
+    }
+
     /// How many servers could take over.
     fn others(&self) -> usize {
         let up = self.servers.iter().filter(|s| s.is_up()).count();
@@ -392,6 +447,7 @@ impl Machine {
         self.primary = Some(server);
         self.notify_server(server, ServerState::Primary);
         self.requests.unsent();
+        self.operations.handle_switch(now);
         let objects: Vec<ObjectName> = self.objects.keys().cloned().collect();
         for object in objects {
             self.switch(server, &object, now);
@@ -413,7 +469,9 @@ impl Machine {
     }
 
     fn notify(&mut self, reported: Notice) {
-        self.output.push_back(Output::Notify(reported));
+        if reported.object().is_none_or(|it| self.has_object(it)) {
+            self.output.push_back(Output::Notify(reported));
+        }
     }
 
     fn notify_server(&mut self, server: usize, state: ServerState) {

@@ -9,13 +9,36 @@ mod align;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use session::object::Position;
+use session::object::{ObjectMessage, Position, WireEvent};
+use session::room;
 
 use super::limits::{SENDS_KEPT_BYTES, SENDS_KEPT_MAX};
 use super::mirror::{self, Delivery, Mirror};
 
 /// Raft logs whose last positions are remembered. After a cluster was founded anew, some edges still deliver the old log.
 const LOGS_MAX: usize = 4;
+
+/// What an edge tells a client that follows an object's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It has delivered every message up to this position.
+    Passed(Position),
+    /// It may have skipped messages.
+    Missed,
+}
+
+impl Progress {
+    pub(super) fn of(message: &ObjectMessage) -> Option<Self> {
+        let [WireEvent::Status { code, level }] = message.events.as_slice() else {
+            return None;
+        };
+        match code.as_ref() {
+            room::PASSED => Position::parse(level).map(Self::Passed),
+            room::MISSED => Some(Self::Missed),
+            _ => None,
+        }
+    }
+}
 
 /// The messages of one object. Methods return the messages that are to be reported, in order.
 #[derive(Debug, Default)]
@@ -39,6 +62,20 @@ impl Messages {
     /// How many messages were reported.
     pub(super) const fn count(&self) -> u64 {
         self.count
+    }
+
+    /// The position up to which everything was reported, if it is known.
+    pub(super) fn last(&self) -> Option<Position> {
+        self.passed.back().copied().filter(|_| !self.is_inexact)
+    }
+
+    /// The first position of a subscription that begins with no earlier one. What other servers have delivered before it would be
+    /// followed by a gap.
+    pub(super) fn begin_at(&mut self, position: Position) {
+        if self.passed.is_empty() {
+            self.early.retain(|at, _| *at > position);
+            self.early_bytes = self.early.values().map(Bytes::len).sum();
+        }
     }
 
     /// A server on standby delivers a message. If too many wait for the primary, the oldest are reported without it.
@@ -100,8 +137,25 @@ impl Messages {
         due
     }
 
+    /// Whether the messages that are kept of a server on standby reach back to the reported ones.
+    pub(super) fn overlaps(&self, mirror: &Mirror) -> bool {
+        let has_all = mirror.delivered == mirror.sends.len();
+        let has_positions = mirror.position.is_some() && !self.is_inexact;
+        has_all
+            || has_positions
+            || self
+                .reported
+                .back()
+                .is_some_and(|it| mirror.sends.contains(it))
+    }
+
     /// Another server becomes the primary.
     pub(super) fn switch(&mut self, to: &Mirror) -> Vec<Bytes> {
+        if to.follows && self.last().is_some() {
+            self.awaited.clear();
+            let position = to.position.filter(|_| to.reaches(self.last()));
+            return position.map(|it| self.pass(it)).unwrap_or_default();
+        }
         // A subscription does not deliver messages from before it began.
         let since = usize::try_from(self.count - to.passed).unwrap_or(usize::MAX);
         let over = self.reported.len().saturating_sub(since);

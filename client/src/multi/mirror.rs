@@ -19,14 +19,24 @@ pub(super) struct Mirror {
     pub(super) live: bool,
     /// The server could not open the object.
     pub(super) has_failed: bool,
+    /// When the server is asked again after that.
+    pub(super) reopen_at: Option<Instant>,
     /// The version went back: the object was lost and created again.
     pub(super) reborn: bool,
     /// The latest messages to all subscribers, oldest first.
     pub(super) sends: VecDeque<Bytes>,
+    /// How many messages it has delivered.
+    pub(super) delivered: usize,
     /// How many messages had been reported before the subscription: it does not deliver those.
     pub(super) passed: u64,
     /// The newest position that the server has named.
     pub(super) position: Option<Position>,
+    /// The server delivers every message after the position that the subscription names, or says that it cannot.
+    pub(super) follows: bool,
+    /// With `follows`: no message between this position and `position` was lost.
+    pub(super) from: Option<Position>,
+    /// Why the server will never accept the subscription.
+    pub(super) refusal: Option<ObjectStatus>,
     /// When the subscription was accepted.
     pub(super) since: Option<Instant>,
 }
@@ -60,6 +70,8 @@ pub(super) struct Delivery {
 pub(super) struct Receipt {
     pub(super) seq: u64,
     pub(super) position: Option<Position>,
+    /// The message itself arrives in its place, perhaps after this confirmation.
+    pub(super) follows: bool,
 }
 
 impl Mirror {
@@ -73,6 +85,23 @@ impl Mirror {
         }
     }
 
+    /// Whether the server's messages continue those up to `last` without a gap.
+    pub(super) fn reaches(&self, last: Option<Position>) -> bool {
+        let continues =
+            |last: Position| self.from.is_some_and(|it| it.log != last.log || it <= last);
+        !self.follows || last.is_none_or(continues)
+    }
+
+    /// The server has named a position. Returns whether it continues the messages up to `last`; otherwise its sequence starts over.
+    pub(super) fn advance(&mut self, position: Position, last: Option<Position>) -> bool {
+        let reaches = self.reaches(last);
+        if !reaches || self.from.is_none() {
+            self.from = Some(position);
+        }
+        self.position = Some(position);
+        reaches
+    }
+
     /// Applies an update. `own` are our changes without a result: the server confirms a slot, not
     /// its value.
     pub(super) fn fold(
@@ -81,7 +110,9 @@ impl Mirror {
         positions: &[Position],
         own: &[SlotOp],
     ) -> Folded {
-        self.position = positions.last().copied().or(self.position);
+        if !self.follows {
+            self.position = positions.last().copied().or(self.position);
+        }
         let mut positions = positions.iter().copied();
         // Messages and statuses may have any version, also with the mark.
         let spoken = update.events.iter().any(|event| {
@@ -130,16 +161,31 @@ impl Mirror {
                     }
                     folded.named.push(slot.clone());
                 }
+                // It is from an earlier subscription. This one delivers it again, in its place.
+                ObjectEvent::Send(_) if self.follows && !self.live => {
+                    positions.next();
+                }
                 ObjectEvent::Send(payload) => {
+                    self.delivered += 1;
                     keep(&mut self.sends, payload.clone());
                     let (payload, position) = (payload.clone(), positions.next());
                     folded.sends.push(Delivery { payload, position });
                 }
                 &ObjectEvent::Sent { seq } => {
-                    let position = positions.next();
-                    folded.receipts.push(Receipt { seq, position });
+                    let (position, follows) = (positions.next(), self.follows);
+                    let position = position.filter(|_| !follows);
+                    folded.receipts.push(Receipt {
+                        seq,
+                        position,
+                        follows,
+                    });
                 }
                 ObjectEvent::Status(ObjectStatus::CreationFailed) => self.has_failed = !self.live,
+                ObjectEvent::Status(
+                    status @ (ObjectStatus::NoReadAccess | ObjectStatus::BadPersistence),
+                ) => {
+                    self.refusal = Some(*status).filter(|_| !self.live);
+                }
                 ObjectEvent::Status(_) => {}
             }
         }

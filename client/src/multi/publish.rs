@@ -19,6 +19,7 @@ use super::{MultiEvent, limits};
 use crate::Error;
 use crate::handover::publish::Configs;
 use crate::net::{NetConnection, NetStream, StreamEvent};
+use crate::outlet::Outlet;
 
 /// Messages waiting to be published. Above this the sources wait.
 const PIECES_MAX: usize = 32;
@@ -34,7 +35,7 @@ pub(super) struct Publishing {
     pub(super) audio: Option<Source>,
     pub(super) video: Option<Source>,
     primary: watch::Receiver<Primary>,
-    events: mpsc::Sender<MultiEvent>,
+    events: Outlet<MultiEvent>,
     active: Option<ActivePublish>,
     time: Arc<AtomicU32>,
 }
@@ -47,7 +48,7 @@ struct ActivePublish {
 }
 
 impl Publishing {
-    pub(super) fn new(primary: watch::Receiver<Primary>, events: mpsc::Sender<MultiEvent>) -> Self {
+    pub(super) fn new(primary: watch::Receiver<Primary>, events: Outlet<MultiEvent>) -> Self {
         Self {
             audio: None,
             video: None,
@@ -83,7 +84,7 @@ impl Publishing {
                     };
                     let status = Box::new(status);
                     // The receiver may be dropped.
-                    let _ = events
+                    events
                         .send(MultiEvent::NsStatus { server: 0, status })
                         .await;
                 }
@@ -136,7 +137,7 @@ struct PublishTask {
     name: String,
     mode: PublishMode,
     primary: watch::Receiver<Primary>,
-    events: mpsc::Sender<MultiEvent>,
+    events: Outlet<MultiEvent>,
     time: Arc<AtomicU32>,
     messages: mpsc::Receiver<SourceMessage>,
     calls: mpsc::Receiver<DataCall>,
@@ -260,8 +261,7 @@ impl PublishTask {
     async fn notify(&self, server: usize, event: StreamEvent) {
         if let StreamEvent::Status(status) = event {
             // The receiver may be dropped.
-            let _ = self
-                .events
+            self.events
                 .send(MultiEvent::NsStatus { server, status })
                 .await;
         }

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use amf::Value;
 use model::SessionId;
@@ -13,8 +13,11 @@ use session::RequestId;
 use session::client::Status;
 use session::client::calls::Request;
 use session::object::{ObjectMessage, Position, WireEvent, from_message};
-use tokio::sync::mpsc;
+use session::room;
+use tokio::sync::{mpsc, oneshot};
 
+use super::messages::Progress;
+use super::token::TokenSource;
 use crate::limits::EVENTS_MAX;
 use crate::net::{NetConnection, NetEvent, NetEvents, Response};
 use crate::{Blame, Connection, Error, Options, Target};
@@ -32,11 +35,29 @@ pub(super) enum ServerCommand {
         version: Version,
         ask: ObjectAsk,
     },
+    /// Subscribes, with the messages after a position.
+    Follow {
+        object: ObjectName,
+        kind: ObjectKind,
+        version: Version,
+        after: Option<Position>,
+    },
     Call {
-        request: Request,
+        caller: Caller,
         method: String,
         args: Vec<Value>,
     },
+}
+
+/// Who gets the response to a call.
+#[derive(Debug)]
+pub(super) enum Caller {
+    /// The machine for calls of the application's script.
+    Script(Request),
+    /// The operation with this number.
+    Operation(u64),
+    /// The program itself.
+    Program(oneshot::Sender<Result<Value, Error>>),
 }
 
 /// A report of a server's task.
@@ -57,8 +78,9 @@ pub(super) enum ServerEvent {
     Pong,
     Resumed(Result<(), String>),
     Update(Box<ObjectUpdate>, Vec<Position>),
+    Progress(ObjectName, Progress),
     Status(Box<Status>),
-    Response(Request, Result<Value, Box<Status>>),
+    Response(Caller, Result<Value, Box<Status>>),
     Call {
         request: Option<RequestId>,
         name: String,
@@ -76,7 +98,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     /// A call without a response is settled by the end of its connection.
-    async fn respond(&self, request: Request, response: Option<Result<Value, Error>>) {
+    async fn respond(&self, request: Caller, response: Option<Result<Value, Error>>) {
         let response = match response {
             Some(Ok(value)) => Ok(value),
             Some(Err(Error::CallFailed(status))) => Err(status),
@@ -89,6 +111,17 @@ impl Reporter {
             Some(Err(_)) | None => return,
         };
         self.say(ServerEvent::Response(request, response)).await;
+    }
+
+    async fn update(&self, message: &ObjectMessage) {
+        let Some(update) = from_message(message) else {
+            return;
+        };
+        let event = match Progress::of(message) {
+            Some(progress) => ServerEvent::Progress(update.name, progress),
+            None => ServerEvent::Update(Box::new(update), Position::all_in(message).collect()),
+        };
+        self.say(event).await;
     }
 
     async fn say(&self, event: ServerEvent) {
@@ -106,21 +139,37 @@ impl Reporter {
 /// Connects to the server and drives the connection until it ends. Dropping the future closes the
 /// connection.
 pub(super) async fn serve(
-    target: Target,
+    mut target: Target,
     options: Options,
+    token: Option<TokenSource>,
     session: SessionId,
     inbox: mpsc::UnboundedReceiver<ServerCommand>,
     reporter: Reporter,
 ) {
+    let lifetime = match token {
+        Some(token) => token.refresh(&mut target, options.patience).await,
+        None => Ok(None),
+    };
+    let expired = match lifetime {
+        Ok(lifetime) => tokio::time::sleep(lifetime.unwrap_or(Duration::MAX)),
+        Err(why) => return reporter.say(ServerEvent::Down(why)).await,
+    };
     let connection = match Connection::open(&target, &options).await {
         Ok(connection) => connection,
+        Err(Error::Rejected(rejection)) if rejection.status.is_dismissal() => {
+            let status = Box::new(rejection.status);
+            return reporter.say(ServerEvent::Status(status)).await;
+        }
         Err(error) => return reporter.say(ServerEvent::Down(chain(&error))).await,
     };
     let (tap, updates) = mpsc::channel(EVENTS_MAX);
     let (nc, events) = NetConnection::tapped(connection, tap);
     reporter.say(ServerEvent::Up(nc.clone())).await;
-    let error = drive(&nc, session, inbox, updates, events, &reporter).await;
-    reporter.say(ServerEvent::Down(chain(&error))).await;
+    let why = tokio::select! {
+        error = drive(&nc, session, inbox, updates, events, &reporter) => chain(&error),
+        () = expired => "its token expires".to_owned(),
+    };
+    reporter.say(ServerEvent::Down(why)).await;
 }
 
 type Waiting<T> = Option<Pin<Box<dyn Future<Output = T> + Send>>>;
@@ -135,17 +184,12 @@ async fn drive(
 ) -> Error {
     let mut pong: Waiting<Result<(), Error>> = None;
     let mut resumed: Waiting<Result<Value, Error>> = None;
-    let mut calls: Vec<(Request, Response)> = Vec::new();
+    let mut calls: Vec<(Caller, Response)> = Vec::new();
     loop {
         tokio::select! {
             // Updates from before the end are reported before the end.
             biased;
-            Some(message) = updates.recv() => {
-                if let Some(update) = from_message(&message) {
-                    let positions = Position::all_in(&message).collect();
-                    reporter.say(ServerEvent::Update(Box::new(update), positions)).await;
-                }
-            }
+            Some(message) = updates.recv() => reporter.update(&message).await,
             event = events.next() => match event {
                 Ok(NetEvent::Status(status)) => reporter.say(ServerEvent::Status(status)).await,
                 Ok(NetEvent::Call { request, name, args }) => {
@@ -160,7 +204,13 @@ async fn drive(
                     return error;
                 }
             },
-            (request, response) = next_response(&mut calls) => reporter.respond(request, response).await,
+            (request, response) = next_response(&mut calls) => {
+                // The change that an operation has made may have arrived since `updates` was polled.
+                while let Ok(message) = updates.try_recv() {
+                    reporter.update(&message).await;
+                }
+                reporter.respond(request, response).await;
+            }
             answer = wait(&mut resumed) => {
                 resumed = None;
                 match answer {
@@ -188,9 +238,16 @@ async fn drive(
                     let nc = nc.clone();
                     resumed = Some(Box::pin(async move { nc.resume(session, next).await }));
                 }
-                ServerCommand::Call { request, method, args } => {
+                ServerCommand::Call { caller, method, args } => {
                     let begun = nc.begin_call(method, args).await;
-                    calls.extend(begun.map(|response| (request, response)));
+                    calls.extend(begun.map(|response| (caller, response)));
+                }
+                ServerCommand::Follow { object, kind, version, after } => {
+                    let mut message = message(&object, kind, version, ObjectAsk::Use);
+                    let level = after.map(|it| it.to_string()).unwrap_or_default();
+                    let (code, level) = (room::FOLLOW.into(), level.into());
+                    message.events.insert(0, WireEvent::Status { code, level });
+                    let _ = nc.send_object(message).await;
                 }
                 ServerCommand::Ask { object, kind, version, ask } => {
                     let message = message(&object, kind, version, ask);
@@ -226,8 +283,8 @@ fn message(
 
 /// The oldest call that has ended.
 async fn next_response(
-    calls: &mut Vec<(Request, Response)>,
-) -> (Request, Option<Result<Value, Error>>) {
+    calls: &mut Vec<(Caller, Response)>,
+) -> (Caller, Option<Result<Value, Error>>) {
     poll_fn(|cx| {
         let mut polled = calls
             .iter_mut()

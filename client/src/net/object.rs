@@ -1,41 +1,55 @@
 //! SharedObject: one remote object of a connection.
 
-use std::collections::VecDeque;
+mod entry;
+mod operations;
+
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use amf::Value;
 use model::{ObjectKind, ObjectName, SlotName};
 use session::client::RemoteObject;
-use session::client::object::{Event, Output, Swapped, Sync};
-use session::object::ObjectMessage;
-use tokio::sync::{mpsc, oneshot};
+use session::client::object::Swapped;
 
-use super::task::Task;
+pub(super) use self::entry::ObjectEntry;
+pub(super) use self::operations::Operating;
 use super::{Dropped, NetConnection, TaskHandle};
 use crate::connection::EndReason;
-use crate::limits::EVENTS_MAX;
-use crate::sync::{Change, Data, SyncCode, SyncEvent};
+use crate::outlet::{self, Inlet};
+use crate::room::{self, Presence};
+use crate::sync::{Data, EVENTS_SKIPPED, SyncEvent};
 use crate::{Error, What};
 
 /// A handle to a remote SharedObject.
 ///
 /// Writes are visible in [`Self::data`] at once and are sent in batches, one at a time: what is
 /// written before the last batch is answered goes into the next. The results arrive as
-/// [`ObjectEvent::Sync`]. The object is released when the handle is dropped. After the loss of the
-/// connection call [`Self::connect`] again.
+/// [`ObjectEvent::Sync`]. After the loss of the connection call [`Self::connect`] again.
+///
+/// Several handles of one connection may use the same object. They share its slots, and each gets all events. The object is
+/// released when the last handle is dropped and its writes are answered.
+///
+/// A method that waits for the server ends with [`Error::Timeout`] if the server answers no ping within
+/// [`Options::patience`](crate::Options::patience). The outcome of its write is then unknown.
 #[derive(Debug)]
 pub struct SharedObject {
-    handle: TaskHandle,
-    name: ObjectName,
+    user: User,
     object: Shared,
-    /// Held by the update that is under way.
-    updating: tokio::sync::Mutex<()>,
 }
 
-/// The events of an object.
+/// Registers one handle with the task. It exists from before the request, so a `connect` that fails or is cancelled leaves nothing.
+#[derive(Debug)]
+struct User {
+    handle: TaskHandle,
+    name: ObjectName,
+    number: u64,
+}
+
+/// The events of an object. Read or drop this receiver: while it is full, the connection waits. If it is not read at all for five
+/// seconds, events are skipped instead, and the status `SharedObject.EventsSkipped` takes their place.
 #[derive(Debug)]
 pub struct SharedObjectEvents {
-    events: mpsc::Receiver<ObjectEvent>,
+    events: Inlet<ObjectEvent>,
     over: Arc<OnceLock<EndReason>>,
 }
 
@@ -60,42 +74,50 @@ pub enum ObjectEvent {
     },
 }
 
-/// The task changes the object, and its handle reads it.
-type Shared = Arc<Mutex<RemoteObject>>;
+/// The task changes the object, and its handles read it.
+type Shared = Arc<State>;
+
+#[derive(Debug)]
+struct State {
+    remote: Mutex<RemoteObject>,
+    /// Held by the update that is under way.
+    updating: tokio::sync::Mutex<()>,
+    /// Operations hold it for reading until their result, and writes for writing. The edge does not keep their order.
+    order: Arc<tokio::sync::RwLock<()>>,
+    presence: Presence,
+}
 
 impl SharedObject {
     /// Subscribes to an object, and returns when it is ready. The first event has its content.
     ///
     /// # Errors
-    /// [`Error::Object`] with the server's status, an invalid name, or why the connection failed.
+    /// [`Error::Object`] with the server's status, [`Error::InUse`] if the connection has the object with the other kind,
+    /// an invalid name, or why the connection failed.
     pub async fn connect(
         nc: &NetConnection,
         name: &str,
         kind: ObjectKind,
     ) -> Result<(Self, SharedObjectEvents), Error> {
-        let name = ObjectName::new(name)?;
-        let handle = nc.handle().of_server().await?;
-        let (sender, events) = mpsc::channel(EVENTS_MAX);
-        let object = Arc::new(Mutex::new(RemoteObject::new(name.clone(), kind)));
-        let entry = ObjectEntry::new(Arc::clone(&object), sender);
-        let to = name.clone();
-        let over = Arc::clone(handle.over());
-        handle
-            .ask(move |task, answer| task.use_object(to, entry, answer))
-            .await??;
-        let this = Self {
-            handle,
-            name,
-            object,
-            updating: tokio::sync::Mutex::default(),
+        static NUMBERS: AtomicU64 = AtomicU64::new(0);
+        let user = User {
+            name: ObjectName::new(name)?,
+            handle: nc.handle().while_alive(nc.handle().of_server()).await?,
+            number: NUMBERS.fetch_add(1, Ordering::Relaxed),
         };
+        let (outlet, events) = outlet::channel();
+        let (name, number) = (user.name.clone(), user.number);
+        let opened = (user.handle)
+            .ask(move |task, answer| task.use_object(&name, kind, number, outlet, answer));
+        let object = user.handle.while_alive(opened).await??;
+        let over = Arc::clone(user.handle.over());
+        let this = Self { user, object };
         Ok((this, SharedObjectEvents { events, over }))
     }
 
     /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.name.as_str()
+        self.user.name.as_str()
     }
 
     /// A snapshot of the object, including unconfirmed writes.
@@ -104,6 +126,7 @@ impl SharedObject {
         let object = lock(&self.object);
         let slots = object
             .slots()
+            .filter(|(slot, _)| !room::is_presence(slot.as_str()))
             .map(|(slot, value)| (slot.as_str().to_owned(), value.clone()));
         Data {
             slots: slots.collect(),
@@ -122,7 +145,7 @@ impl SharedObject {
     /// # Errors
     /// A value or name that cannot be sent, or why the connection failed.
     pub async fn set(&self, slot: &str, value: Value) -> Result<(), Error> {
-        let slot = SlotName::new(slot)?;
+        let slot = room::writable(slot)?;
         self.write(move |object| Ok(object.set(slot, value)?)).await
     }
 
@@ -138,8 +161,8 @@ impl SharedObject {
         slot: &str,
         mut change: impl FnMut(Option<&Value>) -> Value,
     ) -> Result<Value, Error> {
-        let slot = SlotName::new(slot)?;
-        let _updating = self.updating.lock().await;
+        let slot = room::writable(slot)?;
+        let _updating = self.object.updating.lock().await;
         loop {
             self.flush().await?;
             let known = lock(&self.object).get(&slot).cloned();
@@ -162,7 +185,7 @@ impl SharedObject {
     /// # Errors
     /// Why the connection failed.
     pub async fn remove(&self, slot: &str) -> Result<(), Error> {
-        let slot = SlotName::new(slot)?;
+        let slot = room::writable(slot)?;
         self.write(move |object| Ok(object.remove(slot)?)).await
     }
 
@@ -208,15 +231,9 @@ impl SharedObject {
     /// # Errors
     /// Why the connection failed.
     pub async fn flush(&self) -> Result<(), Error> {
-        let name = self.name.clone();
-        self.handle
-            .ask(move |task, answer| {
-                if let Some(entry) = task.objects.get_mut(&name) {
-                    entry.flushed.push_back(answer);
-                    entry.note();
-                }
-            })
-            .await
+        let (handle, name) = (&self.user.handle, self.user.name.clone());
+        let flushed = handle.ask(move |task, answer| task.flush_object(&name, answer));
+        handle.while_alive(flushed).await
     }
 
     /// Locks the object for this client: changes by others wait. Locks nest.
@@ -236,38 +253,33 @@ impl SharedObject {
     }
 
     async fn call(&self, method: &'static str) -> Result<Value, Error> {
-        let name = Value::from(self.name.as_str());
-        self.handle
-            .ask(move |task, answer| {
-                let traced = task.connection.trace(What::Call, method);
-                let call = task.session().call(method, [name]);
-                task.follow(&call, traced);
-                task.expect(call, answer);
-            })
-            .await?
+        let (handle, name) = (&self.user.handle, Value::from(self.name()));
+        let answered = handle.ask(move |task, answer| {
+            let traced = task.connection.trace(What::Call, method);
+            let call = task.session().call(method, [name]);
+            task.follow(&call, traced);
+            task.expect(call, answer);
+        });
+        handle.while_alive(answered).await?
     }
 
     async fn write(
         &self,
         act: impl FnOnce(&mut RemoteObject) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let name = self.name.clone();
-        self.handle
-            .with(move |task| {
-                let Some(entry) = task.objects.get_mut(&name) else {
-                    return Err(Error::Disconnected);
-                };
-                act(&mut lock(&entry.object))?;
-                lock(&entry.object).flush();
-                task.drain_object(&name)
-            })
-            .await
+        let (handle, name) = (&self.user.handle, self.user.name.clone());
+        let written = async {
+            let _order = self.object.order.write().await;
+            handle.with(move |task| task.write_object(&name, act)).await
+        };
+        handle.while_alive(written).await
     }
 }
 
-impl Drop for SharedObject {
+impl Drop for User {
     fn drop(&mut self) {
-        self.handle.report_drop(Dropped::Object(self.name.clone()));
+        let dropped = Dropped::Object(self.name.clone(), self.number);
+        self.handle.report_drop(dropped);
     }
 }
 
@@ -277,169 +289,15 @@ impl SharedObjectEvents {
     /// # Errors
     /// Why the connection ended; every later call returns the same.
     pub async fn next(&mut self) -> Result<ObjectEvent, Error> {
-        self.events
-            .recv()
-            .await
-            .ok_or_else(|| super::end_error(&self.over))
-    }
-}
-
-/// An object on the connection's task.
-#[derive(Debug)]
-pub(super) struct ObjectEntry {
-    object: Shared,
-    events: mpsc::Sender<ObjectEvent>,
-    used: Option<oneshot::Sender<Result<(), Error>>>,
-    flushed: VecDeque<oneshot::Sender<()>>,
-}
-
-impl ObjectEntry {
-    const fn new(object: Shared, events: mpsc::Sender<ObjectEvent>) -> Self {
-        Self {
-            object,
-            events,
-            used: None,
-            flushed: VecDeque::new(),
-        }
-    }
-
-    /// Answers what the handle waits for.
-    fn note(&mut self) {
-        let object = lock(&self.object);
-        if object.is_used()
-            && let Some(used) = self.used.take()
-        {
-            let _ = used.send(Ok(()));
-        }
-        if !object.is_dirty() && !object.is_waiting() {
-            for flushed in self.flushed.drain(..) {
-                let _ = flushed.send(());
-            }
-        }
-    }
-
-    fn translate(&mut self, event: Event) -> ObjectEvent {
-        match event {
-            Event::Sync(list) => {
-                let list = list.into_iter().map(|sync| self.change(sync)).collect();
-                let version = lock(&self.object).version();
-                ObjectEvent::Sync(SyncEvent { list, version })
-            }
-            Event::Message { handler, args } => ObjectEvent::Message {
-                handler: handler.as_ref().to_owned(),
-                args,
-            },
-            Event::Status { code, .. } => {
-                let code = code.as_ref().to_owned();
-                if !lock(&self.object).is_used()
-                    && let Some(used) = self.used.take()
-                {
-                    let _ = used.send(Err(Error::Object(code.clone())));
-                }
-                ObjectEvent::Status { code }
-            }
-        }
-    }
-
-    fn change(&self, sync: Sync) -> Change {
-        let value = match (sync.code, &sync.name) {
-            (SyncCode::Clear | SyncCode::Delete, _) | (_, None) => None,
-            (SyncCode::Success | SyncCode::Reject | SyncCode::Change, Some(name)) => {
-                lock(&self.object).get(name).cloned()
-            }
+        let skipped = || ObjectEvent::Status {
+            code: EVENTS_SKIPPED.to_owned(),
         };
-        Change {
-            code: sync.code,
-            name: sync
-                .name
-                .map_or_else(String::new, |name| name.as_str().to_owned()),
-            value,
-            old_value: sync.old_value,
-        }
-    }
-}
-
-impl Task {
-    fn use_object(
-        &mut self,
-        name: ObjectName,
-        mut entry: ObjectEntry,
-        answer: oneshot::Sender<Result<(), Error>>,
-    ) {
-        if self.objects.contains_key(&name) {
-            let _ = answer.send(Err(Error::InUse(name.as_str().to_owned())));
-            return;
-        }
-        lock(&entry.object).use_it();
-        entry.used = Some(answer);
-        self.objects.insert(name.clone(), entry);
-        if let Err(error) = self.drain_object(&name)
-            && let Some(mut entry) = self.objects.remove(&name)
-            && let Some(used) = entry.used.take()
-        {
-            let _ = used.send(Err(error));
-        }
-    }
-
-    pub(super) fn release(&mut self, name: &ObjectName) {
-        if let Some(entry) = self.objects.get_mut(name) {
-            lock(&entry.object).release();
-            // The handles that remain get the error.
-            let _ = self.drain_object(name);
-            self.objects.remove(name);
-        }
-    }
-
-    /// Handles a message about an object. False if the object is not in use.
-    pub(super) fn object_message(&mut self, message: &ObjectMessage) -> bool {
-        let Ok(name) = ObjectName::new(&message.name) else {
-            return false;
-        };
-        let Some(entry) = self.objects.get_mut(&name) else {
-            return false;
-        };
-        // What exceeds the limits is dropped; the rest is valid.
-        let _ = lock(&entry.object).handle_update(message);
-        let _ = self.drain_object(&name);
-        let gave_up = self
-            .objects
-            .get(&name)
-            .is_some_and(|entry| entry.used.as_ref().is_some_and(oneshot::Sender::is_closed));
-        if gave_up {
-            self.release(&name);
-        }
-        true
-    }
-
-    /// Sends an object's messages and delivers its events.
-    fn drain_object(&mut self, name: &ObjectName) -> Result<(), Error> {
-        let mut sent = Ok(());
-        loop {
-            let Some(entry) = self.objects.get_mut(name) else {
-                return sent;
-            };
-            let output = lock(&entry.object).poll_output();
-            match output {
-                None => {
-                    entry.note();
-                    return sent;
-                }
-                Some(Output::Message(message)) => {
-                    if let Err(error) = self.send_object_message(&message) {
-                        sent = Err(error);
-                    }
-                }
-                Some(Output::Event(event)) => {
-                    let event = entry.translate(event);
-                    let events = entry.events.clone();
-                    self.deliver(&events, event);
-                }
-            }
-        }
+        let event = self.events.recv(skipped).await;
+        event.ok_or_else(|| super::end_error(&self.over))
     }
 }
 
 fn lock(object: &Shared) -> MutexGuard<'_, RemoteObject> {
     // A panic leaves complete values behind.
-    object.lock().unwrap_or_else(PoisonError::into_inner)
+    object.remote.lock().unwrap_or_else(PoisonError::into_inner)
 }

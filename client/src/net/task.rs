@@ -14,11 +14,12 @@ use session::client::{CallId, Event};
 use session::object::{ObjectMessage, WireEvent};
 use tokio::sync::{mpsc, oneshot};
 
-use super::object::ObjectEntry;
+use super::object::{ObjectEntry, Operating};
 use super::stream::StreamEntry;
 use super::{Dropped, Generation, GroupEvent, NetEvent};
 use crate::connection::EndReason;
-use crate::limits::{UNSENT_MAX, WRITES_TRACED_MAX};
+use crate::limits::{CLOSE_PATIENCE, UNSENT_MAX, WRITES_TRACED_MAX};
+use crate::outlet::Outlet;
 use crate::peers::PeerEvent;
 use crate::traces::Traced;
 use crate::{Connection, Error, What};
@@ -40,6 +41,7 @@ pub(crate) struct Task {
     writes: VecDeque<(Arc<str>, Traced)>,
     pub(super) streams: BTreeMap<StreamId, StreamEntry>,
     pub(super) objects: BTreeMap<ObjectName, ObjectEntry>,
+    pub(super) operating: Operating,
     pub(super) groups: BTreeMap<MembershipId, mpsc::Sender<GroupEvent>>,
     pings: VecDeque<(u64, oneshot::Sender<()>)>,
     asked: u64,
@@ -47,6 +49,8 @@ pub(crate) struct Task {
     /// There is no server: another one is being searched, or none is wanted.
     lost: bool,
     closing: Option<oneshot::Sender<Result<(), Error>>>,
+    /// Until when the last writes to objects may delay the close.
+    closes_by: Option<tokio::time::Instant>,
     /// Events for which a receiver has no room. Later events wait behind them.
     held: Option<Held>,
 }
@@ -78,12 +82,14 @@ impl Task {
             writes: VecDeque::new(),
             streams: BTreeMap::new(),
             objects: BTreeMap::new(),
+            operating: Operating::default(),
             groups: BTreeMap::new(),
             pings: VecDeque::new(),
             asked: 0,
             generation: 0,
             lost,
             closing: None,
+            closes_by: None,
             held: None,
         }
     }
@@ -93,8 +99,12 @@ impl Task {
         mut jobs: mpsc::Receiver<Job>,
         mut drops: mpsc::UnboundedReceiver<(Dropped, Option<Generation>)>,
     ) {
-        while self.closing.is_none() {
+        loop {
             self.deliver_events();
+            self.drive_operations();
+            if self.closes_by.is_some() && !self.has_open_writes() {
+                break;
+            }
             if self.survives_loss() {
                 continue;
             }
@@ -102,6 +112,7 @@ impl Task {
                 // Pending requests fail. Events that arrived before the end are still delivered.
                 let _ = self.over.set(over.clone());
                 jobs.close();
+                self.operating.close();
                 self.calls.clear();
                 self.opening.clear();
                 self.pings.clear();
@@ -114,10 +125,12 @@ impl Task {
             let room = self.connection.unsent() <= UNSENT_MAX;
             tokio::select! {
                 () = wait(&mut self.held) => self.held = None,
-                job = jobs.recv(), if room => match job {
+                job = jobs.recv(), if room && self.closes_by.is_none() => match job {
                     Some(job) => job(&mut self),
-                    None => break,
+                    None => self.begin_close(),
                 },
+                () = sleep_until(self.closes_by) => break,
+                () = sleep_until(self.operating.machine.deadline().map(Into::into)) => {}
                 Some((what, of)) = drops.recv() => {
                     if matches!(what, Dropped::Everything) {
                         let _ = self.over.set(EndReason::Session(session::client::Closed::Here));
@@ -135,6 +148,7 @@ impl Task {
         let _ = self
             .over
             .set(EndReason::Session(session::client::Closed::Here));
+        self.operating.close();
         let closed = self.connection.close().await;
         if let Some(answer) = self.closing {
             let _ = answer.send(closed);
@@ -151,6 +165,7 @@ impl Task {
             return false;
         }
         self.generation += 1;
+        self.operating.close();
         self.calls.clear();
         self.opening.clear();
         self.traced.clear();
@@ -278,6 +293,34 @@ impl Task {
 
     pub(super) fn close(&mut self, answer: oneshot::Sender<Result<(), Error>>) {
         self.closing = Some(answer);
+        self.begin_close();
+    }
+
+    fn begin_close(&mut self) {
+        self.closes_by = Some(tokio::time::Instant::now() + CLOSE_PATIENCE);
+    }
+
+    /// As [`Self::deliver`], for the events of an object.
+    pub(super) fn deliver_to<T: Send + 'static>(&mut self, to: &Outlet<T>, what: T) {
+        // An earlier event for the same receiver may be waiting.
+        let waiting = match self.held {
+            Some(_) => Some(what),
+            None => to.try_send(what),
+        };
+        if let Some(what) = waiting {
+            let to = to.clone();
+            self.hold(async move { to.send(what).await });
+        }
+    }
+
+    fn hold(&mut self, delivery: impl Future<Output = ()> + Send + 'static) {
+        let before = self.held.take();
+        self.held = Some(Box::pin(async move {
+            if let Some(before) = before {
+                before.await;
+            }
+            delivery.await;
+        }));
     }
 
     /// Delivers an event, now or when the receiver has room.
@@ -287,13 +330,9 @@ impl Task {
             Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(what)) => {
                 let to = to.clone();
-                let before = self.held.take();
-                self.held = Some(Box::pin(async move {
-                    if let Some(before) = before {
-                        before.await;
-                    }
+                self.hold(async move {
                     let _ = to.send(what).await;
-                }));
+                });
             }
         }
     }
@@ -329,6 +368,12 @@ impl Task {
     fn handle_event(&mut self, event: Event, at: Instant) {
         match event {
             Event::StreamReady { call, stream } => self.opened(call, stream),
+            Event::Result { call, value } if self.operating.has(call) => {
+                self.operating.handle_answer(call, Ok(value));
+            }
+            Event::Failed { call, status } if self.operating.has(call) => {
+                self.operating.handle_answer(call, Err(status));
+            }
             Event::Result { call, value } => {
                 self.traced.remove(&call);
                 if let Some(answer) = self.calls.remove(&call) {
@@ -408,7 +453,7 @@ impl Task {
                     let _ = self.session().delete_stream(*stream);
                 }
             }
-            Dropped::Object(name) => self.release(name),
+            Dropped::Object(name, user) => self.leave_object(name, *user),
             Dropped::Group(group) => self.leave_group(*group),
             // This ends the task.
             Dropped::Everything => {}
@@ -419,6 +464,13 @@ impl Task {
 async fn wait(held: &mut Option<Held>) {
     match held {
         Some(held) => held.await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn sleep_until(deadline: Option<tokio::time::Instant>) {
+    match deadline {
+        Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }

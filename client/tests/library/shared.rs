@@ -333,7 +333,7 @@ async fn two_connections_share_an_object_and_messages() {
     let kind = ObjectKind::Temporary;
     let (ours, mut seen) = SharedObject::connect(&a, "chat", kind).await.unwrap();
     let (theirs, mut heard) = SharedObject::connect(&b, "chat", kind).await.unwrap();
-    let twice = SharedObject::connect(&a, "chat", kind).await;
+    let twice = SharedObject::connect(&a, "chat", ObjectKind::Persistent).await;
     assert!(matches!(twice, Err(client::Error::InUse(_))));
 
     ours.set("who", "amy".into()).await.unwrap();

@@ -1,10 +1,15 @@
 //! Clients of a script that use several servers: `MultiConnection` in Rust and JavaScript, and the command line.
 
 mod commands;
+mod earlier;
+mod endings;
+mod facade;
 mod plain;
 mod program;
 mod relay;
+mod rooms;
 mod scenarios;
+mod workload;
 
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Settings, until, until_some};
@@ -23,6 +28,13 @@ application.onConnect = function (client, name) {
 };
 application.onDisconnect = function (client) { events.push('-' + client.name); };
 Client.prototype.who = function () { return this.name + '/' + arguments.length; };
+Client.prototype.address = function () { return this.uri; };
+Client.prototype.evict = function () {
+    for (var i = application.clients.length - 1; i >= 0; i--) {
+        if (application.clients[i] != this) application.disconnect(application.clients[i]);
+    }
+    return true;
+};
 Client.prototype.events = function () { return events.join(); };
 Client.prototype.present = function () { return application.clients.length; };
 Client.prototype.add = function (step) {

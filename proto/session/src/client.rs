@@ -23,6 +23,7 @@ mod error;
 mod event;
 pub mod limits;
 pub mod object;
+pub mod operations;
 mod response;
 mod setup;
 #[cfg(test)]

@@ -21,9 +21,9 @@ use crate::exit::Failure;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The five processes. They are killed on drop.
-pub(super) struct Selvage {
+pub(in crate::bench) struct Selvage {
     processes: Vec<Child>,
-    edges: Vec<SocketAddr>,
+    pub(in crate::bench) edges: Vec<SocketAddr>,
     _folder: TempDir,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Fanout {
 
 impl Selvage {
     /// Starts three origins, with their logs in a folder, and two edges.
-    pub(super) async fn start() -> Result<Self, Failure> {
+    pub(in crate::bench) async fn start() -> Result<Self, Failure> {
         let folder = TempDir::new().map_err(|source| here("cannot make a folder", source))?;
         let mut held = Vec::new();
         let mut origins = Vec::new();
@@ -77,7 +77,8 @@ impl Selvage {
             command
                 .args(["edge", "--id", &format!("edge-{place}")])
                 .args(["--origins", &origins.join(",")])
-                .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+                .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
+                .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
             let mut edge = spawn(command)?;
             edges.push(listening(&mut edge, "rtmp").await?);
             processes.push(edge);
@@ -116,12 +117,12 @@ impl Selvage {
         })
     }
 
-    /// The processes.
-    fn pids(&self) -> Vec<u32> {
+    /// The processes: the origins, and then the edges.
+    pub(in crate::bench) fn pids(&self) -> Vec<u32> {
         self.processes.iter().filter_map(Child::id).collect()
     }
 
-    async fn connect(&self, turn: usize) -> Result<NetConnection, Failure> {
+    pub(in crate::bench) async fn connect(&self, turn: usize) -> Result<NetConnection, Failure> {
         let addr = self.edges[turn % self.edges.len()];
         let target: Target = format!("rtmp://{addr}/bench")
             .parse()

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use amf::Value;
+use model::ObjectName;
 use session::RequestId;
 use session::client::calls::Output;
 use tokio::sync::oneshot;
@@ -11,12 +12,12 @@ use super::Driver;
 use crate::Error;
 use crate::multi::MultiEvent;
 use crate::multi::machine::Machine;
-use crate::multi::server::ServerCommand;
+use crate::multi::server::{Caller, ServerCommand};
 
 /// Marks the requests of numbered calls: any connection can carry their response.
 const NUMBERED: u64 = 1 << 63;
 
-pub(super) type Responder = oneshot::Sender<Result<Value, Error>>;
+pub(in crate::multi) type Responder = oneshot::Sender<Result<Value, Error>>;
 
 impl Driver {
     pub(in crate::multi) fn call(
@@ -28,6 +29,31 @@ impl Driver {
         self.machine.as_ref().ok_or(Error::Disconnected)?;
         let number = self.calls.call(method, args, Instant::now())?;
         self.responders.insert(number, responder);
+        Ok(())
+    }
+
+    /// Calls a method of the primary itself. The call is never repeated.
+    pub(in crate::multi) fn call_edge(
+        &mut self,
+        method: String,
+        args: Vec<Value>,
+        responder: Responder,
+    ) -> Result<(), Error> {
+        let machine = self.machine.as_mut().ok_or(Error::Disconnected)?;
+        let server = machine.primary().ok_or(Error::Disconnected)?;
+        let object = args.first().and_then(Value::as_str).map(ObjectName::new);
+        if let ("selvage.lock" | "selvage.unlock", Some(Ok(object))) = (method.as_str(), object) {
+            machine.count_lock(&object, Instant::now());
+        }
+        let caller = Caller::Program(responder);
+        self.ask(
+            server,
+            ServerCommand::Call {
+                caller,
+                method,
+                args,
+            },
+        );
         Ok(())
     }
 
@@ -79,7 +105,7 @@ impl Driver {
                     self.ask(
                         server,
                         ServerCommand::Call {
-                            request,
+                            caller: Caller::Script(request),
                             method,
                             args,
                         },

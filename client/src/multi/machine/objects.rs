@@ -6,19 +6,25 @@ use std::time::Instant;
 use bytes::Bytes;
 use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
 use model::{ObjectKind, ObjectName, SlotName, SlotValue, Version};
-use session::object::Position;
+use session::client::operations::Refusal;
+use session::object::{Position, status};
 
 use super::requests::is_of_nothing;
 use super::server::Server;
 use super::{Full, Machine, Notice, Output, Settled, Ticket};
 use crate::multi::history::{Dirty, Expected, History, Queued};
-use crate::multi::limits::{SETTLE_PATIENCE, WAITING_MAX};
+use crate::multi::limits::{REOPEN_PAUSE, SETTLE_PATIENCE, WAITING_MAX};
 use crate::multi::mirror::{Delivery, Folded, Mirror, Receipt};
 
 impl Machine {
     /// The program subscribes to an object.
-    pub(in crate::multi) fn object(&mut self, name: &ObjectName, kind: ObjectKind) {
-        if self.objects.contains_key(name) {
+    pub(in crate::multi) fn object(&mut self, name: &ObjectName, kind: ObjectKind, now: Instant) {
+        if let Some(history) = self.objects.get_mut(name) {
+            history.users += 1;
+            if history.users == 1 {
+                history.begun = false;
+                self.follow(name, None, now);
+            }
             return;
         }
         self.objects.insert(name.clone(), History::new(kind));
@@ -29,14 +35,73 @@ impl Machine {
         }
     }
 
+    /// The program undoes one [`Self::object`].
+    pub(in crate::multi) fn close_object(&mut self, name: &ObjectName, now: Instant) {
+        if let Some(history) = self.objects.get_mut(name) {
+            history.users = history.users.saturating_sub(1);
+            if history.users == 0 {
+                self.operations.leave(name, now);
+            }
+        }
+        self.flush(now);
+    }
+
+    /// Releases closed objects once their requests are answered: an edge answers no request after the release.
+    fn release_closed(&mut self) {
+        let (requests, operations) = (&self.requests, &self.operations);
+        let closed = self.objects.extract_if(.., |name, history| {
+            history.users == 0
+                && history.waiting() == 0
+                && !requests.is_open_for(name)
+                && operations.pending().all(|it| it.object != *name)
+                && operations.present_in().all(|it| it != name)
+        });
+        for (object, history) in closed {
+            self.last.remove(&object);
+            for (server, this) in self.servers.iter_mut().enumerate() {
+                if this.mirrors.remove(&object).is_some() {
+                    self.output.push_back(Output::Ask {
+                        server,
+                        object: object.clone(),
+                        kind: history.kind,
+                        version: history.version,
+                        ask: ObjectAsk::Release,
+                    });
+                }
+            }
+        }
+    }
+
+    pub(super) fn reopen_deadline(&self) -> Option<Instant> {
+        let mirrors = self.servers.iter().flat_map(|it| it.mirrors.values());
+        mirrors.filter_map(|it| it.reopen_at).min()
+    }
+
+    /// Subscribes again where an edge could not open an object, as happens while the origins have no majority.
+    pub(super) fn reopen_failed(&mut self, now: Instant) {
+        let mut due = Vec::new();
+        for (server, this) in self.servers.iter().enumerate() {
+            let mirrors = this.mirrors.iter();
+            let failed = mirrors.filter(|(_, it)| it.reopen_at.is_some_and(|at| at <= now));
+            due.extend(failed.map(|(object, _)| (server, object.clone())));
+        }
+        for (server, object) in due {
+            self.subscribe(server, &object);
+        }
+    }
+
     /// How many objects are set up.
     pub(in crate::multi) fn objects(&self) -> usize {
         self.objects.len()
     }
 
+    pub(in crate::multi) fn kind(&self, name: &ObjectName) -> Option<ObjectKind> {
+        self.objects.get(name).map(|it| it.kind)
+    }
+
     /// Whether the object is set up.
     pub(in crate::multi) fn has_object(&self, name: &ObjectName) -> bool {
-        self.objects.contains_key(name)
+        self.objects.get(name).is_some_and(|it| it.users > 0)
     }
 
     /// The program sets or removes a slot.
@@ -135,8 +200,14 @@ impl Machine {
         else {
             return;
         };
-        let folded = mirror.fold(update, positions, own);
+        let mut folded = mirror.fold(update, positions, own);
+        if is_primary && mirror.live {
+            let has = |slot: &_| mirror.slots.contains_key(slot);
+            self.operations.handle_slots(&update.name, has, now);
+        }
         mirror.since = mirror.since.or(mirror.live.then_some(now));
+        let reopen_at = mirror.reopen_at.unwrap_or(now + REOPEN_PAUSE);
+        mirror.reopen_at = (mirror.has_failed && !mirror.live).then_some(reopen_at);
         for event in &update.events {
             if let ObjectEvent::Status(status) = event
                 && !is_of_nothing(update)
@@ -146,15 +217,17 @@ impl Machine {
                     server,
                     status: *status,
                 };
-                self.output.push_back(Output::Notify(reported));
+                self.notify(reported);
             }
         }
+        self.keep_gapless(server, &update.name, &mut folded);
         if is_primary {
             self.follow(&update.name, Some((update, &folded)), now);
             for receipt in &folded.receipts {
                 self.sent(&update.name, *receipt);
             }
             self.subscribe_again(server, &update.name);
+            self.fill_gap(server, &update.name);
             self.flush(now);
         } else if let Some(history) = self.objects.get_mut(&update.name) {
             let sends = folded.sends.iter();
@@ -191,12 +264,24 @@ impl Machine {
             .or_else(|| self.last.get(object));
         let mut mirror = known.map(Mirror::handed_on).unwrap_or_default();
         mirror.passed = history.messages.count();
-        self.output.push_back(Output::Ask {
-            server,
-            object: object.clone(),
-            kind: history.kind,
-            version: mirror.version,
-            ask: ObjectAsk::Use,
+        mirror.follows = self.servers.get(server).is_some_and(|it| it.has_rooms);
+        mirror.from = history.messages.last();
+        let (kind, version) = (history.kind, mirror.version);
+        self.output.push_back(match mirror.follows {
+            true => Output::Follow {
+                server,
+                object: object.clone(),
+                kind,
+                version,
+                after: mirror.from,
+            },
+            false => Output::Ask {
+                server,
+                object: object.clone(),
+                kind,
+                version,
+                ask: ObjectAsk::Use,
+            },
         });
         if let Some(this) = self.servers.get_mut(server) {
             this.mirrors.insert(object.clone(), mirror);
@@ -204,6 +289,7 @@ impl Machine {
     }
 
     pub(super) fn switch(&mut self, server: usize, object: &ObjectName, now: Instant) {
+        self.report_gap(server, object);
         let Some(mirror) = self.servers.get(server).and_then(|s| s.mirrors.get(object)) else {
             return;
         };
@@ -215,6 +301,7 @@ impl Machine {
         }
         self.follow(object, None, now);
         self.subscribe_again(server, object);
+        self.fill_gap(server, object);
     }
 
     /// Reports the differences between the primary's copy and what was reported.
@@ -263,7 +350,11 @@ impl Machine {
 
     /// The primary confirms that our message was delivered.
     fn sent(&mut self, object: &ObjectName, receipt: Receipt) {
-        let Receipt { seq, position } = receipt;
+        let Receipt {
+            seq,
+            position,
+            follows,
+        } = receipt;
         // If the primary has skipped the message, another server may have it.
         let history = self.objects.get_mut(object).zip(position);
         let skipped = history.map(|(history, position)| history.messages.pass(position));
@@ -271,7 +362,7 @@ impl Machine {
             self.notify_send(object, payload);
         }
         let (ticket, unheard) = self.requests.sent(seq);
-        if let Some(payload) = unheard {
+        if let Some(payload) = unheard.filter(|_| !follows) {
             if let Some(history) = self.objects.get_mut(object) {
                 let payload = payload.clone();
                 history.messages.record(&Delivery { payload, position });
@@ -292,7 +383,7 @@ impl Machine {
         }
     }
 
-    fn notify_send(&mut self, object: &ObjectName, payload: Bytes) {
+    pub(super) fn notify_send(&mut self, object: &ObjectName, payload: Bytes) {
         let ticket = self.requests.echoed(object, &payload);
         self.settle_send(object, ticket);
         self.notify(Notice::Send {
@@ -303,27 +394,45 @@ impl Machine {
 
     /// Sends queued changes and messages, as far as the primary accepts them.
     pub(super) fn flush(&mut self, now: Instant) {
+        self.request_waiting(now);
+        self.release_closed();
+    }
+
+    fn request_waiting(&mut self, now: Instant) {
         let Some(server) = self.resumed_primary() else {
             return;
         };
+        let mirrors = self.servers.get(server).map(|it| &it.mirrors);
         for (object, history) in &mut self.objects {
+            if let Some(refusal) = mirrors.and_then(|it| it.get(object)?.refusal) {
+                let settle = |ticket| Output::Settle(ticket, Settled::Refused(refusal));
+                self.output.extend(history.take_waiting().map(settle));
+                let why = "the server has refused the object";
+                (self.operations).refuse(Some(object), &Refusal::new(status::code(refusal), why));
+            }
             if history.behind {
                 continue;
             }
-            let (requests, settled) = self.requests.take(object, history, now);
+            // The edge does not keep the order between operations and writes.
+            let is_held = |dirty: &Dirty| {
+                self.operations.pending().any(|it| {
+                    it.object == *object
+                        && it.operation.slot() == Some(&dirty.slot)
+                        && it.tickets.first() < Some(&dirty.ticket)
+                })
+            };
+            let (requests, settled) = self.requests.take(object, history, is_held, now);
             self.output
                 .extend(requests.iter().map(|it| it.output(server)));
             let settled = settled.into_iter();
             self.output
                 .extend(settled.map(|(ticket, how)| Output::Settle(ticket, how)));
         }
+        self.request_operations(server, now);
     }
 
     fn waiting(&self) -> usize {
-        self.objects
-            .values()
-            .map(|history| history.dirty.len() + history.queue.len())
-            .sum()
+        self.objects.values().map(History::waiting).sum()
     }
 
     pub(super) fn expire_waiting(&mut self, now: Instant) {

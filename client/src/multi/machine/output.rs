@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use model::object::{ObjectAsk, ObjectStatus};
 use model::{ObjectKind, ObjectName, SlotName, SlotValue, Version};
+use session::client::operations::{Call, Outcome};
+use session::object::Position;
 
 /// Identifies a change or message of the program until its result.
 pub(in crate::multi) type Ticket = u64;
@@ -24,6 +26,8 @@ pub(in crate::multi) enum Output {
     Dial(usize),
     /// Close the server's connection or stop dialling it.
     HangUp(usize),
+    /// Use a new session from the next [`Self::Dial`] on.
+    Renew,
     /// Ping the server.
     Ping(usize),
     /// Send the number of the next request to the server; then call [`Machine::resumed`].
@@ -36,6 +40,18 @@ pub(in crate::multi) enum Output {
         version: Version,
         ask: ObjectAsk,
     },
+    /// Subscribe to an object, and to its messages after a position.
+    Follow {
+        server: usize,
+        object: ObjectName,
+        kind: ObjectKind,
+        version: Version,
+        after: Option<Position>,
+    },
+    /// Make the call of an operation; then call [`Machine::operated`].
+    Operate { server: usize, call: Call },
+    /// An operation has its result.
+    Operated(Ticket, Outcome),
     /// Notify the program.
     Notify(Notice),
     /// A change or message has its result.
@@ -66,6 +82,24 @@ pub(in crate::multi) enum Notice {
         server: usize,
         status: ObjectStatus,
     },
+    /// Some messages may be missing.
+    Missed {
+        object: ObjectName,
+        server: usize,
+    },
+}
+
+impl Notice {
+    /// The object that it is about.
+    pub(super) const fn object(&self) -> Option<&ObjectName> {
+        match self {
+            Self::Setup { .. } | Self::Server { .. } => None,
+            Self::Sync { object, .. }
+            | Self::Send { object, .. }
+            | Self::Status { object, .. }
+            | Self::Missed { object, .. } => Some(object),
+        }
+    }
 }
 
 /// The state of a server.

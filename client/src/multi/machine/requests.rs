@@ -12,7 +12,7 @@ use model::{ObjectKind, ObjectName, SlotName, SlotOp, SlotValue, Version};
 use session::client::object::MARK;
 
 use super::{Output, Settled, Ticket};
-use crate::multi::history::{Expected, History, Verdict};
+use crate::multi::history::{Dirty, Expected, History, Verdict};
 use crate::multi::limits::{ANSWER_PATIENCE, REQUEST_BYTES_MAX, WINDOW};
 
 /// A slot that programs do not use: removing it changes nothing and uses up a request number.
@@ -131,6 +131,7 @@ impl Requests {
         &mut self,
         object: &ObjectName,
         history: &mut History,
+        is_held: impl Fn(&Dirty) -> bool,
         now: Instant,
     ) -> (Vec<Request>, Vec<(Ticket, Settled)>) {
         if self.repeat_at.is_some() {
@@ -160,7 +161,7 @@ impl Requests {
             let large = dirty.extract_if(.., |it| !self.plain && is_too_large(it.bytes()));
             settled.extend(large.map(|it| (it.ticket, refused.clone())));
             let stale;
-            (batch, stale) = history.take_batch();
+            (batch, stale) = history.take_batch(is_held);
             let stale = stale.into_iter();
             settled.extend(stale.map(|(ticket, value)| (ticket, Settled::Reject(value))));
         }
@@ -195,6 +196,11 @@ impl Requests {
         if !self.rows.is_empty() || self.next == 1 {
             return;
         }
+        self.use_number(object, history, now);
+    }
+
+    /// Counts a request that has no result here, and is repeated without its content.
+    pub(super) fn use_number(&mut self, object: &ObjectName, history: &History, now: Instant) {
         self.push(object, history, Ask::Write(Vec::new()), Vec::new(), now);
         if let Some(row) = self.rows.back_mut() {
             row.state = State::Void;
@@ -236,6 +242,12 @@ impl Requests {
             .map_or(&[], Request::ops)
     }
 
+    /// Whether a request about the object has no answer.
+    pub(super) fn is_open_for(&self, object: &ObjectName) -> bool {
+        let mut rows = self.rows.iter();
+        rows.any(|row| row.is_open() && row.object == *object)
+    }
+
     /// The slots of an object with an unanswered change of our own.
     pub(super) fn open_slots(&self, object: &ObjectName) -> BTreeSet<SlotName> {
         self.rows
@@ -268,6 +280,26 @@ impl Requests {
             .map(|sent| sent + ANSWER_PATIENCE);
         let repeat = self.repeat_deadline().filter(|_| primary);
         merged.chain(expire).chain(overdue).chain(repeat).min()
+    }
+
+    /// When to conclude that the Raft log has forgotten the session: the edge then delivers our messages, and confirms none.
+    pub(super) fn forgotten_at(&self) -> Option<Instant> {
+        let unconfirmed = self
+            .rows
+            .iter()
+            .filter(|row| row.is_open() && row.delivered);
+        let sent = unconfirmed.filter_map(|row| row.sent).min();
+        sent.filter(|_| !self.plain).map(|it| it + ANSWER_PATIENCE)
+    }
+
+    /// Ends all requests, and starts the numbers over.
+    pub(super) fn restart(&mut self) -> Vec<(Ticket, Settled)> {
+        let settled = self.abandon();
+        *self = Self {
+            outcome_wait: self.outcome_wait,
+            ..Self::default()
+        };
+        settled
     }
 
     /// Whether a request to the primary has timed out.

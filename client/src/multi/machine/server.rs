@@ -15,6 +15,10 @@ pub(super) struct Server {
     pub(super) attempts: u32,
     /// It has answered a ping, so its silence means something.
     pub(super) answers: bool,
+    /// It has operations, and keeps messages for a client that changes edges.
+    pub(super) has_rooms: bool,
+    /// The cluster that it has named at its last accepted connection.
+    pub(super) cluster: Option<String>,
     pub(super) mirrors: BTreeMap<ObjectName, Mirror>,
 }
 
@@ -32,6 +36,7 @@ pub(super) enum Link {
     Down {
         again: Instant,
     },
+    Closed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +77,7 @@ impl Server {
         else {
             return match self.link {
                 Link::Down { again } => Some(again),
-                Link::Dialling | Link::Up { .. } => None,
+                Link::Dialling | Link::Up { .. } | Link::Closed => None,
             };
         };
         let ping = (!pinged).then_some(received + PING_AFTER);

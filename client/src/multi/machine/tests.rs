@@ -3,6 +3,7 @@
 mod lab;
 mod outcomes;
 mod positions;
+mod rooms;
 
 use std::time::Duration;
 
@@ -535,7 +536,8 @@ fn a_server_that_could_not_open_the_object_is_asked_again_as_the_primary() {
     for fails_first in [true, false] {
         let mut lab = Lab::new(2);
         (0..2).for_each(|server| lab.up(server));
-        lab.machine.object(&object(), model::ObjectKind::Temporary);
+        lab.machine
+            .object(&object(), model::ObjectKind::Temporary, lab.now);
         lab.drain();
         lab.edges[1].asks.clear();
         lab.settle_all();

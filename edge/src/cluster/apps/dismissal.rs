@@ -31,9 +31,11 @@ impl Dismissal {
         match self.cause {
             Cause::Unreachable => "origin_unreachable",
             Cause::Overloaded => "limit",
-            Cause::Lost | Cause::UnknownClient | Cause::Undecided | Cause::Application | Cause::Dismissed => {
-                "script_rejected"
-            }
+            Cause::Lost
+            | Cause::UnknownClient
+            | Cause::Undecided
+            | Cause::Application
+            | Cause::Dismissed => "script_rejected",
         }
     }
 }

@@ -135,6 +135,12 @@ impl Status {
         }
     }
 
+    /// Whether it says that the application's script has rejected or disconnected the client.
+    #[must_use]
+    pub fn is_dismissal(&self) -> bool {
+        crate::numbered::Cause::is_dismissal(&self.info, &self.description)
+    }
+
     /// Whether it reports an error.
     #[must_use]
     pub fn is_error(&self) -> bool {

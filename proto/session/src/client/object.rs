@@ -167,6 +167,12 @@ impl RemoteObject {
         &self.name
     }
 
+    /// Whether it is persistent.
+    #[must_use]
+    pub const fn kind(&self) -> ObjectKind {
+        self.kind
+    }
+
     /// The version of the slots; 0 if there is none.
     #[must_use]
     pub const fn version(&self) -> u32 {
@@ -183,6 +189,16 @@ impl RemoteObject {
     #[must_use]
     pub fn is_waiting(&self) -> bool {
         self.pending_clear || !self.pending.is_empty() || matches!(self.swap, Some(Swap::Sent(..)))
+    }
+
+    /// Whether a write that concerns the slot has no answer yet.
+    #[must_use]
+    pub fn is_writing(&self, slot: &SlotName) -> bool {
+        self.dirty_clear
+            || self.pending_clear
+            || self.dirty.contains_key(slot)
+            || self.pending.contains_key(slot)
+            || matches!(&self.swap, Some(Swap::Sent(ours, _)) if ours == slot)
     }
 
     /// Whether there are writes that have not been sent.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 
 use super::{Requests, Settled, Ticket, is_of_nothing};
-use crate::multi::limits::{OUTCOME_WAIT_MAX, REPEAT_PAUSE, SETTLE_PATIENCE};
+use crate::multi::limits::{REPEAT_PAUSE, SETTLE_PATIENCE};
 use crate::multi::mirror::is_mark;
 
 /// What an update says about the oldest pending request of its object.
@@ -21,7 +21,7 @@ pub(super) enum Reading {
 
 impl Requests {
     pub(in crate::multi::machine) fn await_outcomes(&mut self, limit: Option<Duration>) {
-        self.outcome_wait = limit.map(|limit| limit.min(OUTCOME_WAIT_MAX));
+        self.outcome_wait = limit;
     }
 
     /// After this time the result of a request counts as unknown.

@@ -59,6 +59,8 @@ pub(super) struct Lab {
     pub(super) resumes: Vec<usize>,
     pub(super) answer_resumes: bool,
     pub(super) tickets: Ticket,
+    /// Outputs for edges with operations, which the test answers itself.
+    pub(super) of_rooms: Vec<Output>,
 }
 
 pub(super) fn object() -> ObjectName {
@@ -88,6 +90,7 @@ impl Lab {
             resumes: Vec::new(),
             answer_resumes: true,
             tickets: 0,
+            of_rooms: Vec::new(),
         };
         lab.ledger.version = 1;
         lab.drain();
@@ -100,7 +103,8 @@ impl Lab {
         for edge in 0..edges {
             lab.up(edge);
         }
-        lab.machine.object(&object(), ObjectKind::Temporary);
+        lab.machine
+            .object(&object(), ObjectKind::Temporary, lab.now);
         lab.drain();
         lab.settle_all();
         lab
@@ -141,6 +145,12 @@ impl Lab {
                     version,
                     ..
                 } => self.edges[server].asks.push_back((ask, version)),
+                output @ (Output::Renew
+                | Output::Follow { .. }
+                | Output::Operate { .. }
+                | Output::Operated(..)) => {
+                    self.of_rooms.push(output);
+                }
                 Output::Notify(reported) => self.reported.push(reported),
                 Output::Settle(ticket, settled) => {
                     assert!(
@@ -505,6 +515,7 @@ impl Lab {
                 Notice::Setup { .. }
                 | Notice::Server { .. }
                 | Notice::Sync { .. }
+                | Notice::Missed { .. }
                 | Notice::Status { .. } => None,
             })
             .collect();
