@@ -3,7 +3,7 @@
 //!
 //! * every command has exactly one answer;
 //! * counters and lists have each accepted operation once, and no refused one;
-//! * every handle has heard a gapless part of one sequence of messages, or was told of the gap;
+//! * every handle has heard a gapless part of one sequence of messages, or was told of the gap, which needs the death of an origin;
 //! * exactly the clients that should be present are;
 //! * all clients have the same slots.
 //!
@@ -79,9 +79,13 @@ fn run(seed: u64, time: Duration) {
             .iter()
             .map(|it| format!("rtmp://{}/rooms", it.addr)),
     );
+    // Origins keep messages in memory. All other faults end within the time for which they do.
+    let kills_origin =
+        |it: &Step| matches!(&it.fault, Fault::Kill(who) if !matches!(who, Who::Edge(_)));
+    let may_miss = nemesis.plan.iter().any(kills_origin);
     let [has_begun, is_calm] = [false, false].map(AtomicBool::new);
     let verdict = std::thread::scope(|scope| {
-        let clients = scope.spawn(|| drive(seed, &urls, &has_begun, &is_calm));
+        let clients = scope.spawn(|| drive(seed, &urls, may_miss, &has_begun, &is_calm));
         until("the clients have begun", PLAYER, || {
             has_begun.load(Ordering::Relaxed) || clients.is_finished()
         });
@@ -111,7 +115,13 @@ fn run(seed: u64, time: Duration) {
 }
 
 /// Runs the clients until the faults have ended, and checks the results. Returns a summary.
-fn drive(seed: u64, urls: &[String], has_begun: &AtomicBool, is_calm: &AtomicBool) -> String {
+fn drive(
+    seed: u64,
+    urls: &[String],
+    may_miss: bool,
+    has_begun: &AtomicBool,
+    is_calm: &AtomicBool,
+) -> String {
     let mut dice = Dice::new(seed, 55);
     let start = |number: usize| {
         let language = [Language::Rust, Language::JavaScript][number % 2];
@@ -154,7 +164,7 @@ fn drive(seed: u64, urls: &[String], has_begun: &AtomicBool, is_calm: &AtomicBoo
     until_ok(SOON, || {
         clients.iter_mut().for_each(Client::ask_states);
         settle(&mut clients);
-        check::check(&clients, &plain)
+        check::check(&clients, &plain, may_miss)
     })
 }
 

@@ -1,6 +1,6 @@
 //! Compares what the clients were told with the state at the end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value as Json;
 
@@ -18,12 +18,16 @@ macro_rules! require {
     };
 }
 
-/// Returns a summary, or the first violation.
-pub(super) fn check(clients: &[Client], plain: &[Command]) -> Result<String, String> {
+/// Returns a summary, or the first violation. Unless `may_miss`, even a reported gap in the messages of an anchor is one.
+pub(super) fn check(
+    clients: &[Client],
+    plain: &[Command],
+    may_miss: bool,
+) -> Result<String, String> {
     let all = Vec::from_iter(clients.iter().flat_map(|it| &it.commands).chain(plain));
     for object in OBJECTS {
         let commands = Vec::from_iter(all.iter().copied().filter(|it| it.object == object));
-        check_object(clients, object, &commands)
+        check_object(clients, object, &commands, may_miss)
             .map_err(|why| format!("object {object}: {why}"))?;
     }
     let mut counts = BTreeMap::<&str, usize>::new();
@@ -63,7 +67,12 @@ pub(super) fn check(clients: &[Client], plain: &[Command]) -> Result<String, Str
     ))
 }
 
-fn check_object(clients: &[Client], object: &str, commands: &[&Command]) -> Result<(), String> {
+fn check_object(
+    clients: &[Client],
+    object: &str,
+    commands: &[&Command],
+    may_miss: bool,
+) -> Result<(), String> {
     let state = common_state(clients, object)?;
     let of = |key: &str, value: &str| {
         Vec::from_iter(commands.iter().copied().filter(|it| it.words[key] == value))
@@ -93,7 +102,7 @@ fn check_object(clients: &[Client], object: &str, commands: &[&Command]) -> Resu
         present == expected,
         "{present:?} are present, and not {expected:?}"
     );
-    check_messages(clients, object, &of("op", "send"))
+    check_messages(clients, object, &of("op", "send"), may_miss)
 }
 
 fn texts(list: &Json) -> Vec<&str> {
@@ -180,19 +189,32 @@ fn check_sequence(values: &[&str], commands: &[&Command], is_whole: bool) -> Res
     Ok(())
 }
 
-fn check_messages(clients: &[Client], object: &str, sends: &[&Command]) -> Result<(), String> {
+fn check_messages(
+    clients: &[Client],
+    object: &str,
+    sends: &[&Command],
+    may_miss: bool,
+) -> Result<(), String> {
     let handles = clients.iter().flat_map(|client| {
         let handles = client.handles.iter().enumerate();
         handles
             .filter(|(_, it)| it.object == object)
             .map(move |(number, it)| (client, number, it))
     });
-    // The faults end well within the time for which the cluster keeps messages.
-    let mut reference = Vec::new();
+    let mut reference: Vec<&str> = Vec::new();
     for (client, _, anchor) in handles.clone().filter(|(.., it)| it.state == State::Anchor) {
-        let heard: Option<Vec<&str>> = anchor.heard.iter().map(Option::as_deref).collect();
-        reference = heard.ok_or(format!("{} was told of a gap", client.name))?;
-        check_sequence(&reference, sends, true).map_err(|why| format!("{} {why}", client.name))?;
+        let heard = Vec::from_iter(anchor.heard.iter().flatten().map(String::as_str));
+        let is_whole = heard.len() == anchor.heard.len();
+        require!(is_whole || may_miss, "{} was told of a gap", client.name);
+        check_sequence(&heard, sends, is_whole).map_err(|why| format!("{} {why}", client.name))?;
+        if is_whole {
+            reference = heard;
+        }
+    }
+    if reference.is_empty() {
+        let heard = handles.clone().map(|(.., it)| it.heard.as_slice());
+        reference = merge(&Vec::from_iter(heard))?;
+        check_sequence(&reference, sends, false)?;
     }
     let mut last = BTreeMap::new();
     for message in &reference {
@@ -241,4 +263,28 @@ fn check_messages(clients: &[Client], object: &str, sends: &[&Command]) -> Resul
         );
     }
     Ok(())
+}
+
+/// One sequence that agrees with the order in which each handle has heard its messages.
+fn merge<'a>(lists: &[&'a [Option<String>]]) -> Result<Vec<&'a str>, String> {
+    let heard = |list: &&'a [Option<String>]| -> VecDeque<&'a str> {
+        list.iter().flatten().map(String::as_str).collect()
+    };
+    let mut lists = Vec::from_iter(lists.iter().map(heard));
+    let mut merged = Vec::new();
+    while lists.iter().any(|it| !it.is_empty()) {
+        let is_next = |message: &&str| {
+            (lists.iter()).all(|list| list.iter().position(|it| it == message).unwrap_or(0) == 0)
+        };
+        let next = lists
+            .iter()
+            .filter_map(|it| it.front().copied())
+            .find(is_next);
+        let next = next.ok_or("the handles have heard the messages in different orders")?;
+        for list in lists.iter_mut().filter(|it| it.front() == Some(&next)) {
+            list.pop_front();
+        }
+        merged.push(next);
+    }
+    Ok(merged)
 }
