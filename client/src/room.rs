@@ -37,7 +37,8 @@ impl Presence {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Waits until a client has joined, left or changed its state since the last call, and returns the members. Cancel-safe.
+    /// Waits until a client has joined, left or changed its state since the last call, and returns the members. The first call
+    /// returns at once. Cancel-safe.
     ///
     /// # Errors
     /// The object or its connection is closed.
@@ -53,7 +54,9 @@ pub(crate) struct Members(watch::Sender<BTreeMap<String, Member>>);
 
 impl Members {
     pub(crate) fn subscribe(&self) -> Presence {
-        Presence(self.0.subscribe())
+        let mut receiver = self.0.subscribe();
+        receiver.mark_changed();
+        Presence(receiver)
     }
 
     /// Takes the slots of presence out of an event. Returns false if the event had nothing else.
