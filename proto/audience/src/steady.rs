@@ -60,14 +60,14 @@ impl Steady {
             let has_passed = age_ms > window_ms && now.number.saturating_sub(it.number) >= SEGMENTS;
             !has_passed && age_ms <= WINDOW_MAX_MS
         });
-        self.0.push(now);
         let number = |it: &Viewers| it.segment.map(|segment| segment.number);
         let is_exact = reports
             .windows(2)
             .all(|it| it[0].quality == it[1].quality && number(&it[0]) == number(&it[1]));
         if is_exact {
-            return reports;
+            self.0.clear();
         }
+        self.0.push(now);
         let newest_first = self.0.iter().rev().map(|it| &it.reports);
         let lowest = newest_first.min_by_key(|it| total(it));
         lowest.cloned().unwrap_or(reports)
