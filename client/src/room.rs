@@ -10,6 +10,7 @@ use session::room::{FEATURE, PRESENCE_SLOT};
 use tokio::sync::watch;
 
 use crate::Error;
+pub(crate) use crate::sync::is_presence;
 use crate::sync::{SyncCode, SyncEvent};
 
 /// A client that is present in a shared object.
@@ -92,10 +93,6 @@ fn member(id: &str, slot: &Value) -> Member {
         by: text("by"),
         state: slot.get("state").cloned().unwrap_or_default(),
     }
-}
-
-pub(crate) fn is_presence(slot: &str) -> bool {
-    slot.starts_with(PRESENCE_SLOT)
 }
 
 /// The name of a slot that the program writes.

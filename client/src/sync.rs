@@ -54,6 +54,10 @@ pub struct Data {
     pub version: u32,
 }
 
+pub(crate) fn is_presence(slot: &str) -> bool {
+    slot.starts_with(session::room::PRESENCE_SLOT)
+}
+
 /// Decodes a value. Undefined if it cannot be decoded.
 pub(crate) fn read(value: &SlotValue) -> Value {
     session::object::decode_value(value).unwrap_or_default()
@@ -63,7 +67,7 @@ pub(crate) fn read(value: &SlotValue) -> Value {
 pub(crate) fn data(version: Version, slots: &BTreeMap<SlotName, SlotValue>) -> Data {
     let slots = slots
         .iter()
-        .filter(|(slot, _)| !crate::room::is_presence(slot.as_str()))
+        .filter(|(slot, _)| !is_presence(slot.as_str()))
         .map(|(slot, value)| (slot.as_str().to_owned(), read(value)));
     Data {
         slots: slots.collect(),

@@ -89,9 +89,12 @@ pub(crate) fn accepted(
             "data",
             Value::ecma_array([("version", Value::from(version))]),
         )
-        .with(crate::room::FEATURE, 1.0);
+        .with(ROOMS, 1.0);
     (Value::object(properties), status)
 }
+
+/// The property of `NetConnection.Connect.Success` that announces increments, appends, presence and missed messages.
+pub const ROOMS: &str = "selvageRooms";
 
 /// Parses a session id: 32 hexadecimal digits.
 pub(crate) fn session_id(text: &str) -> Option<SessionId> {

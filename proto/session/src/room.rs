@@ -16,12 +16,10 @@
 use amf::Value;
 use model::{ObjectName, SlotName, SlotValue};
 
+pub use crate::connect::ROOMS as FEATURE;
 use crate::numbered::whole;
 use crate::object::encode_value;
 pub use crate::object::status::{FOLLOW, MISSED, PASSED};
-
-/// The property of `NetConnection.Connect.Success` that announces these extensions.
-pub const FEATURE: &str = "selvageRooms";
 
 /// The call that adds to a number.
 pub const INCREMENT: &str = "selvage.increment";
