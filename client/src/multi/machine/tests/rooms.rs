@@ -191,6 +191,7 @@ fn an_object_that_could_not_be_opened_is_asked_for_again_and_a_refused_one_takes
         assert_eq!(lab.edges[0].asks.drain(..).count(), 1);
         let refusal = update(0, vec![ObjectEvent::Status(status)]);
         lab.machine.update(0, &refusal, &[], lab.now);
+        lab.drain();
         lab.pass(REOPEN_PAUSE);
     }
     assert_eq!(

@@ -201,7 +201,15 @@ impl Program {
                 let states = Vec::from_iter(members.iter().map(|it| show(&it.state)));
                 Ok(json!({ "version": data.version, "data": slots, "presence": states }))
             }
-            "quit" => Ok(json!(multi.nc_close().await?)),
+            "quit" => {
+                multi.nc_close().await?;
+                // These wait for an event, and not for a future of the client.
+                let handles = self.handles.take().into_values();
+                for id in handles.filter_map(|it| it.opening) {
+                    self.answer(&id, Err("closed".to_owned()));
+                }
+                Ok(Json::Null)
+            }
             other => panic!("{other}"),
         })
     }
