@@ -127,8 +127,14 @@ function handleEvent(kind, data) {
 /** @param {AbortSignal} signal */
 async function collectSamples(signal) {
   while (!signal.aborted) {
+    // A browser opens six connections to a port for all its tabs, so a hidden tab gives this one up.
+    const following = new AbortController();
+    const end = () => following.abort();
+    document.addEventListener("visibilitychange", () => document.hidden && end(), { signal: following.signal });
+    signal.addEventListener("abort", end, { signal: following.signal });
     // The page reports failures.
-    await follow(signal, handleEvent).catch(() => {});
+    await follow(following.signal, handleEvent).catch(() => {});
+    end();
     show(state, verdict(null));
     await pause();
     // An edge that has restarted has another path for the player.

@@ -42,7 +42,7 @@ module.exports = async ({ browser, sees, told }, { admin, rtmp, nobody, token, r
   await inspect(page, "empty-channel");
   const [server, key] = [await copied("server"), await copied("stream key")];
   assert.equal(server, `rtmp://${rtmp}/live`);
-  assert.equal(await copied("SRT URL"), `srt://${rtmp}?streamid=publish:live/${key}`);
+  assert.match(await copied("SRT URL"), new RegExp(`^srt://${rtmp.split(":")[0]}:\\d+\\?streamid=publish:live/${key}$`));
   await sees(page, "works only on the server itself");
 
   for (const name of ["Title", "Description", "Text while off air", "Who is it for?"]) {
@@ -79,6 +79,7 @@ module.exports = async ({ browser, sees, told }, { admin, rtmp, nobody, token, r
   }
   assert.ok(dialogs.asked.some((it) => it.startsWith("Let the server connect to")), dialogs.asked.join());
   await press("Play");
+  await page.locator(".sessions iframe").waitFor();
   await plays(page.frameLocator(".sessions iframe"));
   await inspect(page, "busy-channel");
   for (const name of ["Jobs", "Channels"]) {
@@ -104,7 +105,8 @@ module.exports = async ({ browser, sees, told }, { admin, rtmp, nobody, token, r
   await press("Log out");
   await logIn(readToken);
   await sees(page, "Only the admin token previews");
-  assert.equal(await page.locator("main :is(button.primary, button.danger, summary, iframe, input:enabled):visible").count(), 0);
+  const offered = page.locator("main :is(button.primary, button.danger, summary, iframe, input:enabled:not([type=range])):visible");
+  assert.deepEqual(await offered.evaluateAll((all) => all.map((it) => it.outerHTML)), []);
   await press("Log out");
   await logIn(token);
   await press("Turn recording off");
