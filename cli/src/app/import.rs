@@ -94,7 +94,7 @@ async fn request(
     let (instance, object) = name.ok_or("its path is not sharedobjects/INSTANCE/NAME.fso")?;
     let slots = match from {
         Some(server) => {
-            let server = server.clone().with_app(&instance_at(&server.app, instance));
+            let server = server.clone().with_app(instance_at(&server.app, instance));
             let slots = download(&server, object, &flags.connect_args);
             let slots = tokio::time::timeout(DEPLOY_PATIENCE, slots).await;
             slots

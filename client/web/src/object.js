@@ -51,6 +51,9 @@ const NOBODY = Object.freeze([]);
 /** The most items that the server keeps in a list. */
 const LIST_MAX = 4096;
 
+/** Edges refuse a longer name, and close the connection after one of over 1,024 bytes. */
+const OBJECT_NAME_BYTES_MAX = 255;
+
 /**
  * A shared object. Events: `sync` with `changes`; `presence` with `joined`, `changed` and `left`; `missed` when messages may be
  * missing; and `netStatus` with `info`.
@@ -106,6 +109,9 @@ export class SharedObject extends Emitter {
   constructor(name, persistent) {
     super();
     this.#name = String(name);
+    if (new TextEncoder().encode(this.#name).length > OBJECT_NAME_BYTES_MAX) {
+      throw new RangeError(`the name of an object has at most ${OBJECT_NAME_BYTES_MAX} bytes`);
+    }
     this.#isPersistent = Boolean(persistent);
   }
 

@@ -1,7 +1,7 @@
 // Increments, appends and presence of one connection. They are calls with numbers of their own: `proto/session/src/room.rs`.
 
 import { REPEAT_MAX, REPEAT_PAUSE } from "./outcome.js";
-import { StatusError, UNAVAILABLE, UNDECIDED, UNSUPPORTED, errorOf } from "./status.js";
+import { StatusError, TOO_FAST, UNAVAILABLE, UNDECIDED, UNSUPPORTED, errorOf } from "./status.js";
 
 /**
  * @typedef {import("./connection.js").NetConnection} NetConnection
@@ -148,7 +148,7 @@ export class Operations {
       this.#end(operation);
       operation.owner.noteProgress();
       operation.resolve(result?.value);
-    } else if (mayRepeat && operation.isInDoubt && (code === UNDECIDED || code === UNAVAILABLE)) {
+    } else if (mayRepeat && operation.isInDoubt && [UNDECIDED, UNAVAILABLE, TOO_FAST].includes(code)) {
       this.#repetition ??= setTimeout(() => this.#repeat(), REPEAT_PAUSE);
     } else {
       this.fail(operation, new StatusError({ ...result, level: "error" }));

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { SharedObject } from "../src/index.js";
 import { MARK, ROOMS, URLS, accept, connect, events, idle, watch } from "./edges.js";
 
 const { change, remove, send, status, success, useSuccess } = events;
@@ -42,6 +43,22 @@ test("the refusal of a repeated increment says nothing about the first attempt",
   edges[1].calls[0].resolve({ code: "SharedObject.TooFast" });
   await idle();
   assert.equal(added.outcome, "SharedObject.Undecided");
+});
+
+test("with awaitOutcomes, a repeated increment that exceeds the rate is repeated again", async (t) => {
+  const { board, clock, connection, edges } = await connect(t, { greet: ROOMS });
+  connection.awaitOutcomes = true;
+  const added = board.increment("n");
+  await edges[0].lose();
+  await edges[1].update(useSuccess());
+  edges[1].calls[0].resolve({ code: "SharedObject.TooFast" });
+  await clock.pass(1500);
+  edges[1].calls[1].resolve({ value: 7 });
+  assert.equal(await added, 7);
+});
+
+test("an object's name that would close the connection is refused", () => {
+  assert.throws(() => SharedObject.getRemote("é".repeat(128)), RangeError);
 });
 
 test("presence is apart from the data, and only the newest state is sent", async (t) => {

@@ -107,7 +107,7 @@ impl Rooms {
             match effect {
                 object::Effect::Locked { key, .. } if *key == self.stage => self.is_locked = true,
                 object::Effect::Unlocked { key, .. } if *key == self.stage => {
-                    self.is_locked = false
+                    self.is_locked = false;
                 }
                 object::Effect::Changed {
                     key,

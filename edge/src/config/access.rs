@@ -106,7 +106,7 @@ pub struct Allow {
     pub bitrate: Option<Bitrate>,
     /// The slots that may be incremented or appended to; all if there is none.
     pub slots: Vec<String>,
-    /// The greatest amount of an increment, which must then be positive.
+    /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<u32>,
     /// The maximum length of lists that clients append to, whatever they ask for.
     pub keep: Option<u32>,

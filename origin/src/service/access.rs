@@ -16,7 +16,7 @@ use fabric::v1::session_question::Wanted;
 use fabric::v1::{
     AccessBan, AccessChange, AccessChanged, AccessKey, AccessState, AccessWatch, IssueKey,
 };
-use ledger::access::{Access, Change, Key, Outcome, PEER, PLAY, PUBLISH, READ, WRITE};
+use ledger::access::{Access, Change, Key, Outcome, PUBLISH};
 use ledger::limits::TEXT_BYTES_MAX;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -366,8 +366,10 @@ fn change(asked: AccessChange) -> Result<Change, Status> {
 
 fn key(asked: IssueKey, now: u64) -> Result<Key, Status> {
     let invalid = |text: &str| Err(Status::invalid_argument(text.to_owned()));
-    if asked.may == 0 || asked.may & !(PUBLISH | PLAY | READ | WRITE | PEER) != 0 {
-        return invalid("a key allows at least one of publish, play, read, write and peer");
+    if asked.may == 0 || asked.may & !fabric::access::ALL_VERBS != 0 {
+        return invalid(
+            "a key allows at least one of publish, play, read, write, peer, increment, append and presence",
+        );
     }
     let is_pattern = asked.on.is_empty() || Pattern::from_str(&asked.on).is_ok();
     if asked.on.len() > TEXT_BYTES_MAX || !is_pattern {
@@ -417,6 +419,8 @@ fn hash(bytes: &[u8]) -> Result<[u8; 32], Status> {
 
 #[cfg(test)]
 mod tests {
+    use ledger::access::PLAY;
+
     use super::*;
 
     fn issue(name: &str, on: &str, public: &str, may: u32) -> Result<Change, Status> {
@@ -436,6 +440,7 @@ mod tests {
     #[test]
     fn a_key_that_nobody_could_use_is_refused() {
         assert!(issue("amy", "", "", PUBLISH).is_ok());
+        assert!(issue("guest", "show", "", 32 | 64 | 128).is_ok());
         assert!(issue("Studio-2.b@tv", "live/cam*", "", PUBLISH | PLAY).is_ok());
         assert!(issue("Zoë", "", "/live/amy/", PUBLISH).is_ok());
         for (name, on, public, may) in [
@@ -448,7 +453,7 @@ mod tests {
             ("amy", "", "live/*", PUBLISH),
             ("amy", "", "live/amy", PUBLISH | PLAY),
             ("amy", "", "", 0),
-            ("amy", "", "", 32),
+            ("amy", "", "", 256),
         ] {
             let refused = issue(name, on, public, may).unwrap_err();
             assert_eq!(

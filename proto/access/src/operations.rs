@@ -1,7 +1,7 @@
 //! Who may increment, append and be present in shared objects, and under which name.
 
 use crate::pattern::is_in_folders;
-use crate::{Client, OperationLimits, Policy, Verb};
+use crate::{Client, OperationLimits, Policy, Refused, TokenFault, Verb};
 
 /// The actions that a rule can allow without allowing other writes.
 pub const OPERATIONS: [Verb; 3] = [Verb::Increment, Verb::Append, Verb::Presence];
@@ -46,6 +46,8 @@ pub(crate) struct Rights {
     /// The operations that some rule is about. The default for writing does not include them.
     pub(crate) ruled: Vec<Verb>,
     pub(crate) identity: Option<Identity>,
+    /// Why a token of the client is not valid, which explains a refusal.
+    token_fault: Option<TokenFault>,
 }
 
 #[derive(Clone, Debug)]
@@ -107,6 +109,10 @@ impl Rights {
         let mut names = names.chain(client.user.map(|user| (user, "user")));
         Self {
             allowances,
+            token_fault: client.tokens.iter().find_map(|it| {
+                it.fault
+                    .or((!is_valid(it.until)).then_some(TokenFault::Expired))
+            }),
             ruled: OPERATIONS
                 .into_iter()
                 .filter(|it| policy.governs(*it))
@@ -121,7 +127,10 @@ impl Rights {
     /// The terms with the highest rate among those that allow the operation.
     pub(crate) fn decide(&self, wanted: Wanted<'_>) -> Result<Allowed, String> {
         let Wanted { verb, object, .. } = wanted;
-        let mut refusal = format!("No rule, key or token allows this client to {verb} here.");
+        let mut refusal = match self.token_fault {
+            Some(fault) => Refused::Token(verb, fault).to_string(),
+            None => format!("No rule, key or token allows this client to {verb} here."),
+        };
         let mut best: Option<Allowed> = None;
         for allowance in self.allowances.iter().filter(|it| it.verb == verb) {
             if !is_in_folders(object, std::iter::once(&*allowance.folder)) {
@@ -149,9 +158,9 @@ impl OperationLimits {
             return Err(format!("No rule allows to {} this slot.", wanted.verb));
         }
         match (wanted.by, self.step) {
-            (Some(by), Some(step)) if !(by > 0.0 && by <= step) => Err(format!(
-                "The access rule allows only amounts above 0 and up to {step}."
-            )),
+            (Some(by), Some(step)) if by.fract() != 0.0 || !(1.0..=step).contains(&by) => Err(
+                format!("The access rule allows only whole amounts from 1 to {step}."),
+            ),
             _ => Ok(()),
         }
     }
@@ -162,7 +171,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Key, Rule, Token, TokenFault};
+    use crate::{Key, Rule, Token};
 
     fn wanted(verb: Verb, slot: &str, by: f64) -> Wanted<'_> {
         Wanted {
@@ -200,6 +209,7 @@ mod tests {
             wanted(Verb::Increment, "score", 1.0),
             wanted(Verb::Increment, "likes", 2.0),
             wanted(Verb::Increment, "likes", -1.0),
+            wanted(Verb::Increment, "likes", 0.5),
             Wanted {
                 object: "rooms",
                 ..like

@@ -69,7 +69,7 @@ pub struct Rule {
 pub struct OperationLimits {
     /// The slots that may be incremented or appended to.
     pub slots: Vec<String>,
-    /// The greatest amount of an increment, which must then be positive.
+    /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<f64>,
     /// The maximum length of lists, in place of the client's.
     pub keep: Option<u32>,

@@ -1,4 +1,9 @@
 //! The tracker with a real ledger: leaders that change, writes that are lost, and the limits.
+#![allow(
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "tests fail by panicking, in their helpers too"
+)]
 
 use ledger::limits::ROW_BYTES_MAX;
 use ledger::tables::{Entry, Schema as _};

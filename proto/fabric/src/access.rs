@@ -18,6 +18,9 @@ const VERBS: [(u32, &str); 8] = [
     (128, "presence"),
 ];
 
+/// The bits of everything that a key can allow.
+pub const ALL_VERBS: u32 = (1 << VERBS.len()) - 1;
+
 /// Asks for a new key. `may` names what it allows, separated by commas.
 ///
 /// # Errors

@@ -50,6 +50,7 @@ mod tests {
 
     #[test]
     fn a_session_is_refused_until_it_stops_dialling() {
+        #[expect(clippy::disallowed_methods, reason = "any time will do")]
         let (mut dismissed, start) = (Dismissed::default(), Instant::now());
         dismissed.insert(b"amy", start);
         assert!(!dismissed.renew(b"bob", start));

@@ -11,6 +11,7 @@ fn object() -> ObjectName {
 
 impl Lab {
     fn new() -> Self {
+        #[expect(clippy::disallowed_methods, reason = "any time will do")]
         let (operations, now) = (Operations::default(), Instant::now());
         Self { operations, now }
     }
