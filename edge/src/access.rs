@@ -253,7 +253,13 @@ impl Gate {
 
     /// Reads or changes the issued keys. `change` returns whether somebody may have lost access.
     pub(crate) fn change_issued(&self, change: impl FnOnce(&mut IssuedKeys) -> bool) {
-        let is_less = change(self.machine().issued());
+        let now = self.now();
+        let is_less = {
+            let mut machine = self.machine();
+            let is_less = change(machine.issued());
+            machine.note_deleted_channels(now);
+            is_less
+        };
         self.0.changed.send_if_modified(|()| is_less);
     }
 

@@ -207,7 +207,7 @@ impl Running {
         let (streams, path) = (self.raft.streams(usize::MAX).await?, name.path());
         if streams.iter().any(|(key, _)| key.is_called(&path)) {
             return Err(Error::Refused(format!(
-                "{name} is private and on air: end the broadcast first, or make the channel public"
+                "{name} is private and on air: end the broadcast first, also its fallback (`selvage kick {path}`), or make the channel public"
             )));
         }
         if !with_recording && absent_is_done(self.recording(&name.stream()).await)?.is_some() {

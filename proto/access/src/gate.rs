@@ -89,6 +89,8 @@ pub struct Gate {
     scripts: Option<BTreeSet<String>>,
     /// `None` until an origin has reported the rules for renditions.
     suffixes: Option<Vec<Suffixes>>,
+    /// Private channels that were deleted, and the uptime until which their streams stay closed.
+    deleted: std::collections::BTreeMap<String, Duration>,
     bans: Bans,
     publishes: Option<Rates<IpAddr, Duration>>,
     guesses: Guesses,
@@ -109,6 +111,7 @@ impl Gate {
             knowledge: Knowledge::None,
             scripts: None,
             suffixes: None,
+            deleted: std::collections::BTreeMap::new(),
             bans: Bans::default(),
             publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
             guesses: Guesses::new(settings.guesses_per_second),
@@ -185,7 +188,7 @@ impl Gate {
         self.policy = policy;
     }
 
-    /// The issued keys, to change them.
+    /// The issued keys, to change them. Call [`Self::note_deleted_channels`] afterwards.
     pub const fn issued(&mut self) -> &mut IssuedKeys {
         &mut self.issued
     }

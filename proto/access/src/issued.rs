@@ -62,6 +62,8 @@ pub struct IssuedKeys {
     by_secret: HashMap<Hash, Arc<IssuedKey>>,
     /// How many keys are about connections.
     for_connections: usize,
+    /// The channels whose mark of privacy was removed since the gate last looked.
+    pub(crate) unmarked: Vec<String>,
 }
 
 impl IssuedKey {
@@ -94,6 +96,9 @@ impl IssuedKeys {
             return false;
         };
         self.for_connections -= usize::from(key.is_for_connections());
+        if let Some((channel, Role::Private)) = Role::of(name) {
+            self.unmarked.push(channel.to_owned());
+        }
         for (secret, _) in &key.secrets {
             // Another key may have the same secret.
             if self

@@ -1,6 +1,8 @@
 //! The step of the gate that protects private channels. Only a channel's links and previews open it: no rule, other key, token or
 //! webhook does.
 
+use std::time::Duration;
+
 use model::StreamKey;
 
 use super::grant::{Basis, Terms};
@@ -51,6 +53,11 @@ const NO_LINK: &str = "This channel is private. Open it with the link that you w
 const WRONG_LINK: &str =
     "This channel is private, and the link has expired or is not valid. Ask for a new one.";
 
+const DELETED: &str = "This private channel was deleted. Its name is free again within a minute.";
+
+/// How long the stream of a deleted private channel stays closed. An edge keeps the last HLS segments for about 30 s.
+const CLOSED_AFTER_DELETION: Duration = Duration::from_secs(60);
+
 pub(super) const UNCONFIRMED: &str = "The server cannot check keys, because no origin with a majority has answered yet. Try again later.";
 
 impl Gate {
@@ -96,6 +103,9 @@ impl Gate {
         now: Now,
     ) -> Option<Result<Terms, Refusal>> {
         Some(match self.privacy(stream) {
+            Privacy::Ruled if self.was_deleted(stream, now) => {
+                Err(Refusal::new(Cause::Denied, "not_allowed", DELETED))
+            }
             Privacy::Ruled => return None,
             Privacy::Unknown => Err(Refusal::new(
                 Cause::Unavailable,
@@ -103,6 +113,35 @@ impl Gate {
                 UNCONFIRMED,
             )),
             Privacy::Private(channel) => self.by_link(caller, stream, &channel, now),
+        })
+    }
+
+    /// Keeps the streams of private channels closed that the last change of the keys has deleted.
+    pub fn note_deleted_channels(&mut self, now: Now) {
+        self.deleted.retain(|_, until| now.uptime < *until);
+        for channel in std::mem::take(&mut self.issued.unmarked) {
+            if self.issued.of_channel(&channel, Role::Revision).is_none() {
+                self.deleted
+                    .insert(channel, now.uptime + CLOSED_AFTER_DELETION);
+            }
+        }
+    }
+
+    /// Whether the edge may still have media of a private channel that had this stream. A new channel decides for itself.
+    fn was_deleted(&self, stream: &StreamKey, now: Now) -> bool {
+        if self.deleted.is_empty() {
+            return false;
+        }
+        let path = stream.path();
+        ChannelName::rest_of(&path).is_some_and(|name| {
+            std::iter::once(name)
+                .chain(self.sources(&path, name))
+                .any(|channel| {
+                    self.deleted
+                        .get(channel)
+                        .is_some_and(|until| now.uptime < *until)
+                        && self.issued.of_channel(channel, Role::Revision).is_none()
+                })
         })
     }
 

@@ -141,3 +141,25 @@ fn a_publish_that_is_a_rendition_is_as_private_as_its_source() {
     assert_eq!(plays(&mut gate, "live/a.low", "key=link"), "granted");
     assert_eq!(plays(&mut gate, "live/a2", ""), "granted");
 }
+
+#[test]
+fn a_deleted_private_channel_stays_closed_while_the_edge_may_have_its_media() {
+    let without = |roles: &[Role<'_>]| {
+        let mut gate = private(running(Policy::default()));
+        for role in roles {
+            gate.issued().revoke(&role.key_name("a"));
+            gate.note_deleted_channels(at(0));
+        }
+        gate
+    };
+    assert_eq!(
+        plays(&mut without(&[Role::Private]), "live/a", ""),
+        "granted"
+    );
+    let mut gate = without(&[Role::Revision, Role::Private]);
+    assert_eq!(plays(&mut gate, "live/a", ""), "Denied");
+    let later = gate.admit(Request::play(caller(FAR, ""), stream("live/a")), at(61_000));
+    assert_eq!(word(&later), "granted");
+    mark(&mut gate, "a", Role::Revision, None);
+    assert_eq!(plays(&mut gate, "live/a", ""), "granted");
+}
