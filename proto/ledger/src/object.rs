@@ -28,6 +28,11 @@ pub fn presence_slot(client: SessionId) -> SlotName {
     name.unwrap_or_else(|_| unreachable!("the name has 49 bytes"))
 }
 
+/// Sorts before all presence slots.
+fn presence_prefix() -> SlotName {
+    SlotName::new(PRESENCE).unwrap_or_else(|_| unreachable!("the name has 17 bytes"))
+}
+
 /// Whether only presence can change this slot.
 #[must_use]
 pub fn is_presence_slot(slot: &SlotName) -> bool {

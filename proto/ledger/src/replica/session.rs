@@ -101,6 +101,13 @@ impl Content {
         }
     }
 
+    /// Whether a batch sets a presence slot. The ledger refuses that only once operations are enabled.
+    pub(super) fn sets_presence(&self) -> bool {
+        let is_such =
+            |op: &SlotOp| matches!(op, SlotOp::Set { slot, .. } if object::is_presence_slot(slot));
+        matches!(self, Self::Write { ops, .. } if ops.iter().any(is_such))
+    }
+
     /// The request as it is proposed.
     pub(super) fn request(&self) -> Request {
         match self {

@@ -64,9 +64,16 @@ impl Rooms {
 
     pub(crate) fn apply(&mut self, entry: &Entry, objects: &mut Objects, events: &mut Events) {
         match entry {
-            Entry::Enable => {
-                self.enabled.get_or_insert(events.index);
+            Entry::Enable if self.enabled.is_none() => {
+                self.enabled = Some(events.index);
                 objects.reserve_presence_slots();
+                // Clients of an earlier edge could write such slots, with any identity.
+                let forged = objects.presence_slots();
+                let mut changes = Changes::new(objects, events);
+                for (key, slot) in forged {
+                    let _ = changes.put(&key, slot, None);
+                }
+                changes.finish();
             }
             Entry::Expire(edge) if self.orphans().contains(edge) => {
                 let mut changes = Changes::new(objects, events);
@@ -75,7 +82,7 @@ impl Rooms {
                 }
                 changes.finish();
             }
-            Entry::Expire(_) => {}
+            Entry::Enable | Entry::Expire(_) => {}
         }
     }
 

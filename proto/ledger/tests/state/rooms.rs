@@ -44,6 +44,12 @@ fn hex(bytes: &[u8]) -> String {
 
 impl Stage {
     fn new() -> Self {
+        let mut stage = Self::before_enabling();
+        stage.apply(&Command::Room(Entry::Enable));
+        stage
+    }
+
+    fn before_enabling() -> Self {
         let mut stage = Self {
             ledger: Ledger::new(),
             seq: 0,
@@ -52,7 +58,6 @@ impl Stage {
         stage.propose(edge::Request::Register.into());
         let (key, kind, have) = (key(), ObjectKind::Persistent, None);
         stage.propose(object::Request::Open { key, kind, have }.into());
-        stage.apply(&Command::Room(Entry::Enable));
         stage
     }
 
@@ -186,4 +191,27 @@ fn a_persistent_object_with_nothing_but_presence_ends_with_it() {
     assert_eq!(stage.ledger.counts().objects, 1);
     stage.apply(&Command::Room(Entry::Expire(life())));
     assert_eq!(stage.ledger.counts().objects, 0);
+}
+
+#[test]
+fn presence_slots_that_an_earlier_edge_has_written_are_removed() {
+    let mut stage = Stage::before_enabling();
+    let set = |slot| model::SlotOp::Set {
+        slot,
+        value: SlotValue(vec![5].into()),
+    };
+    let own = SlotName::new("topic").unwrap();
+    stage.propose(
+        object::Request::Batch {
+            key: key(),
+            epoch: model::Epoch(0),
+            base: model::Version(0),
+            policy: model::Policy::LastWriterWins,
+            ops: vec![set(object::presence_slot(SessionId(1))), set(own.clone())],
+        }
+        .into(),
+    );
+    assert_eq!(stage.apply(&Command::Room(Entry::Enable)).len(), 1);
+    let slots = stage.ledger.sync(&key(), None).unwrap().slots;
+    assert_eq!(slots.into_iter().map(|it| it.0).collect::<Vec<_>>(), [own]);
 }

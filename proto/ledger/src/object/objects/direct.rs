@@ -12,6 +12,18 @@ impl Objects {
         self.has_presence = true;
     }
 
+    /// The presence slots of all objects.
+    pub(crate) fn presence_slots(&self) -> Vec<(ObjectKey, SlotName)> {
+        let first = crate::object::presence_prefix();
+        let mut found = Vec::new();
+        for (key, object) in self.table.iter() {
+            let slots = object.slots.range(&first..).map(|(slot, _)| slot);
+            let slots = slots.take_while(|slot| crate::object::is_presence_slot(slot));
+            found.extend(slots.map(|slot| (key.clone(), slot.clone())));
+        }
+        found
+    }
+
     pub(crate) fn slot(&self, key: &ObjectKey, slot: &SlotName) -> Option<&SlotValue> {
         Some(&self.table.get(key)?.slots.get(slot)?.value)
     }
