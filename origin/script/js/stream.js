@@ -47,6 +47,19 @@
     /** The name of a stream of this instance, without its format and query: encoders pass both to `releaseStream`. */
     const plainName = (text) => parse(String(text))[1].split("?")[0];
 
+    /** Whether a stream of this instance gets its frames from `target`, directly or through other streams of the script. */
+    function isFedBy(name, target) {
+        const reached = new Set([name]);
+        for (const next of reached) {
+            for (const stream of streams.values()) {
+                if (of(stream).name === next) {
+                    of(stream).sources?.forEach((source) => reached.add(source));
+                }
+            }
+        }
+        return reached.has(target);
+    }
+
     function tellStatus(stream, code, level = "status") {
         const { name } = of(stream);
         api.tell(stream, "onStatus", api.status(code, level, { description: name, details: name }));
@@ -88,7 +101,7 @@
                 } else if (own.publishedAt > 0) {
                     api.evict(own.name);
                 }
-                use(this, { plays: false, isAlias: false });
+                use(this, { plays: false, isAlias: false, sources: undefined });
                 return true;
             }
             if (name === undefined || plainName(name) === "" || (connection && !api.isConnection(connection))) {
@@ -107,6 +120,10 @@
                 use(this, { isAlias: true });
                 return true;
             }
+            if (through === 0 && number(start, -2) < 0 && isFedBy(plainName(name), own.name)) {
+                host("warn", "the stream " + own.name + " cannot play " + plainName(name) + ", which plays it: play() returns false");
+                return false;
+            }
             // The script becomes the publisher, and it ranks above clients.
             api.evict(own.name);
             // 2 and 3 mean the same as false and true.
@@ -115,7 +132,12 @@
                 leaveGroup(own);
             }
             host("streamPlay", own.number, own.name, source, number(start, -2), number(length, -1), isFirst, through);
-            use(this, { plays: true, isAlias: false });
+            const sources = isFirst ? new Set() : (own.sources ?? new Set());
+            // A start from 0 on plays a recording, which cannot lead back here.
+            if (through === 0 && number(start, -2) < 0) {
+                sources.add(plainName(name));
+            }
+            use(this, { plays: true, isAlias: false, sources });
             return true;
         }
         playFromGroup(ingest) {
@@ -129,7 +151,7 @@
             own.ingest = ingest;
             api.evict(own.name);
             host("streamPlay", own.number, own.name, name, -1, -1, true, group);
-            use(this, { plays: true });
+            use(this, { plays: true, sources: undefined });
             return true;
         }
         record(how, seconds, kilobytes) {

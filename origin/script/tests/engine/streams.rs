@@ -19,6 +19,11 @@ fn members_have_the_results_and_statuses_of_the_reference() {
             "evict 1 cam|true false false",
         ),
         ("idle.play(false)", ""),
+        // Streams that play each other would pass a message around for ever.
+        (
+            "var a = Stream.get('a'), b = Stream.get('b'); a.play('idle'); b.play('a'); var looped = idle.play('b'); b.play('c'); if (looped || !idle.play('b')) throw 1",
+            "play idle true|play a true|play c true|play b true",
+        ),
         // Another format of the stream is no other source.
         (
             "var s = Stream.get('mp4:cam'); s.onStatus = say; s.play(false); s.play('cam'); trace(s.time > 0); s.play(false); trace(s.time)",
