@@ -69,7 +69,9 @@ impl HlsViewers {
                 }
             }
             let missing = Share(Share::whole(1).0.saturating_sub(counted.0));
-            let early = variants.iter().find(|(_, count)| count.is_early);
+            // A new player may have probed several qualities. The guess prefers the published video, whose name is empty.
+            let early = variants.iter().filter(|(_, count)| count.is_early);
+            let early = early.min_by_key(|(quality, _)| quality);
             if let Some((quality, count)) = early.filter(|_| missing.0 > 0) {
                 let guess = Viewers {
                     segment: Some(segment_of(count)),
