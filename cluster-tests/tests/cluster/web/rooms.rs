@@ -84,20 +84,6 @@ fn a_client_goes_on_with_a_fresh_token_and_has_its_subject_as_identity() {
 }
 
 #[test]
-fn the_client_of_the_previous_release_works_beside_the_current_one() {
-    let (release, folder) = (Release::previous(), tempfile::tempdir().unwrap());
-    let served = release.file("edge/src/http/client.rs");
-    let quoted = served.split('"');
-    for name in quoted.filter(|text| Path::new(text).extension() == Some("js".as_ref())) {
-        let text = release.file(&format!("client/web/src/{name}"));
-        std::fs::write(folder.path().join(name), text).unwrap();
-    }
-    std::fs::write(folder.path().join("package.json"), r#"{"type":"module"}"#).unwrap();
-    let library = folder.path().join("index.js");
-    run(library, "released", &mut Cluster::start(1, 2).edges);
-}
-
-#[test]
 fn the_client_says_what_a_server_of_the_previous_release_lacks() {
     let earlier = Launch::earlier();
     let origin = Node::founding_as(&earlier, 0, &ports::free(1), &[]);
@@ -119,4 +105,22 @@ fn react_and_svelte_show_an_object() {
     command.arg("--conditions=browser").arg(script);
     command.args([LIBRARY, &cluster.edges[0].addr.to_string()]);
     Process::spawn("node", &command).wait(PLAYER).well("node");
+}
+
+mod needs_system {
+    use super::*;
+
+    #[test]
+    fn the_client_of_the_previous_release_works_beside_the_current_one() {
+        let (release, folder) = (Release::previous(), tempfile::tempdir().unwrap());
+        let served = release.file("edge/src/http/client.rs");
+        let quoted = served.split('"');
+        for name in quoted.filter(|text| Path::new(text).extension() == Some("js".as_ref())) {
+            let text = release.file(&format!("client/web/src/{name}"));
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        std::fs::write(folder.path().join("package.json"), r#"{"type":"module"}"#).unwrap();
+        let library = folder.path().join("index.js");
+        run(library, "released", &mut Cluster::start(1, 2).edges);
+    }
 }
