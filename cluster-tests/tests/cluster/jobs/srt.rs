@@ -165,17 +165,27 @@ fn the_times_of_an_encoder_advance_after_26_hours() {
     );
     let mut input = input.accept().unwrap().0;
     let file = include_bytes!("../../../media/ts-clock-comes-round.ts");
-    input.write_all(file).unwrap();
+    let (mut times, began) = (Vec::new(), Instant::now());
+    let mut receive = |frames: usize| {
+        while times.len() < frames {
+            let message = viewer.read().unwrap();
+            assert!(began.elapsed() < SOON, "only {times:?}");
+            if message.kind == kind::VIDEO && message.body[1] == 1 {
+                times.push(message.time);
+            }
+        }
+    };
+    // The encoder stays about 2 s ahead of the viewer, which would skip frames if all 12 s came at once.
+    let mut sent = 0;
+    for packets in file.chunks(1316) {
+        input.write_all(packets).unwrap();
+        let is_video_start = |it: &&[u8]| *it == [0, 0, 1, 0xe0];
+        sent += packets.windows(4).filter(is_video_start).count();
+        receive(sent.saturating_sub(20));
+    }
     site.until_running("a");
     // The last of the 120 frames ends only with the stream.
-    let (mut times, began) = (Vec::new(), Instant::now());
-    while times.len() < 119 {
-        let message = viewer.read().unwrap();
-        assert!(began.elapsed() < SOON, "only {times:?}");
-        if message.kind == kind::VIDEO && message.body[1] == 1 {
-            times.push(message.time);
-        }
-    }
+    receive(119);
     let steps: Vec<_> = times[40..].windows(2).map(|it| it[1] - it[0]).collect();
     assert_eq!(steps, [100; 78]);
 }
