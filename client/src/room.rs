@@ -23,7 +23,7 @@ pub struct Member {
     pub identity: Option<String>,
     /// Where the identity is from: `token`, `key` or `user`.
     pub by: Option<String>,
-    /// What the client has set.
+    /// The presence state that this participant has set.
     pub state: Value,
 }
 

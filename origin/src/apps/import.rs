@@ -11,7 +11,7 @@ use super::seconds::Seconds;
 use super::writer::Writer;
 
 impl Apps {
-    /// Returns false if the object has exactly these slots already.
+    /// Returns whether the import changed the object: false if the object already has the imported slots and no others.
     pub(crate) async fn import(&self, import: Import) -> Result<bool, Status> {
         let Import {
             mut key,

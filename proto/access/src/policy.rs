@@ -71,7 +71,7 @@ pub struct OperationLimits {
     pub slots: Vec<String>,
     /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<f64>,
-    /// The maximum length of lists, in place of the client's.
+    /// The maximum length of a list after `append`. It replaces the length that the client asks for.
     pub keep: Option<u32>,
     /// Operations per second of one connection.
     pub rate: Option<u32>,

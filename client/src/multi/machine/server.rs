@@ -17,7 +17,7 @@ pub(super) struct Server {
     pub(super) answers: bool,
     /// It has operations, and keeps messages for a client that changes edges.
     pub(super) has_rooms: bool,
-    /// The cluster that it has named at its last accepted connection.
+    /// The ID of the server's cluster, from the last connection that the server accepted.
     pub(super) cluster: Option<String>,
     pub(super) mirrors: BTreeMap<ObjectName, Mirror>,
 }

@@ -45,7 +45,8 @@ impl Replica {
         }
     }
 
-    /// The origin has answered the probe: with whether operations are enabled and its newest entry, if it knows rooms.
+    /// Handles the origin's answer to the probe: whether operations are enabled, and the index of its newest entry.
+    /// `answer` is `None` if the origin's release has no operations.
     pub(super) fn probed(&mut self, answer: Option<(bool, LogIndex)>, now: Instant) {
         self.support.is_asking = false;
         self.support.of_origin = Some(answer.is_some());

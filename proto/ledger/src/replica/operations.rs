@@ -189,7 +189,7 @@ impl Replica {
         self.pump_operations(now);
     }
 
-    /// Proposes what waits, unless an entry is under way.
+    /// Proposes the queued operations, unless an earlier proposal is still unanswered.
     pub(super) fn pump_operations(&mut self, now: Instant) {
         if !self.has_operations() && self.support.of_origin == Some(false) {
             return self.refuse_operations(|_| true);

@@ -57,7 +57,7 @@ pub fn body_with_positions(
     out.finish()
 }
 
-/// Encodes the message that tells a follower the position that it has `passed`, or else that it may have missed messages.
+/// Encodes a follower's position in the object's messages. Without `passed`, the body says that messages may have been missed.
 #[must_use]
 pub fn mark_body(
     name: &ObjectName,

@@ -60,7 +60,7 @@ impl Lab {
         self.drain();
     }
 
-    /// 0 stands for the notice of a gap.
+    /// The messages that the application has received. 0 stands for a report of missed messages.
     fn heard(&self) -> Vec<u8> {
         let heard = self.reported.iter().filter_map(|notice| match notice {
             Notice::Send { payload, .. } => Some(payload[0]),

@@ -14,7 +14,7 @@ const UNANSWERED_MAX: usize = 40;
 
 const HANDLES_MAX: usize = 4;
 
-/// What became of a command.
+/// The result of a command of the workload.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outcome {
     /// It has no answer. If its client was killed, it may have been applied.
