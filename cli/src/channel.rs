@@ -16,7 +16,7 @@ use crate::exit::{self, Failure};
 use crate::jobs;
 use crate::operate::{Admin, seconds, time};
 
-/// A change of a channel is several entries of the log, and each waits for all edges.
+/// A change of a channel is several entries of the Raft log, and each entry waits for all edges.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -240,7 +240,7 @@ impl Change {
     }
 }
 
-/// People also write the channel's stream.
+/// Parses a channel's name. Also accepts its stream, `live/NAME`.
 fn name(text: &str) -> Result<ChannelName, &'static str> {
     text.strip_prefix("live/").unwrap_or(text).parse()
 }

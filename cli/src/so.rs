@@ -99,7 +99,7 @@ pub(crate) struct Watch {
 pub(crate) fn main(command: &Command) -> ExitCode {
     exit::run_traced(async {
         if let Command::Presence(_) = command {
-            // It handles the signal itself, to leave at once.
+            // `so presence` handles the signal itself, to end its presence at once.
             return run(command).await;
         }
         tokio::select! {

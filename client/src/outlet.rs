@@ -31,7 +31,7 @@ pub(crate) fn channel<T>() -> (Outlet<T>, Inlet<T>) {
     (outlet, inlet)
 }
 
-/// The task's end.
+/// The sending end, held by the task.
 #[derive(Debug)]
 pub(crate) struct Outlet<T> {
     sender: mpsc::Sender<T>,
@@ -83,7 +83,7 @@ impl<T> Outlet<T> {
     }
 }
 
-/// The program's end.
+/// The receiving end, held by the program.
 #[derive(Debug)]
 pub(crate) struct Inlet<T> {
     receiver: mpsc::Receiver<T>,

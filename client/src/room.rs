@@ -49,7 +49,7 @@ impl Presence {
     }
 }
 
-/// The task's end of [`Presence`].
+/// The sending end of [`Presence`], held by the task.
 #[derive(Debug, Default)]
 pub(crate) struct Members(watch::Sender<BTreeMap<String, Member>>);
 

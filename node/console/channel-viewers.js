@@ -30,7 +30,7 @@ export function sharing(name, urls) {
   const label = input({ maxlength: 100, placeholder: "Parents of class 4b" });
   const lasts = select([...LINK_SECONDS.map((it) => [String(it), span(it)]), ["", "Until it is revoked"]]);
   lasts.value = String(7 * DAY);
-  /** @type {Json | null} The newest link, whose secret the server has told once. */
+  /** @type {Json | null} The newest link, whose secret the server returns only once. */
   let made = null;
   const create = async () => {
     made = await call("POST", `/channels/${name}/links`, { label: label.value.trim() || undefined, seconds: Number(lasts.value) || undefined });

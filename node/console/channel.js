@@ -44,7 +44,7 @@ function state(channel) {
  */
 function encoder(name, urls) {
   const content = h("div", { class: "stack" });
-  /** @type {string | undefined} The server tells a key once, so it is known only until the operator leaves this page. */
+  /** @type {string | undefined} The server returns a key only once, so it is known only until the operator leaves this page. */
   let key = remembered.get(`key ${name}`)?.key;
   remembered.delete(`key ${name}`);
   const replace = async () => {

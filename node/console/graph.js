@@ -110,7 +110,7 @@ export function graph(title, format) {
     const { left, width } = plot.getBoundingClientRect();
     choose(shown.from + ((shown.to - shown.from) * (clientX - left)) / width);
   };
-  // A finger leaves when it is lifted, and its choice should stay.
+  // Lifting a finger also fires this event, and the chosen time should then stay.
   plot.onpointerleave = ({ pointerType }) => pointerType === "mouse" && choose(null);
 
   /** @param {Series} series */

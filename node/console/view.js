@@ -97,7 +97,7 @@ export function notify(text) {
 /** Counts the calls of `announceChange`, so that a refresh can tell that its answers are outdated. */
 export const changes = { count: 0 };
 
-/** Has the page refreshed. */
+/** Requests a refresh of the page. */
 export function announceChange() {
   changes.count++;
   dispatchEvent(new Event("selvage:changed"));

@@ -1,4 +1,4 @@
-//! `selvage app import`: takes the persistent shared objects of an application to a cluster.
+//! `selvage app import`: imports the persistent shared objects of an application into a cluster.
 
 use std::io::Read as _;
 use std::path::PathBuf;

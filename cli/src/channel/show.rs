@@ -19,7 +19,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// The host is `HOST` if no edge answers. That fails no command, whose answer may have the only copy of a secret.
+    /// The host is the placeholder `HOST` if no edge answers. The command must not fail for that reason, because its response may have the
+    /// only copy of a secret.
     pub(super) async fn of(admin: &Admin) -> Self {
         let nodes = admin
             .api(Method::GET, "/nodes", None)

@@ -29,7 +29,7 @@ use self::store::Store;
 /// How often the clock is compared with the certificate, and unsaved files are written again.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How long the first order may delay what a start prints.
+/// How long the startup message waits for the first certificate order.
 const FIRST_ORDER_WAIT: Duration = Duration::from_secs(20);
 
 /// The listener for plain HTTP, and the renewal of the certificate. Both end when this value is dropped.

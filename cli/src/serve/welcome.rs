@@ -1,4 +1,4 @@
-//! What a start prints for people. The first one also makes a channel with a key.
+//! The startup message. The first start also creates a channel with a stream key.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -31,7 +31,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// How long a later start waits for a list of the API.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Channels that a start prints.
+/// The most channels that the startup message lists.
 const PAGES_MAX: usize = 10;
 
 /// How a running server is reached.
@@ -140,11 +140,11 @@ impl Server {
         Ok(issued["key"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Makes the channel, which adopts the first key. The key works without it, too.
+    /// Creates the channel, which adopts the first key. The key also works if this fails.
     async fn first_channel(&self) {
         let body = json!({"name": CHANNEL}).to_string();
         let reply = self.ask("POST", "/channels", &body).await;
-        // An interrupted start may have made it.
+        // An interrupted start may have created the channel already.
         if let (Err(why), false) = (reply.value(), reply.status == 409) {
             warn!("cannot make the channel {CHANNEL}: {why}");
         }

@@ -16,7 +16,7 @@ use super::mirror::Mirror;
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) kind: ObjectKind,
-    /// How often the program has set it up and not closed it. At 0 it stays until its requests are answered.
+    /// The program's setups of the object, minus its closes. At 0 the object stays until its requests are answered.
     pub(super) users: usize,
     pub(super) reported: BTreeMap<SlotName, SlotValue>,
     pub(super) version: Version,

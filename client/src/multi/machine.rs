@@ -59,7 +59,7 @@ pub(super) struct Machine {
     objects: BTreeMap<ObjectName, History>,
     /// The copies of the last primary, for the next one.
     last: BTreeMap<ObjectName, Mirror>,
-    /// When the last primary was last heard, once one was lost.
+    /// When the previous primary was last heard from. `None` until a primary is lost.
     last_heard: Option<Instant>,
     requests: Requests,
     operations: Operations,

@@ -18,12 +18,12 @@ use super::mirror::{self, Delivery, Mirror};
 /// Raft logs whose last positions are remembered. After a cluster was founded anew, some edges still deliver the old log.
 const LOGS_MAX: usize = 4;
 
-/// What an edge tells a client that follows an object's messages.
+/// An edge's progress report to a client that follows an object's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It has delivered every message up to this position.
+    /// The edge has delivered every message up to this position.
     Passed(Position),
-    /// It may have skipped messages.
+    /// The edge may have skipped messages.
     Missed,
 }
 
@@ -69,8 +69,8 @@ impl Messages {
         self.passed.back().copied().filter(|_| !self.is_inexact)
     }
 
-    /// The first position of a subscription that begins with no earlier one. What other servers have delivered before it would be
-    /// followed by a gap.
+    /// Sets the first position of a subscription that does not resume an earlier one. Drops the messages that standby servers have
+    /// delivered up to this position, because a gap could follow them.
     pub(super) fn begin_at(&mut self, position: Position) {
         if self.passed.is_empty() {
             self.early.retain(|at, _| *at > position);

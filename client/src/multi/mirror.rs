@@ -19,13 +19,13 @@ pub(super) struct Mirror {
     pub(super) live: bool,
     /// The server could not open the object.
     pub(super) has_failed: bool,
-    /// When the server is asked again after that.
+    /// When to subscribe again after that failure.
     pub(super) reopen_at: Option<Instant>,
     /// The version went back: the object was lost and created again.
     pub(super) reborn: bool,
     /// The latest messages to all subscribers, oldest first.
     pub(super) sends: VecDeque<Bytes>,
-    /// How many messages it has delivered.
+    /// How many messages the server has delivered.
     pub(super) delivered: usize,
     /// How many messages had been reported before the subscription: it does not deliver those.
     pub(super) passed: u64,
@@ -70,7 +70,7 @@ pub(super) struct Delivery {
 pub(super) struct Receipt {
     pub(super) seq: u64,
     pub(super) position: Option<Position>,
-    /// The message itself arrives in its place, perhaps after this confirmation.
+    /// The message itself arrives in sequence order, perhaps after this confirmation.
     pub(super) follows: bool,
 }
 
@@ -161,7 +161,7 @@ impl Mirror {
                     }
                     folded.named.push(slot.clone());
                 }
-                // It is from an earlier subscription. This one delivers it again, in its place.
+                // The message belongs to an earlier subscription. The current subscription delivers it again, in sequence order.
                 ObjectEvent::Send(_) if self.follows && !self.live => {
                     positions.next();
                 }

@@ -49,7 +49,7 @@ pub(super) enum ServerCommand {
     },
 }
 
-/// Who gets the response to a call.
+/// The recipient of a call's response.
 #[derive(Debug)]
 pub(super) enum Caller {
     /// The machine for calls of the application's script.

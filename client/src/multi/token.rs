@@ -25,7 +25,8 @@ impl TokenSource {
 
     /// Puts a fresh token into the target's query. Returns how long the connection may be used, if the token says so.
     ///
-    /// An edge closes a connection at that time only if it reads with the token. Otherwise it would stay, and be refused every write.
+    /// An edge closes the connection at the token's expiry only if the client reads with the token. Any other connection would stay open,
+    /// and all its writes would be refused.
     pub(super) async fn refresh(
         &self,
         target: &mut Target,

@@ -82,7 +82,8 @@ struct State {
     remote: Mutex<RemoteObject>,
     /// Held by the update that is under way.
     updating: tokio::sync::Mutex<()>,
-    /// Operations hold it for reading until their result, and writes for writing. The edge does not keep their order.
+    /// Orders operations and writes, which the edge does not. An operation holds the read lock until its result; a write takes the write
+    /// lock.
     order: Arc<tokio::sync::RwLock<()>>,
     presence: Presence,
 }

@@ -44,7 +44,7 @@ function isBuiltIn(prototype) {
   return UNCALLABLE.has(prototype) || isGlobal || /\{\s*\[native code\]\s*\}$/.test(Function.prototype.toString.call(type));
 }
 
-/** Calls a listener of the program. What it throws is reported, and stops nothing else. @param {() => void} listener */
+/** Calls a listener of the program. An exception is reported, and does not propagate. @param {() => void} listener */
 export function notify(listener) {
   try {
     listener();

@@ -61,7 +61,7 @@ export class Messages {
     this.#refusals = [];
   }
 
-  /** A message has arrived. @param {Uint8Array} payload @param {string} position Empty if the edge tells none. */
+  /** A message has arrived. @param {Uint8Array} payload @param {string} position Empty if the edge sends no positions. */
   receive(payload, position) {
     if (this.#owner.link.isFollowing && !this.position.advance(position)) {
       return;
@@ -101,7 +101,7 @@ export class Messages {
    * Handles a status that names no slot. Returns `false` if no message waits for an answer.
    *
    * `Undecided` and `Unavailable` come in the order of the messages. Other refusals may overtake the answers to earlier
-   * messages, so they are kept until those answers show whose they are.
+   * messages, so they are kept until those answers show which message was refused.
    * @param {string} code
    */
   refuse(code) {
@@ -111,7 +111,7 @@ export class Messages {
     }
     if (code === UNDECIDED || code === UNAVAILABLE) {
       const isUnknown = code === UNDECIDED || this.#refusals.includes(UNDECIDED);
-      // The oldest message may have been refused, and a later one be meant.
+      // A kept refusal may belong to the oldest message, and this status to a later one.
       this.#refusals = this.#refusals.map((earlier) => (isUnknown ? UNDECIDED : earlier));
       this.#owner.refuse(sent[0], isUnknown ? UNDECIDED : code);
     } else {

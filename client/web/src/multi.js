@@ -91,7 +91,7 @@ export class MultiConnection extends Emitter {
   #primary = null;
   /** Promises for the edge in use. @type {Set<Outcome>} */
   #waiting = new Set();
-  /** Without a release, the others would see a visitor who has closed the page for five more seconds. */
+  /** Releases the objects. Otherwise a visitor who has closed the page would stay present for five more seconds. */
   #hide = () => {
     if (this._objects.hasPresence) {
       this._objects.leave();
@@ -291,7 +291,7 @@ export class MultiConnection extends Emitter {
     run.named.set(uri, id);
     run.cluster = id === known.id ? known : { uri, id };
     if (id !== known.id) {
-      // The cluster was founded anew.
+      // The cluster was recreated.
       this.#redial(true);
     }
   }
@@ -381,7 +381,7 @@ export class MultiConnection extends Emitter {
   /** Gives the work to another edge. @param {NetConnection} connection */
   async #take(connection) {
     const mute = setTimeout(() => connection.close(), EDGE_WAIT);
-    // A server of others does not know sessions.
+    // Servers of other vendors do not support sessions.
     const isNumbered = await this._objects.requests.resume(connection).then(
       () => true,
       () => false,
@@ -398,7 +398,7 @@ export class MultiConnection extends Emitter {
       this.#settleWaiting();
       this._emit("switch", {});
     }
-    // An edge that is left behind, but not lost.
+    // Close the other connections that are about to end but are still open.
     run.edges.filter(({ isLeaving, connection: other }) => isLeaving && other !== connection).forEach((edge) => edge.connection?.close());
   }
 

@@ -61,7 +61,7 @@ const OBJECT_NAME_BYTES_MAX = 255;
  * Every promise settles. A rejection with the code `SharedObject.Undecided` means that the request may still take effect; after
  * any other, it never does. {@link import("./multi.js").MultiConnection.awaitOutcomes} waits for the outcome instead.
  * @template {object} [Data=Record<string, any>] The slots.
- * @template [State=any] What a present client tells the others.
+ * @template [State=any] The presence state of a client.
  * @template {object} [Messages=Methods] The messages, as methods.
  * @extends {Emitter<Events<State>>}
  */
@@ -84,7 +84,7 @@ export class SharedObject extends Emitter {
   #handlers = new Set();
   /** @type {Set<{listener: (data: Partial<Data>) => void}>} */
   #subscribers = new Set();
-  /** What the subscribers were last told. @type {{data: object | null, presence: readonly Peer<State>[], ready: boolean}} */
+  /** The values of the last call to the subscribers. @type {{data: object | null, presence: readonly Peer<State>[], ready: boolean}} */
   #told = { data: null, presence: NOBODY, ready: false };
   /** @type {import("./subscription.js").Member} */
   #member = {
@@ -330,7 +330,7 @@ export class SharedObject extends Emitter {
   }
 
   /**
-   * Like {@link emit}, as in ActionScript: `netStatus` tells of a refusal. Without a connection, the message is dropped.
+   * Like {@link emit}, as in ActionScript: `netStatus` reports a refusal. Without a connection, the message is dropped.
    * @template {keyof Messages & string} Method
    * @param {Method} method
    * @param {ArgsOf<Messages[Method]>} args

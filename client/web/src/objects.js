@@ -28,7 +28,7 @@ export class Objects {
   isNumbered = false;
   /** Empty for a plain connection. */
   session = "";
-  /** The ID of this client's presence, once an edge has told it. */
+  /** The ID of this client's presence, once an edge has returned it. */
   self = "";
   requests = new Requests(this);
   operations = new Operations(this);
@@ -147,7 +147,7 @@ export class Objects {
     return subscription?.lock(method, args) ?? Promise.reject(new StatusError(unused));
   }
 
-  /** Does everything that has become possible, and then tells the program. Listeners may call this again. */
+  /** Does everything that has become possible, and then calls the program's listeners. Listeners may call this again. */
   advance() {
     this.#isDue = true;
     if (this.#isAdvancing) {

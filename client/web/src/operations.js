@@ -80,7 +80,7 @@ export class Operations {
       operation.isInDoubt ||= operation.state === "sent";
       operation.state = "due";
     }
-    // The next edge must learn of presence under a new number, or the Raft log would take the call for a repetition.
+    // Presence must be sent to the next edge under a new number, or the Raft log would take the call for a repetition.
     this.abandon(({ method, number }) => method === "presence" && number > 0, UNAVAILABLE);
   }
 

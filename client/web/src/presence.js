@@ -28,7 +28,7 @@ export class Presence {
 
   /** The last state that a server has accepted. */
   #accepted = this.wanted;
-  /** Whether the edge in use must be told of the wanted state. */
+  /** Whether the wanted state must be sent to the edge in use. */
   #isDue = false;
   #isCalling = false;
   /** The edge in use has refused to restore the state, and is not asked again. */
@@ -112,7 +112,7 @@ export class Presence {
     return outcome.promise;
   }
 
-  /** The subscription has lost its edge. The next edge is told of the state, or the slot would leave with the lost edge. */
+  /** The subscription has lost its edge. The state is sent to the next edge; otherwise the slot would be removed with the lost edge. */
   interrupt() {
     clearTimeout(this.#pause);
     [this.#pause, this.#isRefused] = [undefined, false];

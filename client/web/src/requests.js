@@ -38,7 +38,7 @@ export class Requests {
   #next = 1;
   /** @type {NetConnection | null} */
   #edge = null;
-  /** The edge is being told where to count from, and gets nothing meanwhile. */
+  /** A `selvage.resume` call is pending. No requests are sent meanwhile. */
   #isResuming = false;
   /** The edge has got no request of this session. The Raft log forgets a session ten minutes after its last edge has lost it. */
   #isUnknown = false;
@@ -66,7 +66,7 @@ export class Requests {
     this.#sent.delete(request);
   }
 
-  /** Keeps an undecided request for a repetition, which tells its outcome. @param {Request} request */
+  /** Keeps an undecided request for a repetition, whose answer is its outcome. @param {Request} request */
   hold(request) {
     request.state = "held";
     this.#sent.delete(request);
@@ -92,7 +92,7 @@ export class Requests {
     [this.#list, this.#first, this.#next] = [[], 1, 1];
   }
 
-  /** Tells an edge where to count from. Every unanswered request is sent again afterwards. @param {NetConnection} edge */
+  /** Sends an edge the number to count from. Every unanswered request is sent again afterwards. @param {NetConnection} edge */
   resume(edge) {
     this.abandon(({ attempts, since }) => attempts > 0 && Date.now() - since > REPEAT_MAX, UNDECIDED);
     this.#trim(Infinity);

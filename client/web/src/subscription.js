@@ -256,7 +256,7 @@ export class Subscription {
   /** @param {import("./slots.js").Report[]} reports */
   report(reports) {
     for (const member of reports.length > 0 ? this.#members : []) {
-      // A handle that waits for the slots still learns what has become of its writes.
+      // A handle that waits for the slots still gets the outcomes of its own writes.
       const seen = reports.filter(({ writers }) => member.isSynced || writers?.has(member));
       const changes = seen.map(({ change, own = change, writers }) => ({ ...(writers?.has(member) ? own : change) }));
       if (changes.length > 0) {

@@ -1,6 +1,6 @@
 // Tokens that a program fetches for each attempt to connect.
 
-/** A connection is not replaced more often than this, and timers take no longer times. In milliseconds. */
+/** The shortest time before a connection is replaced, and the longest delay that timers accept. In milliseconds. */
 const [LIFETIME_MIN, LIFETIME_MAX] = [1000, 2 ** 31 - 1];
 
 /** Replaces the token in the query of a URL, and leaves the rest as it is written. @param {URL} address @param {string} token */

@@ -4,7 +4,7 @@ import { getJson, urlOf } from "./site.js";
 
 /** @typedef {{name: string, title: string, description: string, off_air_text: string, private: boolean, poster: {id: string} | null}} Card */
 
-/** Pauses between requests. The short one is for a viewer who could go on from the buffer after the link has ended. */
+/** Pauses between requests. The short one is for a viewer who could keep playing from the buffer after the link has become invalid. */
 const [SOON_MS, LATER_MS] = [3000, 30000];
 
 export class Channel {

@@ -7,7 +7,7 @@ import { bufferedEnd, play } from "./source.js";
 
 /** @typedef {import("./source.js").Attempt} Attempt */
 
-/** Measurements of how far the newest frame is ahead of the clock: those of some seconds. */
+/** How many measurements of the newest frame's lead over the clock are kept. They cover a few seconds. */
 const LEADS = 20;
 
 /**

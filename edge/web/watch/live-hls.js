@@ -7,13 +7,13 @@ import { languageName, word } from "./words.js";
 /** @typedef {import("./source.js").Attempt} Attempt */
 /** @typedef {import("./source.js").Delay} Delay */
 
-/** Seconds behind its target from which hls.js skips. If it is much further behind, it does not catch up. */
+/** The player skips when it is this many seconds behind its target. From much further behind, hls.js does not catch up. */
 const SKIP = 2.5;
 /** A playlist that has ended counts as played when the position has not advanced for this long. */
 const END_MS = 2000;
-/** Seconds behind the live edge at which a ladder is played: a slower link must be noticed before the buffer is empty. */
+/** Seconds behind the live edge at which a ladder is played: a slower link must be detected before the buffer is empty. */
 const LADDER_DELAY = 4;
-/** Seconds of a download from which it says something about the link. */
+/** The shortest download, in seconds, that may lower the estimate of the bandwidth. */
 const SLOW_LOAD = 0.3;
 /** The browser's own player is started again if it has not advanced for this long. */
 const STALL_MS = 15000;
@@ -132,7 +132,7 @@ export function playNativeHls({ signal, onEnded, onUnexplained, offer }, url) {
   video.addEventListener("loadeddata", () => offer("language", nativeLanguages()), { signal });
   attach(url, signal);
   play();
-  // Only Safari tells when the stream began.
+  // Only Safari reports the stream's start date.
   return () => (Date.now() - Reflect.get(video, "getStartDate")?.call(video)) / 1000 - video.currentTime;
 }
 

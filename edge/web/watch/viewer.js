@@ -89,7 +89,8 @@ export class Viewer {
   }
 
   /**
-   * Whether requests beside the player's count as no further viewer. They belong to an HLS player, but not to an FLV player.
+   * Whether the page may make further requests without counting as a second viewer. The edge attributes them to an HLS player, but not to
+   * an FLV player.
    * @returns {boolean}
    */
   #mayAsk() {
@@ -220,7 +221,7 @@ export class Viewer {
     // An edge ends a response in the same way when the broadcast ends and when the link is revoked.
     this.#channel.refresh();
     this.#pausedAt = null;
-    // A viewer who has seen the end keeps reading that it has ended. One who has not is waiting.
+    // The page keeps showing "ended" to a viewer who has seen the end. Other viewers get "waiting".
     const hasSeenEnd = outcome === "ended" ? wasShowing || this.#phase === "ended" : outcome === "waiting" && this.#phase === "ended";
     this.#enter(hasSeenEnd ? "ended" : outcome === "ended" ? "waiting" : outcome);
     this.#tell("waits");
@@ -245,7 +246,7 @@ export class Viewer {
   }
 
   /**
-   * A page that embeds this one learns whether the stream plays.
+   * Posts the playback state to the page that embeds this one.
    * @param {"plays" | "waits" | "refused"} state
    */
   #tell(state) {

@@ -40,7 +40,7 @@ pub(super) struct Authority {
     port: u16,
 }
 
-/// Sends the library's requests. Clones are the same.
+/// Sends the HTTP requests of `instant-acme`. Clones share their state.
 #[derive(Clone)]
 struct Transport {
     client: reqwest::Client,

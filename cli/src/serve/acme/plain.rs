@@ -11,7 +11,7 @@ const CHALLENGES: &str = "/.well-known/acme-challenge/";
 const NOT_READY: &str =
     "This site has no certificate yet. On its server, `selvage doctor` says why.\n";
 
-/// What the port answers. Clones are the same.
+/// The responses of the plain HTTP port. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Plain(Arc<Mutex<State>>);
 
@@ -46,7 +46,7 @@ impl Plain {
         self.state().challenge = challenge;
     }
 
-    /// HTTPS works from now on.
+    /// Starts to redirect to HTTPS. Call this once the server has a certificate.
     pub(super) fn begin_redirects(&self) {
         self.state().has_certificate = true;
     }

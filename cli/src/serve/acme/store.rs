@@ -5,7 +5,7 @@
 //! acme/HOST-HASH/DOMAIN.pem     the key and the chain in one file, so that a crash cannot separate them
 //! ```
 //!
-//! A disk that refuses a file does not stop a renewal: the file stays in memory until it can be written.
+//! A failed write does not stop a renewal: the file stays in memory until it can be written.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -84,7 +84,7 @@ impl Store {
         self.flush().await;
     }
 
-    /// The key that identifies the account. A new one is stored before the authority learns of it.
+    /// The key that identifies the account. A new key is stored before it is registered with the authority.
     pub(super) async fn account_key(
         &mut self,
     ) -> Result<PrivatePkcs8KeyDer<'static>, rcgen::Error> {

@@ -34,8 +34,8 @@ impl Driver {
         Ok(self.members.entry(object.clone()).or_default().subscribe())
     }
 
-    /// Releases the objects in which the client is present, before the connection ends. Otherwise the cluster would keep its
-    /// presence for some seconds, in case it returns at another edge.
+    /// Releases the objects in which the client is present, before the connection ends. Otherwise the cluster would keep its presence for
+    /// some seconds, in case the client reconnects at another edge.
     pub(super) fn leave_rooms(&self) -> Option<JoinHandle<()>> {
         let machine = self.machine.as_ref()?;
         let nc = self.nc(machine.primary()?).ok()?;

@@ -28,7 +28,7 @@ impl Machine {
                 self.notify(Notice::Missed { object, server });
             }
             Progress::Missed => mirror.from = None,
-            // It is about an earlier subscription.
+            // The position belongs to an earlier subscription.
             Progress::Passed(_) if !mirror.live => {}
             Progress::Passed(position) => {
                 if mirror.advance(position, history.messages.last()) && is_primary {
@@ -75,7 +75,7 @@ impl Machine {
         }
     }
 
-    /// Tells the program if the new primary cannot be asked for what the last one has not delivered.
+    /// Reports a gap to the program if the new primary cannot supply the messages that the previous primary has not delivered.
     pub(super) fn report_gap(&mut self, server: usize, object: &ObjectName) {
         let mirror = self
             .servers

@@ -46,7 +46,7 @@ impl Machine {
         self.requests.use_number(object, history, now);
     }
 
-    /// Whether there is a primary, and it has no operations.
+    /// Whether there is a primary that does not support operations.
     pub(in crate::multi) fn lacks_rooms(&self) -> bool {
         let primary = self.primary.and_then(|it| self.servers.get(it));
         primary.is_some_and(|it| !it.has_rooms)
@@ -78,7 +78,7 @@ impl Machine {
         }
     }
 
-    /// When the primary is given up because it does not answer an operation, if another server could take over.
+    /// The deadline for the primary to answer an operation. It applies only if another server could take over.
     pub(super) fn operation_overdue_at(&self) -> Option<Instant> {
         let since = self.operations.unanswered_since()?;
         (self.primary.is_some() && self.others() > 0).then_some(since + ANSWER_PATIENCE)

@@ -15,7 +15,7 @@ pub(super) struct Server {
     pub(super) attempts: u32,
     /// It has answered a ping, so its silence means something.
     pub(super) answers: bool,
-    /// It has operations, and keeps messages for a client that changes edges.
+    /// Whether the server supports operations, and keeps messages for a client that changes edges.
     pub(super) has_rooms: bool,
     /// The ID of the server's cluster, from the last connection that the server accepted.
     pub(super) cluster: Option<String>,

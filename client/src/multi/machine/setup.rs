@@ -32,7 +32,7 @@ impl Machine {
         let Some(cluster) = greeting.cluster else {
             return true;
         };
-        // If one of our own servers names another cluster now, the cluster was founded anew.
+        // If one of our own servers names another cluster now, the cluster was recreated.
         if this.cluster == self.cluster || self.cluster.as_deref() == Some(cluster) {
             this.cluster = Some(cluster.to_owned());
             self.cluster.clone_from(&this.cluster);
@@ -120,7 +120,7 @@ impl Machine {
         self.notify(Notice::Setup { complete: true });
     }
 
-    /// Whether one server is enough, and the first attempt of some has no result yet.
+    /// Whether one server is enough for the setup, and some server's first connection attempt has no result yet.
     pub(super) fn is_undecided(&self) -> bool {
         let is_first = |server: &Server| server.link == Link::Dialling && server.attempts == 0;
         self.need == Need::One && self.servers.iter().any(is_first)

@@ -56,7 +56,7 @@ impl ObjectEntry {
         object.is_dirty() || object.is_waiting()
     }
 
-    /// Answers what the handles wait for.
+    /// Wakes the handles that wait for the subscription or for a flush, if that has completed.
     fn note(&mut self) {
         if lock(&self.object).is_used() {
             for opened in self.opening.drain(..) {
@@ -171,7 +171,7 @@ impl Task {
     ) -> Result<(), Error> {
         let entry = self.objects.get(name).ok_or(Error::Disconnected)?;
         let written = act(&mut lock(&entry.object));
-        // Also after an error: the writes before it would never be sent, and `flush` would wait for them.
+        // Flush after an error, too: otherwise the earlier writes would never be sent, and `flush` would wait for them.
         lock(&entry.object).flush();
         written.and(self.drain_object(name))
     }
@@ -187,7 +187,7 @@ impl Task {
     pub(in crate::net) fn leave_object(&mut self, name: &ObjectName, user: u64) {
         if let Some(entry) = self.objects.get_mut(name) {
             entry.users.remove(&user);
-            // Only a connection that has ended fails, and its handles get that error.
+            // This fails only if the connection has ended, and the handles get that error anyway.
             let _ = self.drain_object(name);
         }
     }
@@ -217,9 +217,9 @@ impl Task {
             return false;
         };
         let mut object = lock(&entry.object);
-        // What comes before the answer to the subscription belongs to an earlier one.
+        // Updates before the answer to the subscription belong to an earlier subscription.
         if object.is_used() || message.events.iter().any(answers_subscription) {
-            // What exceeds the limits is dropped; the rest is valid.
+            // Events that exceed the limits are dropped; the other events are valid.
             let _ = object.handle_update(message);
         }
         let has = |slot: &_| object.get(slot).is_some();
