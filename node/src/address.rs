@@ -1,8 +1,8 @@
-//! The address that this machine tells people.
+//! The IP address of this machine that is shown in URLs.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// The address of a listener for other machines: for one on all interfaces, that of the most public one.
+/// The address at which other machines reach a listener. For a listener on all interfaces, it has the most public IP address.
 #[must_use]
 pub fn reachable(listener: SocketAddr) -> SocketAddr {
     if !listener.ip().is_unspecified() {

@@ -53,7 +53,7 @@ struct View {
     is_synced: bool,
     version: Version,
     slots: Slots,
-    /// It has had all messages up to here, or was told otherwise.
+    /// The guest has received all messages up to this position, or a report of the gap.
     last: Option<Position>,
     has_notice: bool,
     /// The value that its presence slot should have.
@@ -175,7 +175,7 @@ impl Guest {
         self.views.get_mut(key).unwrap()
     }
 
-    /// Something new. Counters and lists are in the persistent object; the temporary one is also cleared.
+    /// Chooses the guest's next call. Counters and lists are in the persistent object; the temporary one is also cleared.
     pub(super) fn act(&mut self, rooms: &Rooms) -> Option<Call> {
         let key = [&rooms.stage, &rooms.lobby][self.dice.below(2)].clone();
         let unique = encode(

@@ -4,7 +4,7 @@
 //!   change. Nothing is applied while another client holds the lock. No list exceeds its maximum length.
 //! * Only a guest changes its presence slot. The slot stays while the guest is connected to an edge that the log knows, also
 //!   after a switch of edges. In the end, exactly the guests that want to be present are.
-//! * A guest gets each message once and in order, or a notice. It gets no notice if all origins had the missing messages.
+//! * A guest gets each message once and in order, or a report of a gap. It gets no such report if all origins had the missing messages.
 //! * In the end, all guests see the same slots.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ pub struct RoomCounts {
     pub messages: u64,
     /// Times that a guest changed its edge.
     pub switches: u64,
-    /// Notices of missed messages.
+    /// Reports of missed messages.
     pub notices: u64,
     /// Presence slots that were removed.
     pub departures: u64,
@@ -185,7 +185,7 @@ impl Rooms {
         }
     }
 
-    /// A guest at this position was told that it may have missed messages.
+    /// A guest at this position has got a report that it may have missed messages.
     pub(super) fn handle_notice(&mut self, last: Option<Position>) -> Result<(), String> {
         self.counts.notices += 1;
         match last.is_some_and(|last| last.index <= self.restored) {

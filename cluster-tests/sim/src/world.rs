@@ -40,7 +40,7 @@ const QUIET_WITHIN: Duration = Duration::from_secs(60);
 /// The longest time between two faults.
 const FAULTS_EVERY: Duration = Duration::from_millis(1500);
 
-/// Two guests are a crowd.
+/// Pacing begins at two guests.
 const PACE: Pace = Pace {
     crowd: 2,
     per_subscriber: Duration::from_millis(20),
@@ -126,7 +126,7 @@ struct Edge {
     seen: LogIndex,
     /// Holds the updates for guests.
     pacer: Pacer,
-    /// When the log last counted one of its lives as lost.
+    /// When the Raft log last counted an incarnation of this edge as lost.
     lost_at: Duration,
 }
 

@@ -83,7 +83,7 @@ impl Cards {
     pub(crate) async fn card(&self, name: &ChannelName, revision: Hash) -> Option<Card> {
         let entry = {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-            // Only deleted channels make it so many.
+            // The cache grows this large only through entries of deleted channels.
             if known.len() > 2 * CHANNELS_MAX {
                 known.clear();
             }

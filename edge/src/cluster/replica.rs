@@ -166,7 +166,7 @@ pub(crate) enum ClientEvent {
         /// Counts the clients, if the change is traced.
         span: Option<Arc<DeliverySpan>>,
     },
-    /// Followers of an object's messages are told how far they are.
+    /// Reports to the followers of an object's messages which position they have reached.
     Marked {
         /// Clients of all shards.
         to: Arc<[SubscriberId]>,
@@ -251,7 +251,7 @@ pub(crate) struct Receivers {
     pub(crate) clients: Shards<ClientEvent>,
     /// The placement of streams.
     pub(crate) streams: mpsc::UnboundedSender<StreamEvent>,
-    /// Claims of places, see [`is_place`](crate::runtime::ids::is_place).
+    /// Claims of quota slots, see [`is_place`](crate::runtime::ids::is_place).
     pub(crate) places: Box<dyn Fn(StreamEvent) + Send>,
 }
 

@@ -128,7 +128,7 @@ impl Lives {
         self.streams.jobs()
     }
 
-    /// For each stream, the quality and the count of each variant whose segments were loaded.
+    /// For each stream, the quality and the count of each variant whose segments were downloaded.
     pub(crate) fn audience(&self) -> HashMap<StreamKey, Vec<(String, Count)>> {
         let all = lock(&self.by_key).clone();
         let mut counts = HashMap::<_, Vec<_>>::new();

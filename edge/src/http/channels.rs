@@ -25,7 +25,7 @@ use crate::cluster::cards::Cards;
 /// A poster that is opened as a document loads nothing and runs nothing, and has no web origin.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; sandbox";
 
-/// The channels as viewers find them. Clones are the same.
+/// Serves the texts and posters of channels to viewers. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct ChannelPages {
     gate: Gate,
@@ -124,7 +124,7 @@ impl ChannelPages {
         if self.gate.channel(&stream) == Channel::Absent {
             return Err(no_channel());
         }
-        // The page asks beside its player, which may have the only slot of a quota.
+        // The page makes this request while its player runs, and the player may hold the only quota slot.
         let grant = match self.granted_at_once(sender, &stream) {
             Some(grant) => grant,
             None => {
@@ -146,7 +146,7 @@ impl ChannelPages {
         let missing = || Box::new(refuse(StatusCode::NOT_FOUND, "this channel has no poster"));
         let poster = card.poster.as_ref().ok_or_else(missing)?;
         let file = self.cards.poster(&card.name, poster).await;
-        // Not for long, because the channel may become private.
+        // The cache lifetime is short, because the channel may become private.
         let cached = match url::values(sender.query(), "v").any(|it| it == poster.id) {
             true => "max-age=60",
             false => "no-cache",

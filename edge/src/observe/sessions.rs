@@ -144,7 +144,7 @@ impl Sessions {
         lock(&self.0).all.contains_key(&number)
     }
 
-    /// All publishers, and the viewers in numbers. `hls` replaces the sessions of HLS, which are addresses.
+    /// All publishers, and the numbers of viewers. `hls` replaces the HLS sessions, which count IP addresses and not players.
     pub(crate) fn summary(&self, hls: &HlsViewers) -> SessionAnswer {
         let all: Vec<_> = lock(&self.0).all.values().cloned().collect();
         let (mut answer, mut counts) = (SessionAnswer::default(), HashMap::new());

@@ -16,9 +16,9 @@ pub(super) const HLS: &str = "hls";
 /// The HLS viewers of each stream.
 #[derive(Debug, Default)]
 pub(crate) struct HlsViewers {
-    /// The counts of the variants whose segments were loaded, with their qualities.
+    /// The counts of the variants whose segments were downloaded, with their qualities.
     pub(crate) variants: HashMap<StreamKey, Vec<(String, Count)>>,
-    /// Addresses that ask for playlists. They count only where no segment was loaded, as behind a cache.
+    /// IP addresses that request playlists. They count only where no segment was downloaded, as behind a cache.
     pub(crate) visits: Vec<(StreamKey, usize)>,
 }
 

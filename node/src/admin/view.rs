@@ -1,7 +1,7 @@
 //! The viewers' pages and streams at the admin port of an edge, so that the console's player works through `ssh -L`.
 //!
-//! Frames and media elements cannot send the token. The routes are therefore below `/view/SECRET/`, and only `GET /role` tells the
-//! secret. It opens nothing that the public ports do not: the access rules apply to each request.
+//! Frames and media elements cannot send the token. The routes are therefore below `/view/SECRET/`, and only `GET /role` returns the
+//! secret. The secret opens nothing that the public ports do not: the access rules apply to each request.
 
 use axum::Router;
 use axum::extract::Request;

@@ -56,7 +56,7 @@ pub trait Host {
     -> Option<(u32, Slots)>;
     /// Locks a shared object. Returns its version and its slots; `None` if that is not possible now.
     fn lock_object(&mut self, object: u32) -> Option<(u32, Slots)>;
-    /// Empties the shared objects that a pattern stands for.
+    /// Empties the shared objects that match a pattern.
     fn clear_objects(&mut self, pattern: &str) -> bool;
     /// Removes the recordings that a pattern stands for.
     fn clear_streams(&mut self, pattern: &str) -> bool;

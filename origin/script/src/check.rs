@@ -78,7 +78,7 @@ fn literal(token: &str) -> Option<&str> {
     Some(text.strip_suffix(['"', '\'']).unwrap_or(text))
 }
 
-/// What is lacking, if a text begins like the name of a stream in a format that Selvage does not have.
+/// The missing feature, if a text begins like a stream name in a format that Selvage does not support.
 fn lacking_format(text: &str) -> Option<&'static str> {
     Some(match text.get(..4)?.to_ascii_lowercase().as_str() {
         "f4f:" => HDS,

@@ -1,13 +1,13 @@
 //! The patterns of `application.clearStreams` and `application.clearSharedObjects`.
 
-/// Whether a pattern stands for a name: `/` for all names, `/a`, `/rooms/*`, `/cam?`.
+/// Whether a pattern matches a name: `/` for all names, `/a`, `/rooms/*`, `/cam?`.
 #[must_use]
 pub fn names(pattern: &str, name: &str) -> bool {
     let pattern = pattern.trim_start_matches('/');
     pattern.is_empty() || matches(pattern.as_bytes(), name.as_bytes())
 }
 
-/// `*` stands for any text, `?` for one byte.
+/// `*` matches any text, and `?` one byte.
 fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut seen) = (0, 0);
     let mut star: Option<(usize, usize)> = None;

@@ -1,4 +1,4 @@
-//! What the folder of an application has, for commands that need no server.
+//! Inspects the folder of an application, for commands that need no server.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -41,7 +41,7 @@ impl StoredObject {
 /// The main script is evaluated without access to files or the network.
 ///
 /// # Errors
-/// The folder cannot be read, or its name is none of an application.
+/// The folder cannot be read, or its name is not a valid application name.
 pub fn check_application(folder: &Path, connect: &[String]) -> io::Result<Vec<String>> {
     let folder = folder.canonicalize()?;
     let name = folder.file_name().unwrap_or_default().to_string_lossy();

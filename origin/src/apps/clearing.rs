@@ -39,8 +39,8 @@ impl Clearing {
         Ok(())
     }
 
-    /// Empties the objects that a pattern stands for: `/` for all, `/rooms/*`, `/room?`. Their clients get `clear`. Returns
-    /// whether there were any.
+    /// Empties the objects that match a pattern: `/` for all, `/rooms/*`, `/room?`. Their clients get `clear`. Returns whether there were
+    /// any.
     pub(super) async fn clear(&self, pattern: &str) -> bool {
         let Ok(state) = self.raft.state().await else {
             return false;

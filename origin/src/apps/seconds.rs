@@ -7,14 +7,14 @@ use ledger::Snapshot;
 use model::{AppInstance, ObjectKind, ObjectName};
 use session::object::second::{self, SECONDS_MAX};
 
-/// Clones are the same.
+/// The names that have a second object. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct Seconds(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     all: second::Seconds,
-    /// The connected clients do not know the newest one.
+    /// Whether an object was added that the connected clients do not know yet.
     is_changed: bool,
 }
 
@@ -59,7 +59,7 @@ impl Seconds {
         std::mem::take(&mut self.lock().is_changed)
     }
 
-    /// The message that tells a client's edge about all of them.
+    /// The message that lists all second objects for a client's edge.
     pub(super) fn action(&self) -> Action {
         let state = self.lock();
         let names = |kind| {

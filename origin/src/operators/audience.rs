@@ -1,4 +1,4 @@
-//! Counts the audience while this origin leads, and answers requests about it. [`audience::Tracker`] decides.
+//! Counts the audience while this origin is the Raft leader, and answers requests about it. [`audience::Tracker`] decides.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Channels: reads and writes their rows, keys, recording commands and rules together.
 //!
-//! These are several entries of the log. Their order is chosen so that a request that fails halfway opens nothing that was
-//! private, and so that it can be repeated.
+//! These are several entries of the Raft log. They are ordered so that a request that fails halfway exposes nothing private, and can be
+//! repeated.
 
 mod keys;
 mod posters;
@@ -144,7 +144,7 @@ impl Running {
             Some(_) => Value::Null,
             None => self.new_stream_key(name, 0).await?["key"].take(),
         };
-        // The response has the only copy of the key, so a silent edge fails the request only if it would show too much.
+        // The response has the only copy of the key, so a missing confirmation by an edge fails the request only for a private channel.
         if settings.is_private == Some(true) {
             confirmed(unconfirmed)?;
         }

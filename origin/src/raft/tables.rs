@@ -255,7 +255,7 @@ impl RaftHandle {
         })
     }
 
-    /// Passes on a question that has no answer. It is dropped while the log is busy.
+    /// Sends the Raft log a question that needs no answer. The question is dropped while the Raft log is busy.
     pub(super) fn tell_log(&self, question: Question) {
         if let Ok((_, inputs)) = self.running() {
             let (question, answer) = ((0, question), None);

@@ -78,7 +78,7 @@ impl Withheld {
         raft.access().borrow().key(&private).is_some()
     }
 
-    /// The same as an error.
+    /// Fails if the caller must not get this stream, rendition or recording.
     pub(super) fn check(&self, key: &StreamKey) -> Result<(), Status> {
         let why = "a private channel needs release 0.4.0 or later";
         match self.has(key) {

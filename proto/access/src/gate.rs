@@ -281,7 +281,7 @@ impl Gate {
         Ok(Need::Nothing(Box::new(terms)))
     }
 
-    /// The terms for the stream that the webhook has named. It cannot open a private channel under another name.
+    /// The terms for the stream that the webhook has named. The webhook cannot open a private channel under another name.
     fn by_webhook(
         &self,
         asked: &Asked,

@@ -28,7 +28,7 @@ pub enum AudienceRequest {
         /// Whether the response is CSV.
         is_csv: bool,
     },
-    /// The totals of the cluster in so many last seconds.
+    /// The totals of the cluster over this many of the most recent seconds.
     History(u64),
 }
 
@@ -103,7 +103,7 @@ fn rounded(value: f64, digits: i32) -> f64 {
     (value * factor).round() / factor
 }
 
-/// Four places show a single second.
+/// Rounds to four decimal places, which resolve a single second.
 fn hours(ms: u64) -> f64 {
     rounded(ms as f64 / 3_600_000.0, 4)
 }

@@ -2,7 +2,7 @@
 //!
 //! The Raft leader asks the edges for their numbers of viewers, and gives each [`Observation`] to a [`Tracker`]. The tracker adds it to
 //! one [`Broadcast`] for each stream on air and to the [`History`], and decides when these rows are written to the replicated tables.
-//! The next leader continues from the rows. The admin API shows only stored rows, so a crash takes back nothing that was shown.
+//! The next leader continues from the rows. The admin API shows only stored rows, so a crash loses no value that was shown.
 //!
 //! Nothing here identifies a viewer. Times are wall times, because they continue at another origin.
 

@@ -6,8 +6,8 @@ pub const COUNT_EVERY_MS: u64 = 2_000;
 /// A count stands for the time since the previous one, up to this long. A frozen edge delays a count by 3 s.
 pub const MEASURED_MAX_MS: u64 = 10_000;
 
-/// If one publish has lasted through a longer pause of the counting, up to this long, the lower of the counts before and after the
-/// pause stands for it. A change of leader loses [`SAVE_MAX_MS`] and an election.
+/// The longest pause in counting that is filled in, if one publish has lasted through it. The lower of the counts before and after the
+/// pause is used. A change of leader causes a pause of up to [`SAVE_MAX_MS`] plus an election.
 pub const BRIDGED_MAX_MS: u64 = 120_000;
 
 /// A new leader whose clock is behind by up to this much waits until it has caught up. A greater step begins a new broadcast.
@@ -22,16 +22,17 @@ pub const SAVE_MIN_MS: u64 = 10_000;
 /// The longest interval between writes of a row, and the interval of a broadcast without viewers.
 pub const SAVE_MAX_MS: u64 = 60_000;
 
-/// Broadcasts that are written after one count, and broadcasts that are removed. With many streams each one is written less often.
+/// The most broadcasts that are written after one count, and the most that are removed. With many streams, each broadcast is written less
+/// often.
 pub const WRITES_MAX: usize = 4;
 
 /// Samples of one broadcast. A longer broadcast gets longer steps.
 pub const SAMPLES_MAX: u64 = 288;
 
-/// Protocols that a broadcast tells apart: all that edges have, and `other`.
+/// Protocols that a broadcast distinguishes: all that edges have, and `other`.
 pub const PROTOCOLS_MAX: usize = 10;
 
-/// Qualities that a broadcast tells apart, including `other`. The limits of samples and names make a row fit the ledger.
+/// Qualities that a broadcast distinguishes, including `other`. The limits of samples and names make a row fit the ledger.
 pub const QUALITIES_MAX: usize = 8;
 
 /// Bytes of the name of a protocol or a quality. A longer name counts as `other`.

@@ -20,7 +20,7 @@ struct Unsaved {
 /// How soon a change must be stored.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Urgency {
-    /// An operator looks for it: a beginning, an end or a peak.
+    /// A change that an operator waits to see: a beginning, an end or a peak.
     Soon,
     /// More time was watched, in a row that has been changing for so many milliseconds. A crash loses a tenth of a short broadcast.
     Regular(u64),

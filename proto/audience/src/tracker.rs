@@ -295,7 +295,8 @@ impl Tracker {
                 && !self.tracked.contains_key(key)
                 && let Some(orphan) = self.adopt(tables, key)
             {
-                // A late write of the previous leader has left it, or this tracker has dropped it before its end was stored.
+                // The row is still live because of a late write by the previous leader, or because this tracker dropped the broadcast
+                // before its end was stored.
                 orphan.end(now_ms);
             }
         }

@@ -29,7 +29,7 @@ struct Cluster {
     entries: u64,
     /// What the edges report.
     seen: Observation,
-    /// Whether writes are applied, and whether the leader learns of it.
+    /// Whether writes are applied, and whether the leader gets the confirmation.
     applies: bool,
     confirms: bool,
 }

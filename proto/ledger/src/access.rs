@@ -63,7 +63,8 @@ pub enum Change {
 pub struct Key {
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
-    /// What it allows: [`PUBLISH`], [`PLAY`], [`READ`], [`WRITE`] and [`PEER`]. Only edges interpret the bits, and they know more.
+    /// What it allows: [`PUBLISH`], [`PLAY`], [`READ`], [`WRITE`] and [`PEER`]. Only edges interpret the bits, and they define further
+    /// ones.
     pub may: u32,
     /// The streams or objects that it is about, or empty.
     pub on: String,

@@ -17,7 +17,7 @@ use crate::{edge, object, room};
 /// How long an edge may be without contact.
 pub const EDGE_LEASE: Duration = Duration::from_secs(5);
 
-/// How long the clients of a lost edge stay present: they notice a frozen edge, and reconnect at another.
+/// How long the clients of a lost edge stay present: long enough to detect a frozen edge and reconnect at another.
 pub const ORPHANS_KEPT: Duration = Duration::from_secs(10);
 
 /// After this a proposed end is proposed again: the proposal may have been lost.
@@ -75,7 +75,7 @@ impl Expiry {
         }
     }
 
-    /// Follows the lost edges whose clients are still present. Call this after each entry.
+    /// Tracks the lost edges whose clients are still present. Call this after each entry.
     pub fn handle_orphans(&mut self, ledger: &Ledger, now: Instant) {
         let orphans = ledger.orphans();
         self.orphans.retain(|edge, _| orphans.contains(edge));

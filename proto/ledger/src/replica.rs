@@ -40,7 +40,7 @@
 //!
 //! Messages to all that are applied while an edge is not attached reach its clients when it
 //! attaches, if the origin still remembers them; the ledger itself keeps slots, not messages. The
-//! sender gets its answer in any case. A [follower](Replica::handle_follow) gets the missing messages, or a notice.
+//! sender gets its answer in any case. A [follower](Replica::handle_follow) gets the missing messages, or `Mark::Missed`.
 //!
 //! A log may be lost with all its origins. The edge then attaches to one with another name, and
 //! everything that it has seen is void: it registers there, opens the objects that its clients use,
@@ -284,7 +284,7 @@ impl Replica {
         self.timers.cancel(&Timer::Reattach);
     }
 
-    /// Questions to the origin get no answers any more.
+    /// Forgets the attachment. Pending requests to the origin get no answers any more.
     fn forget_attachment(&mut self) {
         self.parts = Parts::default();
         self.barriers.interrupted();

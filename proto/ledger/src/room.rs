@@ -1,4 +1,4 @@
-//! Operations on shared objects that the log decides: atomic increments and appends, and presence.
+//! Operations on shared objects that the Raft log decides: atomic increments and appends, and presence.
 //!
 //! An edge proposes the operations of all its clients together, in its own session. They become ordinary changes of
 //! slots, with one effect for each object. A client that repeats an operation at another edge is recognized by
@@ -81,7 +81,7 @@ pub enum Action {
     Leave,
     /// By an edge: removes the presence slot, unless the client has set it again through another connection.
     Depart,
-    /// By an edge that has begun a new life: the client is still connected to it.
+    /// By an edge that has begun a new incarnation: the client is still connected to it.
     Adopt,
 }
 

@@ -3,8 +3,8 @@
 //! A player may take each request to another edge, and many players may have one address. But each player loads each segment once,
 //! so the loads of one segment at all edges add up to the audience.
 //!
-//! A load counts only for its own segment, however late it is: a player that joins or catches up loads several old segments at once.
-//! Instead, the count waits for late players.
+//! A download counts only for its own segment, however late it is, because a player that joins or catches up downloads several old segments
+//! at once. The count waits for late players instead.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const DUE: u64 = 2;
 /// The number of segments whose loads are averaged.
 const AVERAGED: u64 = 2;
 
-/// The count waits for a late player until so many segments have been finished without another late load.
+/// The count waits for a late player until so many segments have been finished without another late download.
 const AWAITED: u64 = 2;
 
 /// One edge's share of the audience of one variant.
@@ -27,9 +27,9 @@ pub struct Audience {
     loads: BTreeMap<u64, Loads>,
     /// The oldest number that has had a load.
     first: Option<u64>,
-    /// The segments before this number were counted at the last load. The count never returns to older ones.
+    /// The segments before this number were counted at the last download. The count never returns to older ones.
     settled: u64,
-    /// By the number of the newest finished segment: how many segments the latest load of that time was behind.
+    /// By the number of the newest finished segment: how many segments the latest download of that time was behind.
     delays: BTreeMap<u64, u64>,
 }
 
@@ -74,7 +74,7 @@ impl Audience {
         drop_before(&mut self.delays, newest.saturating_sub(AWAITED));
     }
 
-    /// `None` before the first load.
+    /// `None` before the first download.
     #[must_use]
     pub fn count(&self, packager: &Packager) -> Option<Count> {
         let first = self.first?;
@@ -107,7 +107,7 @@ impl Audience {
         })
     }
 
-    /// The number of the oldest segment that players still load.
+    /// The number of the oldest segment that players still download.
     fn settled(&self, newest: u64) -> u64 {
         let recent = self.delays.range(newest.saturating_sub(AWAITED)..);
         let delay = recent.map(|(_, delay)| *delay).fold(DUE, u64::max);

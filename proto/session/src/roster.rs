@@ -230,8 +230,8 @@ impl<G: Default> Roster<G> {
         number
     }
 
-    /// The script disconnects a client. Its session is [refused](Self::refuses) for a while, because a `MultiConnection` may be
-    /// dialling another edge, or may have missed the news.
+    /// The script disconnects a client. Its session is [refused](Self::refuses) for a while, because a `MultiConnection` may be dialling
+    /// another edge, or may have missed the disconnection.
     pub fn dismiss(&mut self, number: u64, now: Instant) {
         let client = self.clients.get(&number).filter(|it| it.numbered.is_some());
         if let Some(session) = client.and_then(|it| it.session.as_ref()) {

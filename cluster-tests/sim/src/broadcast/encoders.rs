@@ -31,7 +31,7 @@ pub(super) struct Encoder {
     /// The edge of its publish.
     pub(super) at: Option<(usize, PublicationId)>,
     pub(super) priority: Option<Priority>,
-    /// Whether the encoder stays connected but sends no pictures.
+    /// Whether the encoder stays connected but sends no video frames.
     pub(super) is_stalled: bool,
     /// Pictures of this publish.
     pictures: u64,

@@ -41,7 +41,7 @@ impl World {
         let dice = &mut self.guests[guest].dice;
         let pause = dice.between(Duration::from_millis(5), Duration::from_millis(90));
         let (chance, edge) = (dice.below(1000), dice.below(self.edges.len()));
-        // The old edge notices the end of the connection at once, or after the guest has arrived elsewhere.
+        // The old edge detects the end of the connection at once, or after the guest has arrived elsewhere.
         let notices = dice.between(Duration::ZERO, Duration::from_secs(chance as u64 % 3));
         self.at(pause, Event::Guest { guest });
         if !self.healed && chance >= 997 {
@@ -97,7 +97,7 @@ impl World {
         }
         for call in calls {
             let call = Box::new(call);
-            // An event, so that it stays behind the calls that waited for a paused edge.
+            // The call is scheduled as an event, so that it comes after the calls that waited for a paused edge.
             self.at(Duration::ZERO, Event::Call { line, call });
         }
     }

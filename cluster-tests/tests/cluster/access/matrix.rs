@@ -391,7 +391,7 @@ fn share_link(column: &Column) {
     let [live, recorded] = links.each_ref().map(|it| it["key"].as_str().unwrap());
     let invited = Visitor::with(format!("key={live}&key={recorded}"));
     column.ends(&stage, &edge, &invited, || {
-        // While the sessions of the link last, so that nobody rides on them.
+        // Checked while the link's sessions are open, to show that other visitors cannot use them.
         for query in ["", "key=wrong"] {
             column.refuses(&stage, &edge, &Visitor::with(query));
         }

@@ -3,7 +3,7 @@
 //!
 //! * every command has exactly one answer;
 //! * counters and lists have each accepted operation once, and no refused one;
-//! * every handle has heard a gapless part of one sequence of messages, or was told of the gap, which needs the death of an origin;
+//! * every handle has received a gapless part of one sequence of messages, or a report of the gap, which only a killed origin may cause;
 //! * exactly the clients that should be present are;
 //! * all clients have the same slots.
 //!
@@ -37,13 +37,13 @@ const EDGES: usize = 3;
 /// Clients that live for the whole run. Each keeps one handle open, so each object has one such handle in each language.
 const LASTING: usize = 4;
 
-/// Each client gives a command about every so often.
+/// The approximate interval between two commands of a client.
 const THINK: Duration = Duration::from_millis(100);
 
 /// How often one of the other clients is killed or quits, and is replaced.
 const MORTAL_EVERY: Duration = Duration::from_secs(5);
 
-/// Longer than a client waits for a silent edge, and than the cluster does.
+/// Longer than the timeouts of a client and of the cluster for a silent edge.
 const FREEZE: Duration = Duration::from_secs(7);
 
 fn plan(seed: u64, time: Duration) -> Nemesis {
@@ -79,7 +79,7 @@ fn run(seed: u64, time: Duration) {
             .iter()
             .map(|it| format!("rtmp://{}/rooms", it.addr)),
     );
-    // Origins keep messages in memory. All other faults end within the time for which they do.
+    // Origins keep messages in memory, so a killed origin loses them. All other faults end before the messages expire.
     let kills_origin =
         |it: &Step| matches!(&it.fault, Fault::Kill(who) if !matches!(who, Who::Edge(_)));
     let may_miss = nemesis.plan.iter().any(kills_origin);

@@ -25,7 +25,7 @@ async function fail(how, connection) {
   await lines.next();
 }
 
-/** Connects the object `room`. `heard` has its messages, and `missed` its notices. */
+/** Connects the object `room`. `heard` has its messages, and `missed` its reports of gaps. */
 async function join(connection, target, ...args) {
   await connection.connect(target, ...args);
   const [room, heard, missed] = [SharedObject.getRemote("room"), [], []];

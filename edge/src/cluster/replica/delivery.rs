@@ -167,7 +167,7 @@ impl Task {
     }
 }
 
-/// The shards of subscribers that are in ascending order, and so by shard.
+/// The shards of these subscribers. The subscribers must be in ascending order, which groups them by shard.
 fn shards_of(mut all: &[SubscriberId]) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let shard = shard_of(all.first()?.0);

@@ -57,7 +57,7 @@ pub(super) struct Objects {
     uses: BTreeMap<ObjectName, Access>,
     /// Updates that wait for room.
     behind: BTreeMap<ObjectName, Collapse>,
-    /// The positions that the client is told after those updates.
+    /// The positions that are sent to the client after those updates.
     passed: BTreeMap<ObjectName, (ObjectKind, Position)>,
     operations: operations::Operations,
 }

@@ -45,7 +45,7 @@ impl Running {
         }
     }
 
-    /// Tells all connections if the script has opened a second object.
+    /// Sends the list of second objects to all connections, if the script has opened a new one.
     pub(super) fn tell_seconds(&self) {
         if self.seconds.take_change() {
             let all: Vec<ConnectionId> = self.roster.connections().collect();

@@ -1,6 +1,6 @@
 //! The keys of a channel: its stream key, and those with a [`Role`].
 //!
-//! Functions that return names return the edges that have not confirmed the change.
+//! Where a function returns names, they are those of the edges that have not confirmed the change.
 
 use access::channel::{ChannelName, Role};
 use access::issued::{Hash, hash};
@@ -18,14 +18,14 @@ use tracing::info;
 use super::super::running::{CHANGE_TIMEOUT, Running, decided};
 use super::{absent_is_done, now};
 
-/// Revocations that wait for the log and the edges at a time.
+/// The most revocations that wait for the Raft log and the edges at a time.
 const REVOCATIONS_AT_ONCE: usize = 32;
 
-/// How long an expired link is listed, unless the channel needs its room.
+/// How long an expired link is listed, unless the channel reaches its limit of links.
 const EXPIRED_SECONDS: u64 = 30 * 86_400;
 
 impl Running {
-    /// `None` changes nothing.
+    /// Makes a channel private or public. `None` changes nothing.
     pub(super) async fn set_private(
         &self,
         name: &ChannelName,

@@ -88,7 +88,7 @@ impl Gate {
         found.is_some_and(|it| Role::is_preview(&it.key.name))
     }
 
-    /// The cluster has reported which publishes are renditions. Returns whether that is new.
+    /// The cluster has reported which publishes are renditions. Returns whether the list has changed.
     pub fn learn_suffixes(&mut self, suffixes: Vec<Suffixes>) -> bool {
         let is_new = self.suffixes.as_ref() != Some(&suffixes);
         self.suffixes = Some(suffixes);
@@ -116,7 +116,7 @@ impl Gate {
         })
     }
 
-    /// Keeps the streams of private channels closed that the last change of the keys has deleted.
+    /// Keeps a private channel's stream closed for a while if the last change of the keys has deleted the channel.
     pub fn note_deleted_channels(&mut self, now: Now) {
         self.deleted.retain(|_, until| now.uptime < *until);
         for channel in std::mem::take(&mut self.issued.unmarked) {

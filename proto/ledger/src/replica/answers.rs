@@ -281,7 +281,7 @@ impl Replica {
                 }
                 let event = ObjectEvent::Send(payload);
                 let object = self.objects.get(key);
-                // A follower gets it in its place in the sequence.
+                // A follower gets its own message in sequence order, like any other message.
                 if object
                     .is_some_and(|it| it.sent_to(who).is_some() && !it.followers.contains(&who))
                 {

@@ -129,7 +129,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Lets the update at this place of the outputs be combined with later ones, if all subscribers get it.
+    /// Lets the update at this index of the outputs be combined with later ones, if all subscribers get it.
     fn mark_as_operation(&mut self, key: &ObjectKey, place: usize) {
         let count = self.objects.get(key).map(|object| object.subscribers.len());
         if let Some(Output::Update {

@@ -23,7 +23,7 @@ pub(super) struct Recalls {
     waiting: VecDeque<ObjectKey>,
     /// The first of `waiting` was requested. One answer can have a mebibyte, so there is one request at a time.
     pub(super) is_asking: bool,
-    /// All followers are to be told the edge's position when the origin has answered the probe.
+    /// Whether to send the edge's position to all followers once the origin has answered the probe.
     is_mark_due: bool,
 }
 
@@ -194,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// The origin has sent the messages after `after`, of which those after `complete_after` are complete.
+    /// The origin has sent the messages after `after`. No message after `complete_after` is missing.
     pub(super) fn recalled(
         &mut self,
         after: Place,
@@ -243,7 +243,7 @@ impl Replica {
 
     // ----- positions of quiet objects
 
-    /// Keeps the followers' positions recent. A position that is older than the origin's messages proves nothing.
+    /// Keeps the followers' positions recent. The origin cannot rule out a gap after a position that is older than the messages it keeps.
     pub(super) fn renew_marks(&mut self, now: Instant) {
         let is_followed = |object: &Object| !object.followers.is_empty();
         if self.objects.values().any(is_followed) {

@@ -104,7 +104,7 @@ pub enum Output {
         /// The update has only the changes of operations, and goes to all subscribers, so it may be combined with later ones.
         is_operation: bool,
     },
-    /// Tell these followers about their sequence of messages.
+    /// Send these followers the state of their sequence of messages.
     Mark {
         /// The followers, ascending.
         to: Arc<[SubscriberId]>,
@@ -112,7 +112,7 @@ pub enum Output {
         key: ObjectKey,
         /// Its kind.
         kind: ObjectKind,
-        /// What they are told.
+        /// The position that they have reached, or a gap.
         mark: Mark,
     },
     /// An operation is answered. Its change has been output before.
@@ -202,10 +202,10 @@ impl Position {
     }
 }
 
-/// What a follower is told besides the messages.
+/// The progress report that a follower gets besides the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// It has been sent all messages up to this position.
+    /// The follower has been sent all messages up to this position.
     Passed(Position),
     /// Some messages may be missing for good.
     Missed,

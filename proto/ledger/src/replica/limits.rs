@@ -82,5 +82,5 @@ pub const OPERATIONS_TICK: Duration = Duration::from_millis(50);
 /// How long a client that may reconnect stays present after its connection has ended.
 pub const PRESENCE_KEPT: Duration = Duration::from_secs(5);
 
-/// How often followers are told the edge's position.
+/// How often the edge's position is sent to followers.
 pub const MARK_EVERY: Duration = Duration::from_secs(10);

@@ -48,7 +48,7 @@ pub(super) struct Object {
     pub(super) quiet_after: Place,
     /// Whether the object is in the queue for the origin's messages.
     pub(super) is_recalling: bool,
-    /// The entry that all followers were last told of.
+    /// The entry whose position was last sent to all followers.
     pub(super) marked: LogIndex,
 }
 

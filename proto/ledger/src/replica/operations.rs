@@ -43,7 +43,7 @@ struct Waiting {
     operation: Operation,
     /// `None` for the edge's own operations, and once the client has an answer.
     asker: Option<Asker>,
-    /// An earlier life of the edge has proposed it.
+    /// Whether an earlier incarnation of the edge has proposed the operation.
     is_repeated: bool,
 }
 
@@ -122,7 +122,7 @@ impl Replica {
         operation.session = member.session;
         operation.first = operation.first.filter(|_| subscriber.durable);
         if let Action::Enter(_) | Action::Leave = operation.action {
-            // It stays after a `Leave`, which may fail.
+            // The record stays after a `Leave`, which may fail.
             let (_, present) = member.present.entry(key).or_insert_with(|| {
                 let (first, action) = (None, Action::Depart);
                 let present = Operation {
@@ -147,7 +147,7 @@ impl Replica {
         self.wake_operations(now);
     }
 
-    /// The client's presence in an object ends, because its subscription has.
+    /// The client's presence in an object ends, because its subscription has ended.
     pub(super) fn end_presence(&mut self, who: SubscriberId, key: &ObjectKey, now: Instant) {
         let member = self.subscribers.get_mut(&who);
         if let Some((_, present)) = member.and_then(|member| member.present.remove(key)) {
@@ -167,7 +167,7 @@ impl Replica {
         self.wake_operations(now);
     }
 
-    /// The edge has begun a new life, so the entry that was under way gets no answer.
+    /// The edge has begun a new incarnation, so the entry that was under way gets no answer.
     pub(super) fn operations_anew(&mut self, now: Instant) {
         self.handle_verdicts(None, now);
         let members = self.subscribers.values();
@@ -335,7 +335,7 @@ impl Replica {
         self.pump_operations(now);
     }
 
-    /// Gives up the oldest operations that were not proposed, while their clients match.
+    /// Refuses the oldest operations that were not proposed, up to the first one whose client does not satisfy `is_due`.
     fn refuse_operations(&mut self, is_due: impl Fn(&Asker) -> bool) {
         let is_enabled = self.has_operations();
         let is_outdated = !is_enabled && self.support.of_origin.is_some() && self.is_connected();
@@ -344,7 +344,7 @@ impl Replica {
             let mut own = Vec::new();
             let is_over = |it: &mut Waiting| it.asker.as_ref().is_none_or(&is_due);
             while let Some(waiting) = queue.waiting.pop_front_if(is_over) {
-                // While operations are not enabled, nobody is present, and the edge's own ones have nothing to do.
+                // While operations are not enabled, nobody is present, and the edge's own operations have nothing to do.
                 match waiting.is_own() && is_enabled {
                     true => own.push(waiting),
                     false => refused.push(waiting),

@@ -59,11 +59,11 @@ pub struct Batch {
     /// One position for each message in the update.
     pub positions: Vec<Position>,
     bytes: usize,
-    /// The place of each change since the last message.
+    /// The index of each slot's change since the last message.
     changed: BTreeMap<SlotName, usize>,
 }
 
-/// Pass it every output of the replica, and take its outputs instead.
+/// Batches the updates of crowded objects. The shell passes it every output of the replica, and handles the pacer's outputs instead.
 #[derive(Debug, Default)]
 pub struct Pacer {
     pace: Pace,

@@ -24,7 +24,7 @@ pub(super) enum Timer {
     Departed(SessionId),
     /// Operations wait.
     Operations,
-    /// Followers are told the edge's position.
+    /// The edge's position is sent to followers.
     Mark,
 }
 

@@ -12,8 +12,8 @@ use crate::codec::pieces::{PieceReader, PieceWriter};
 use crate::object::{Effect, Event, Events, ObjectChange, Objects, presence_slot};
 use crate::table::Table;
 
-/// The writer of all changes by operations. No client has this session, so each must have seen such a change before
-/// it can overwrite it.
+/// The writer of all changes by operations. No client has this session, so a client can overwrite such a change only after it has seen the
+/// change.
 const NOBODY: SessionId = SessionId(0);
 
 /// The state that operations need besides the objects.

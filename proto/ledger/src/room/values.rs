@@ -1,4 +1,4 @@
-//! The new value of a slot after an increment or an append. These functions are part of the meaning of the log.
+//! The new value of a slot after an increment or an append. These functions define what entries of the Raft log do.
 
 use amf::limits::Limits;
 use amf::{Value, amf0};
@@ -44,7 +44,7 @@ pub(super) fn append(
     }
     .ok_or(Verdict::WrongType)?;
     items.push(decode(item).ok_or(TOO_LARGE)?);
-    // A cycle is encoded by the places of containers, which change when items are added or dropped.
+    // A cycle is encoded by the indices of containers, which change when items are added or dropped.
     if items.iter().any(has_cycle) {
         return Err(Verdict::WrongType);
     }

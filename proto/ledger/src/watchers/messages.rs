@@ -32,7 +32,7 @@ pub(super) struct Messages {
     bytes: usize,
     /// Objects that are not in `objects` have had no message after this place. `None` before the first entry.
     complete_after: Option<Place>,
-    /// All messages up to a serial number had arrived at a time.
+    /// Pairs of a time and the serial number up to which all messages had arrived by then.
     times: VecDeque<(Instant, u64)>,
 }
 
@@ -95,7 +95,7 @@ impl Messages {
         }
     }
 
-    /// The entries up to this one are not known here.
+    /// Starts over after the entry `at`. Messages up to that entry are not known here.
     pub(super) fn restart(&mut self, at: LogIndex) {
         *self = Self {
             complete_after: Some(Place::end_of(at)),

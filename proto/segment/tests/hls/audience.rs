@@ -14,9 +14,9 @@ const JOIN: usize = 8;
 struct Player {
     /// Where it begins.
     start: u64,
-    /// Up to where it loads.
+    /// The newest segment that the player downloads.
     lag: u64,
-    /// It loads nothing in this step and the next one, and then catches up.
+    /// The player downloads nothing in this step and the next one, and then catches up.
     stall: Option<usize>,
 }
 

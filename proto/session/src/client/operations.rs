@@ -24,14 +24,14 @@ pub const UNDECIDED: &str = Code::Undecided.as_str();
 
 const UNAVAILABLE: &str = Code::Unavailable.as_str();
 
-/// Operations that wait for their turn.
+/// The most operations that wait to be sent.
 const WAITING_MAX: usize = 4096;
 
 /// The bytes of an item or a state that are worth sending. The edge's limits are lower, and it names them; a much larger call would
 /// end the connection.
 const VALUE_BYTES_MAX: usize = 32 << 10;
 
-/// How long an operation waits for its turn, and then for its result.
+/// How long an operation waits to be sent, and then for its result.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause before an undecided operation or a presence is sent again.
@@ -342,7 +342,8 @@ impl Operations {
         }
     }
 
-    /// An object has changed. `has` tells whether it has a slot. The cluster removes the presence of a client that was cut off.
+    /// An object has changed. `has` returns whether the object has a given slot. The cluster removes the presence of a client that was cut
+    /// off.
     pub fn handle_slots(
         &mut self,
         object: &ObjectName,

@@ -57,7 +57,8 @@ pub enum Follow {
 }
 
 impl Follow {
-    /// Reads the level of a [`FOLLOW`](crate::room::FOLLOW) status. An invalid position belongs to no log, so its client is told of a gap.
+    /// Reads the level of a [`FOLLOW`](crate::room::FOLLOW) status. An invalid position belongs to no log, so its client gets a report of a
+    /// gap.
     #[must_use]
     pub fn parse(level: &str) -> Self {
         match level {

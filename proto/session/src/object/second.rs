@@ -1,7 +1,7 @@
 //! A persistent and a temporary shared object of one name.
 //!
-//! The Raft log has one object for a name, of the kind that was opened first. If a script opens the other kind too, that
-//! *second object* is stored under a reserved name. The script's instance tells its clients' sessions which names have one.
+//! The Raft log has one object for a name, of the kind that was opened first. If a script opens the other kind too, that *second object* is
+//! stored under a reserved name. The script's instance sends the list of such names to its clients' sessions.
 
 use std::collections::BTreeMap;
 

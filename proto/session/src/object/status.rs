@@ -12,10 +12,10 @@ pub const SENT: &str = "SharedObject.Sent";
 /// The status with which a client asks for every message.
 pub const FOLLOW: &str = "SharedObject.Follow";
 
-/// The status that tells a follower its position.
+/// The status that reports a follower's position.
 pub const PASSED: &str = "SharedObject.Passed";
 
-/// The status that tells a follower of a gap.
+/// The status that reports a gap to a follower.
 pub const MISSED: &str = "SharedObject.Missed";
 
 /// All status codes that a server sends.

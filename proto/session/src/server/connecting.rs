@@ -115,7 +115,7 @@ impl ServerSession {
         }
     }
 
-    /// Tells the client which Raft log the edge follows, as part of [`CLUSTER`]. Call it before `connect` is accepted.
+    /// Sets the Raft log that the edge follows, which the client gets as part of [`CLUSTER`]. Call it before `connect` is accepted.
     pub fn name_log(&mut self, log: u64) {
         if let Phase::Connecting(connecting) = &mut self.phase {
             connecting.cluster = Some(format!("{log:016x}/{}", connecting.at));

@@ -216,7 +216,7 @@ fn a_second_cluster_fails_the_setup_and_is_never_used_after_it() {
             lab.lose(0);
             lab.greet(1, "b");
             assert_eq!(lab.machine.primary(), None);
-            // The first cluster is founded anew.
+            // The first cluster is recreated.
             lab.greet(0, "c");
             assert_eq!(lab.machine.primary(), Some(0));
         }

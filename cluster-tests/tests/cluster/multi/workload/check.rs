@@ -1,4 +1,4 @@
-//! Compares what the clients were told with the state at the end.
+//! Compares the results that the clients got with the final state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ macro_rules! require {
     };
 }
 
-/// Returns a summary, or the first violation. Unless `may_miss`, even a reported gap in the messages of an anchor is one.
+/// Returns a summary, or the first violation. Unless `may_miss`, even a reported gap in the messages of an anchor is a violation.
 pub(super) fn check(
     clients: &[Client],
     plain: &[Command],

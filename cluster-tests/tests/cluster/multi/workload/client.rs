@@ -37,7 +37,7 @@ pub(super) struct Handle {
     /// The index of the command that has opened it.
     opened_by: usize,
     pub(super) state: State,
-    /// The messages; `None` for the notice of a gap.
+    /// The messages; `None` for the report of a gap.
     pub(super) heard: Vec<Option<String>>,
 }
 

@@ -113,7 +113,7 @@ impl State {
                 present.insert(call.object.clone(), identity);
                 action
             }
-            // A client that was never present must not cause entries in the log without any right.
+            // Leaving causes an entry in the Raft log, so a client that was never present needs the permission for presence.
             Operation::Presence(None) => {
                 let was_present = self
                     .objects
@@ -245,7 +245,7 @@ fn not_in_use() -> Refusal {
     (Code::BadRequest, why.to_owned())
 }
 
-/// The ID that other clients see. It is a hash, because whoever knows a session can continue it.
+/// The ID that other clients see. It is a hash, because anyone who knows a session's ID can resume that session.
 fn public_id(session: SessionId) -> SessionId {
     let hash = access::issued::hash(&format!("selvage.presence {session}"));
     let first = hash.first_chunk().copied().unwrap_or_default();

@@ -77,7 +77,7 @@ impl Client {
         });
     }
 
-    /// Tells a follower the position that it has `passed`, or else that it may have missed messages.
+    /// Sends a follower the position that it has `passed`. With `None`, sends the status that it may have missed messages.
     pub(crate) fn handle_mark(
         &self,
         name: &ObjectName,
@@ -121,7 +121,7 @@ impl Client {
         self.wake.notify_one();
     }
 
-    /// Tells a client that numbers its requests that the cluster has forgotten its numbers.
+    /// Reports to a client with numbered requests that the cluster has forgotten its session.
     pub(crate) fn report_lost_session(self: &Rc<Self>) {
         self.update(|state, _| state.session.report_lost_session());
     }

@@ -1,4 +1,4 @@
-//! Access to single slots, for operations that the log decides.
+//! Access to single slots, for operations that the Raft log decides.
 
 use model::{Epoch, LogIndex, ObjectKey, Policy, SessionId, SlotName, SlotOp, SlotValue};
 
