@@ -81,6 +81,8 @@ pub(crate) struct Found {
     pub(crate) is_live: bool,
     /// An origin records it.
     pub(crate) is_recorded: bool,
+    /// The stream's newest publish. It may have no piece yet.
+    pub(crate) last_publish: Epoch,
     /// More pieces will follow.
     pub(crate) is_growing: bool,
     /// There is a film or recording of this name that cannot be played, and why. The timeline is empty then.
@@ -120,6 +122,12 @@ impl Found {
         };
         let ((timeline, _), (newest, is_last)) = (of(&self.timeline), of(&self.newest));
         self.narrowed(timeline, newest, is_last)
+    }
+
+    /// The ID of the session that is being recorded. `None` until the present publish has a finished piece.
+    pub(crate) fn current_session(&self) -> Option<Epoch> {
+        let session = self.grouping.newest(&self.timeline, self.last_publish)?;
+        (self.is_recorded && session.is_last).then(|| session.id())
     }
 
     /// Bytes of its timelines.

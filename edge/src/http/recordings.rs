@@ -208,10 +208,13 @@ impl Recordings {
         let stream = grant.stream().path();
         match api::recordings::sessions(stream, &found.timeline, &found.grouping, found.is_recorded)
         {
-            Some(shown) => respond(
-                ("application/json", "no-cache"),
-                Body::from(format!("{shown}\n")),
-            ),
+            Some(mut shown) => {
+                shown["current"] = found.current_session().map(|id| id.0).into();
+                respond(
+                    ("application/json", "no-cache"),
+                    Body::from(format!("{shown}\n")),
+                )
+            }
             None => nothing(&found),
         }
     }

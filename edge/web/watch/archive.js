@@ -10,8 +10,6 @@ const [SOON_MS, LATER_MS] = [3000, 30000];
 const SOON_TIMES = 7;
 /** Seconds by which a session that grows is behind the live stream, on average: its newest segment is not listed. */
 const UNLISTED = 3;
-/** A session that is being recorded ends within so many seconds of the clock, unless its publisher has paused. */
-const RECENT = 15;
 
 export class Archive {
   /** The oldest first. @type {Session[]} */
@@ -66,9 +64,9 @@ export class Archive {
     }
     const before = this.current?.id;
     if (body || status === 404) {
-      this.#update(body?.sessions ?? [], body?.recording);
+      this.#update(body?.sessions ?? [], body?.current);
     }
-    // A recording may also begin or go on unnoticed, while the viewer watches a past broadcast.
+    // A publish that is being recorded is listed with its first segment.
     const isUnsure = body?.recording && !this.current;
     this.#soon = before === this.current?.id ? this.#soon - 1 : 0;
     this.#timer = setTimeout(() => this.refresh(), this.#soon > 0 || isUnsure ? SOON_MS : LATER_MS);
@@ -77,19 +75,12 @@ export class Archive {
 
   /**
    * @param {Session[]} sessions
-   * @param {boolean} isRecording
+   * @param {number | null | undefined} currentId
    */
-  #update(sessions, isRecording) {
-    const last = sessions.at(-1);
-    // In the first seconds of a broadcast, the last session is still the previous one.
-    const isCurrent =
-      last &&
-      (last.id === this.current?.id ||
-        last.seconds > (this.find(last.id)?.seconds ?? Infinity) ||
-        Math.abs(Date.now() / 1000 - last.began - last.seconds) < RECENT);
-    const wasKnown = last?.id === this.current?.id;
+  #update(sessions, currentId) {
+    const wasKnown = currentId === this.current?.id;
     this.sessions = sessions;
-    this.current = isRecording && isCurrent ? last : undefined;
+    this.current = sessions.findLast((it) => it.id === currentId);
     const length = (this.current?.seconds ?? 0) + UNLISTED;
     // Small corrections would make the timeline jump back and forth.
     if (!wasKnown || Math.abs(length - this.liveLength) > 2 * UNLISTED) {

@@ -10,7 +10,7 @@ use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_once_fast};
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, until};
+use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, until, until_some};
 use serde_json::{Value, json};
 
 use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
@@ -68,6 +68,25 @@ fn ended_session(site: &Site) -> u64 {
     let publish = begin(site);
     site.command(&site.edges[0], "record end live/rec");
     leave(site, publish)
+}
+
+#[test]
+fn an_ended_session_is_not_current_while_the_next_one_has_no_segment() {
+    let site = Site::start(1, 1);
+    let ended = ended_session(&site);
+    let (live, id) = begin(&site);
+    let listed = || {
+        let listed = get(site.public(0), "/sessions.json").text();
+        let listed: Value = serde_json::from_str(&listed).unwrap_or_default();
+        (listed["recording"] == true).then_some(listed)
+    };
+    let early = until_some("the edge lists the recording", SOON, listed);
+    assert_eq!(ids(&early), json!([[ended]]));
+    assert_eq!(early["current"], Value::Null);
+    live.go_on(1000);
+    until("the new session is current", SOON, || {
+        listed().is_some_and(|it| it["current"] == id)
+    });
 }
 
 #[test]

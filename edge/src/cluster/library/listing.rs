@@ -263,6 +263,7 @@ impl Answers {
             grouping,
             is_live: head.published,
             is_recorded: head.recording,
+            last_publish: catalog.last,
             is_unavailable: why.is_some(),
             unplayable: why
                 .or(Some(&*head.unplayable).filter(|it| !it.is_empty()))
