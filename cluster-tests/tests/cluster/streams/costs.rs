@@ -3,6 +3,8 @@
 //!
 //! An edge and an origin run in this process, publishers and players in others. Each cost has a limit
 //! 10 % above what it was when it was last lowered: raise a limit only for a reason that is worth it.
+//!
+//! The allocations include the count of the audience, which takes about 300 and 25 for each stream every 2 s.
 #![allow(
     clippy::print_stdout,
     clippy::cast_precision_loss,
@@ -312,7 +314,7 @@ mod timed {
         rooms.check(
             "a stream with one player",
             Costs {
-                allocations: 14.8,
+                allocations: 16.0,
                 allocated: 2.9,
                 reads: 1.2,
                 writes: 2.94,
@@ -322,7 +324,7 @@ mod timed {
         datagrams.check(
             "a player over RTMFP",
             Costs {
-                allocations: 10.9,
+                allocations: 11.2,
                 allocated: 0.77,
                 // Two for each wake-up at most: a faster machine finds fewer datagrams at a time.
                 reads: 1.48,
@@ -334,7 +336,7 @@ mod timed {
         audience.check(
             "a player of a large audience",
             Costs {
-                allocations: 0.29,
+                allocations: 0.40,
                 allocated: 0.082,
                 reads: 0.041,
                 writes: 1.04,
