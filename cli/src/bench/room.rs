@@ -1,6 +1,7 @@
 //! `selvage bench room`: many clients of one shared object, who count reactions and get chat messages.
 
 mod client;
+mod socket;
 mod tally;
 
 use std::process::ExitCode;
@@ -13,6 +14,7 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::client::{Client, Plan};
+use self::socket::RARELY;
 use self::tally::{Histogram, Tally};
 use super::so::cpu_of;
 use super::so::ours::Selvage;
@@ -35,6 +37,10 @@ pub(crate) struct Flags {
     /// Duration of the measurement, in seconds.
     #[arg(long, value_name = "S", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
+    /// Measure only this many clients, spread over all. The others read every 2 s, which saves most of the load's CPU time
+    /// and none of the edges' [default: all].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
+    closely: Option<u32>,
     /// Connect like a NetConnection [default: like a MultiConnection, which gets the position of each message].
     #[arg(long)]
     plain: bool,
@@ -92,13 +98,19 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         messages,
         flags.clients,
     ));
-    for (index, client) in (0..).zip(clients) {
+    let spacing = flags.closely.map_or(1, |it| flags.clients.div_ceil(it));
+    for (index, mut client) in (0..).zip(clients) {
         let turn = (flags.increments > 0).then(|| Duration::from_secs(1) / flags.increments);
         let plan = turn.map(|turn| Plan {
             first: tally.start + turn * index,
             every: turn * flags.clients,
             until: tally.start + length,
         });
+        // Neighbours are at different edges, so clients are measured in pairs.
+        if (index / 2) % spacing != 0 {
+            let rare = client.read_rarely(tally.start + RARELY * index / flags.clients);
+            client = rare.map_err(|why| Failure::Ended(why.to_string()))?;
+        }
         node::task::spawn_local(client.run(index, plan, Rc::clone(&tally)));
     }
     let chat = async {

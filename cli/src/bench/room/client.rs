@@ -13,14 +13,12 @@ use rtmp::{Carrier, MessageKind};
 use session::client::{CallId, Event, Output, Setup};
 use session::object::{ObjectMessage, WireEvent};
 use session::{ClientSession, numbered, room};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 
+use super::socket::Socket;
 use super::tally::Tally;
 use super::{HANDLER, OBJECT, SLOT};
-
-const READ_SIZE: usize = 4096;
 
 /// When a client increments.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +29,7 @@ pub(super) struct Plan {
 }
 
 pub(super) struct Client {
-    socket: TcpStream,
+    socket: Socket,
     input: BytesMut,
     carrier: Carrier,
     session: ClientSession,
@@ -68,16 +66,17 @@ impl Client {
             subscription.events.push(WireEvent::Status { code, level });
         }
         subscription.events.push(WireEvent::Use);
+        let socket = TcpStream::connect(edge).await?;
+        socket.set_nodelay(true)?;
         let mut this = Self {
-            socket: TcpStream::connect(edge).await?,
-            input: BytesMut::with_capacity(READ_SIZE),
+            socket: Socket::Prompt(socket),
+            input: BytesMut::new(),
             carrier: Carrier::client(index.into()),
             session: ClientSession::new(&setup, std::time::Instant::now())?,
             last: 0,
             open: BTreeMap::new(),
             heard: [None; 2],
         };
-        this.socket.set_nodelay(true)?;
         while !this.session.is_connected() {
             this.write(None).await?;
             this.read(|_| {}).await?;
@@ -90,6 +89,12 @@ impl Client {
                 .await?;
         }
         Ok(this)
+    }
+
+    /// The client's messages and answers are still counted, but their times are not.
+    pub(super) fn read_rarely(self, first: Instant) -> Result<Self, Failure> {
+        let socket = self.socket.into_rare(first)?;
+        Ok(Self { socket, ..self })
     }
 
     /// Runs until the connection fails.
@@ -111,13 +116,10 @@ impl Client {
         loop {
             plan = plan.filter(|it| timer.deadline() < it.until);
             let (mut heard, mut now) = (self.heard, None);
+            let is_prompt = self.socket.is_prompt();
             let note = |seen| {
-                note(
-                    seen,
-                    (index, &mut heard),
-                    *now.get_or_insert_with(Instant::now),
-                    tally,
-                );
+                let now = is_prompt.then(|| *now.get_or_insert_with(Instant::now));
+                note(seen, (index, &mut heard), now, tally);
             };
             tokio::select! {
                 biased;
@@ -146,8 +148,7 @@ impl Client {
 
     /// Reads once. Cancel-safe.
     async fn read(&mut self, mut note: impl FnMut(Seen)) -> Result<(), Failure> {
-        self.input.reserve(READ_SIZE);
-        if self.socket.read_buf(&mut self.input).await? == 0 {
+        if !self.socket.read(&mut self.input).await? {
             return Err("the edge has closed the connection".into());
         }
         self.carrier.handle_bytes(&mut self.input)?;
@@ -178,7 +179,9 @@ impl Client {
             };
             let mut counts = tally.counts.borrow_mut();
             match answer.get("code").and_then(Value::as_str) {
-                None => counts.accepted.add(due.elapsed()),
+                None => counts
+                    .accepted
+                    .note(self.socket.is_prompt().then(|| due.elapsed())),
                 Some(code) => {
                     counts.refused += 1;
                     counts.trouble.get_or_insert(code.to_owned());
@@ -186,7 +189,7 @@ impl Client {
             }
         }
         while let Some(bytes) = self.carrier.poll_transmit() {
-            self.socket.write_all(&bytes).await?;
+            self.socket.write(&bytes).await?;
         }
         Ok(())
     }
@@ -197,7 +200,12 @@ impl Client {
     clippy::cast_sign_loss,
     reason = "this process has sent the number"
 )]
-fn note(seen: Seen, (index, heard): (u32, &mut [Option<u32>; 2]), now: Instant, tally: &Tally) {
+fn note(
+    seen: Seen,
+    (index, heard): (u32, &mut [Option<u32>; 2]),
+    now: Option<Instant>,
+    tally: &Tally,
+) {
     match seen {
         Seen::Subscribed => {}
         Seen::Count(count) => tally.counts.borrow_mut().seen[index as usize] = count,

@@ -45,6 +45,28 @@ impl fmt::Display for Histogram {
     }
 }
 
+/// Events, of which only some have a time.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    count: u64,
+    times: Histogram,
+}
+
+impl Sample {
+    pub(super) fn note(&mut self, time: Option<Duration>) {
+        self.count += 1;
+        if let Some(time) = time {
+            self.times.add(time);
+        }
+    }
+}
+
+impl fmt::Display for Sample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({} measured)", self.times, self.times.count())
+    }
+}
+
 /// The results of all clients.
 #[derive(Debug)]
 pub(super) struct Tally {
@@ -56,7 +78,7 @@ pub(super) struct Tally {
 
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    deliveries: Histogram,
+    deliveries: Sample,
     /// The longest time of each message.
     slowest: Vec<Duration>,
     /// Messages that were not the one after a client's last one.
@@ -65,7 +87,7 @@ pub(super) struct Counts {
     pub(super) seen: Vec<f64>,
     pub(super) asked: u64,
     /// The times of accepted increments.
-    pub(super) accepted: Histogram,
+    pub(super) accepted: Sample,
     pub(super) refused: u64,
     /// Why the first increment was refused, or the first client was lost.
     pub(super) trouble: Option<String>,
@@ -91,20 +113,21 @@ impl Tally {
         self.start + self.every * number
     }
 
-    pub(super) fn deliver(&self, number: u32, now: Instant) {
-        let time = now.saturating_duration_since(self.due(number));
+    /// `now` is `None` for a client that is not measured.
+    pub(super) fn deliver(&self, number: u32, now: Option<Instant>) {
+        let time = now.map(|now| now.saturating_duration_since(self.due(number)));
         let mut counts = self.counts.borrow_mut();
-        counts.deliveries.add(time);
+        counts.deliveries.note(time);
         if let Some(slowest) = counts.slowest.get_mut(number as usize) {
-            *slowest = time.max(*slowest);
+            *slowest = time.unwrap_or_default().max(*slowest);
         }
     }
 
     /// Whether every client has all messages and the slot's value, and that value is the number of accepted increments.
     pub(super) fn is_complete(&self, count: f64) -> bool {
         let counts = self.counts.borrow();
-        let accepted = counts.accepted.count();
-        counts.deliveries.count() == counts.expected()
+        let accepted = counts.accepted.count;
+        counts.deliveries.count == counts.expected()
             && counts.disorders == 0
             && counts.asked == accepted + counts.refused
             && accepted as f64 == count
@@ -115,7 +138,7 @@ impl Tally {
         let counts = self.counts.borrow();
         let mut slowest = Histogram::default();
         counts.slowest.iter().for_each(|time| slowest.add(*time));
-        let accepted = counts.accepted.count();
+        let accepted = counts.accepted.count;
         let trouble = counts
             .trouble
             .as_ref()
@@ -125,7 +148,7 @@ impl Tally {
              to a client: {}\n  to the last client: {slowest}\n\
              increments: {} sent, {accepted} accepted, {} refused\n  to the answer: {}\n\
              count: {count}, {}; {} of {} clients have it\n{}",
-            counts.deliveries.count(),
+            counts.deliveries.count,
             counts.expected(),
             counts.disorders,
             counts.deliveries,

@@ -52,6 +52,12 @@ async fn operations_of_both_kinds_of_connection_count_once_and_keep_their_order_
     let wrong = amy.multi.increment_so_value("open/a.data.log", 1.0).await;
     assert_eq!(wrong.unwrap_err().code(), Some("SharedObject.WrongType"));
 
+    let reserved = bob.increment(model::object::MARK, 1.0).await;
+    assert_eq!(
+        reserved.unwrap_err().code(),
+        Some("SharedObject.BadRequest")
+    );
+
     let presence = amy.multi.so_presence("open/a").await.unwrap();
     let id = bob.set_presence("bob".into()).await.unwrap();
     until_async("bob is present", SOON, || states(&presence) == ["bob"]).await;
@@ -225,13 +231,14 @@ fn the_command_line_increments_appends_and_is_present() {
 
 #[test]
 fn the_benchmark_of_a_room_counts_every_delivery() {
-    let words = "bench room --clients 20 --increments 50 --messages 10 --seconds 1";
+    let words = "bench room --clients 20 --increments 50 --messages 10 --seconds 1 --closely 4";
     let report = Process::selvage("bench", words.split(' '))
         .wait(SOON * 2)
         .well("bench")
         .stdout;
     for line in [
         "messages: 200 of 200 deliveries, 0 out of order",
+        "(40 measured)",
         "count: 50, exact; 20 of 20",
     ] {
         assert!(report.contains(line), "{report}");
