@@ -61,10 +61,12 @@ impl Members {
     }
 
     /// Takes the slots of presence out of an event. Returns false if the event had nothing else.
-    pub(crate) fn absorb(&self, event: &mut SyncEvent) -> bool {
+    ///
+    /// A server without [rooms](has_rooms) lets any writer set such slots, so nobody is present there.
+    pub(crate) fn absorb(&self, event: &mut SyncEvent, has_rooms: bool) -> bool {
         let before = event.list.len();
         self.0.send_if_modified(|members| {
-            let mut is_modified = false;
+            let mut is_modified = !has_rooms && !std::mem::take(members).is_empty();
             event.list.retain_mut(|change| {
                 if change.code == SyncCode::Clear {
                     is_modified |= !std::mem::take(members).is_empty();
@@ -73,7 +75,7 @@ impl Members {
                     return true;
                 };
                 is_modified = true;
-                match change.value.take() {
+                match change.value.take().filter(|_| has_rooms) {
                     Some(value) => members.insert(id.to_owned(), member(id, &value)),
                     None => members.remove(id),
                 };

@@ -535,7 +535,9 @@ impl Driver {
             } => {
                 let mut event = sync_event(version, steps);
                 let name = object.as_str().to_owned();
-                if self.members.entry(object).or_default().absorb(&mut event) {
+                let members = self.members.entry(object).or_default();
+                let has_rooms = !self.machine.as_ref().is_some_and(Machine::lacks_rooms);
+                if members.absorb(&mut event, has_rooms) {
                     self.notify(MultiEvent::Sync { name, event });
                 }
             }

@@ -104,11 +104,13 @@ export class Operations {
         this.#send(operation, turn);
       }
     }
+    // An operation must not overtake an earlier one of its object that waits for its repetition.
+    const waiting = new Set([...this.#open].filter(({ state }) => state !== "sent").map(({ owner }) => owner));
     for (const operation of this.#queue) {
       if (!turn || turn.calls >= CALLS_MAX || this.#next - this.#first() >= WINDOW) {
         return;
       }
-      if (operation.owner.isReady) {
+      if (operation.owner.isReady && !waiting.has(operation.owner)) {
         this.#queue.delete(operation);
         [operation.number, operation.since] = [this.#next++, Date.now()];
         this.#open.add(operation);

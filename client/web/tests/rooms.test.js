@@ -57,6 +57,28 @@ test("with awaitOutcomes, a repeated increment that exceeds the rate is repeated
   assert.equal(await added, 7);
 });
 
+test("with awaitOutcomes, an append does not overtake one that is repeated", async (t) => {
+  const { board, clock, connection, edges } = await connect(t, { greet: ROOMS });
+  connection.awaitOutcomes = true;
+  watch(board.append("chat", "A"));
+  await idle();
+  edges[0].calls[0].resolve({ code: "SharedObject.Undecided" });
+  await idle();
+  watch(board.append("chat", "B"));
+  await clock.pass(1500);
+  assert.deepEqual(edges[0].calls.map(({ args }) => args[2]), ["A", "A", "B"]);
+});
+
+test("after SessionLost, a client dials its edges again with a new session", async (t) => {
+  const { clock, edges } = await connect(t, { greet: ROOMS });
+  const [session] = edges[0].resumes[0];
+  edges[0].peer.command("onStatus", 0, null, { code: "NetConnection.Connect.SessionLost", level: "warning" });
+  await clock.pass(3000);
+  const resumes = edges.slice(2).flatMap((edge) => edge.resumes);
+  assert.equal(resumes.length, 1);
+  assert.notDeepEqual(resumes[0][0], session);
+});
+
 test("an object's name that would close the connection is refused", () => {
   assert.throws(() => SharedObject.getRemote("é".repeat(128)), RangeError);
 });

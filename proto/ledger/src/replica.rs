@@ -72,7 +72,9 @@ pub use interface::{
     Access, CallId, CallResult, ClaimOutcome, Mark, Misbehaviour, Operated, Output, Position,
     Recipients, Setup, Subscriber, SubscriberId,
 };
+pub use limited::BATCH_BYTES_MAX;
 pub use pacer::{Batch, Pace, Paced, Pacer};
+pub use session::op_bytes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

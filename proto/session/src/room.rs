@@ -216,7 +216,7 @@ fn presence(args: &[Value]) -> Result<Operation, String> {
 
 fn slot(args: &[Value]) -> Result<SlotName, String> {
     let name = args.get(1).and_then(Value::as_str);
-    let name = name.filter(|name| !name.starts_with(PRESENCE_SLOT));
+    let name = name.filter(|name| !name.starts_with(PRESENCE_SLOT) && *name != model::object::MARK);
     let slot = name.and_then(|name| SlotName::new(name).ok());
     slot.ok_or_else(|| "The second argument must be the name of an ordinary slot.".to_owned())
 }

@@ -74,7 +74,8 @@ impl ObjectEntry {
         Some(match event {
             Event::Sync(list) => {
                 let mut event = self.sync(list);
-                let has_slots = self.members.absorb(&mut event);
+                // `SharedObject::presence` fails at a server without rooms.
+                let has_slots = self.members.absorb(&mut event, true);
                 has_slots.then_some(ObjectEvent::Sync(event))?
             }
             Event::Message { handler, args } => ObjectEvent::Message {

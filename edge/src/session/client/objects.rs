@@ -438,6 +438,7 @@ impl State {
                 self.send_mark(&name, kind, Some(position));
             }
         }
+        self.flush_results();
     }
 
     /// Whether updates of an object must be merged.

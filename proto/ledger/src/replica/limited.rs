@@ -15,6 +15,9 @@ use crate::limits::{
 /// Bytes of a command besides the client's: names, numbers, a trace.
 const COMMAND_OVERHEAD: usize = 4096;
 
+/// The most that the operations of one write [count](op_bytes) together.
+pub const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - COMMAND_OVERHEAD;
+
 /// A limit: its subject and value.
 pub(super) type Reached = (&'static str, usize);
 
@@ -81,14 +84,13 @@ pub(super) fn of_request(what: &Content) -> Option<Reached> {
     match what {
         Content::Write { ops, .. } => {
             let is_large = |op: &SlotOp| matches!(op, SlotOp::Set { value, .. } if value.0.len() > VALUE_BYTES_MAX);
-            let bytes = COMMAND_BYTES_MAX - COMMAND_OVERHEAD;
             if ops.len() > BATCH_OPS_MAX {
                 Some(of_ledger("operations of the batch"))
             } else if ops.iter().any(is_large) {
                 Some(of_ledger("bytes of the value"))
             } else {
-                (ops.iter().map(op_bytes).sum::<usize>() > bytes)
-                    .then_some(("bytes of the batch", bytes))
+                (ops.iter().map(op_bytes).sum::<usize>() > BATCH_BYTES_MAX)
+                    .then_some(("bytes of the batch", BATCH_BYTES_MAX))
             }
         }
         Content::Send { payload, .. } => {

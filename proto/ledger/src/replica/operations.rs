@@ -110,6 +110,14 @@ impl Replica {
         now: Instant,
     ) {
         let (who, key) = (subscriber.id, operation.key.clone());
+        // A client that has resumed another session has another public ID. Its slot under the old ID would stay for ever.
+        let present = self
+            .subscribers
+            .get(&who)
+            .and_then(|it| it.present.get(&key));
+        if present.is_some_and(|(_, it)| it.client != operation.client) {
+            self.end_presence(who, &key, now);
+        }
         let member = self.subscribers.get_mut(&who);
         let Some(member) = member.filter(|member| member.keys.contains(&key)) else {
             return self.answer_operation(who, call, key, Operated::NotSubscribed);

@@ -277,7 +277,7 @@ impl Replica {
             return;
         };
         let reached = limited::of_session(session).or_else(|| limited::of_request(&content));
-        let status = if !access.write || !subscribed || content.sets_presence() {
+        let status = if !access.write || !subscribed || content.sets_reserved_slot() {
             Some(ObjectStatus::NoWriteAccess)
         } else if reached.is_some() {
             Some(ObjectStatus::CreationFailed)

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use model::object::MARK;
 use model::{Epoch, ObjectKey, Policy, SlotOp, Version};
 
 use super::interface::{CallId, SubscriberId};
@@ -101,10 +102,12 @@ impl Content {
         }
     }
 
-    /// Whether a batch sets a presence slot. The ledger refuses that only once operations are enabled.
-    pub(super) fn sets_presence(&self) -> bool {
-        let is_such =
-            |op: &SlotOp| matches!(op, SlotOp::Set { slot, .. } if object::is_presence_slot(slot));
+    /// Whether a batch sets a presence slot or the [`MARK`]. The ledger refuses only the former, and only once operations are enabled.
+    pub(super) fn sets_reserved_slot(&self) -> bool {
+        let is_such = |op: &SlotOp| match op {
+            SlotOp::Set { slot, .. } => object::is_presence_slot(slot) || slot.as_str() == MARK,
+            SlotOp::Remove { .. } | SlotOp::Clear => false,
+        };
         matches!(self, Self::Write { ops, .. } if ops.iter().any(is_such))
     }
 
@@ -154,7 +157,8 @@ impl Content {
 }
 
 /// Bytes of one operation, including its overhead.
-pub(super) fn op_bytes(op: &SlotOp) -> usize {
+#[must_use]
+pub fn op_bytes(op: &SlotOp) -> usize {
     16 + match op {
         SlotOp::Set { slot, value } => slot.as_str().len() + value.0.len(),
         SlotOp::Remove { slot } => slot.as_str().len(),

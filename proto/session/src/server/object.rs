@@ -78,6 +78,13 @@ impl ServerSession {
         }
     }
 
+    /// Whether the client uses both the persistent and the temporary object of this name.
+    #[must_use]
+    pub fn uses_both_kinds(&self, name: &ObjectName) -> bool {
+        let is_used = |name: &ObjectName| self.objects.subscriptions.contains_key(name);
+        is_used(name) && second::second_name(name).is_some_and(|it| is_used(&it))
+    }
+
     /// The client numbers its batches and messages. From now on, each of them becomes exactly one request.
     pub const fn number_object_requests(&mut self) {
         self.objects.is_numbered = true;

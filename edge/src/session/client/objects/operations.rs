@@ -33,6 +33,8 @@ pub(super) struct Operations {
     rates: BTreeMap<(usize, u32), Rates<()>>,
     /// The objects in which the client may be present, and the name that it has there.
     pub(super) present: BTreeMap<ObjectName, Option<Identity>>,
+    /// Results that wait for the updates before them. The session limits the number of open calls.
+    results: Vec<(RequestId, Result<Value, Refusal>)>,
 }
 
 type Refusal = (Code, String);
@@ -74,6 +76,10 @@ impl State {
         mut call: Call,
         now: Instant,
     ) -> Result<room::Operation, Refusal> {
+        if self.session.uses_both_kinds(&call.object) {
+            let why = "The client uses a persistent and a temporary object of this name: close one of them.";
+            return Err((Code::BadRequest, why.to_owned()));
+        }
         call.object = self.session.object_in_use(call.object);
         let (Some(grant), Some(at), true) = (
             self.grants.connection().cloned(),
@@ -158,6 +164,16 @@ impl State {
             })
     }
 
+    /// Sends the results that wait, unless updates do: a client has the change before it gets the result.
+    pub(super) fn flush_results(&mut self) {
+        if self.objects.behind.is_empty() {
+            for (request, result) in std::mem::take(&mut self.objects.operations.results) {
+                self.answer_operation(request, result, Instant::now());
+                self.write_messages();
+            }
+        }
+    }
+
     fn answer_operation(
         &mut self,
         request: RequestId,
@@ -198,8 +214,9 @@ impl Client {
                 "The operation was not decided in time, and may still take effect.",
             ),
         };
-        state.answer_operation(RequestId(call.0), result, Instant::now());
-        state.write_messages();
+        let results = &mut state.objects.operations.results;
+        results.push((RequestId(call.0), result));
+        state.flush_results();
     }
 }
 

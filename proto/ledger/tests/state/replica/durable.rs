@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::SessionId;
 use model::object::{ObjectAsk, ObjectEvent};
 use selvage_ledger::replica::{Access, CallId, Output, SubscriberId, limits};
-use selvage_ledger::{Command, Proposal, Request, edge, object};
+use selvage_ledger::{Command, Proposal, Request, edge, object, room};
 
 use crate::replica::lab::{Lab, Who, key, remove, send, set, write};
 
@@ -445,4 +445,49 @@ fn messages_have_the_same_distinct_positions_at_all_edges() {
     assert_eq!(one, other);
     assert_eq!(Vec::from_iter(one.iter().map(|it| it.ordinal)), [1, 1, 2]);
     assert!(one[0].index < one[1].index && one[1].index == one[2].index);
+}
+
+#[test]
+fn a_client_whose_numbers_the_log_does_not_know_gets_session_lost() {
+    let mut lab = Lab::attached(7, 1, 1);
+    let client = connection(0, 1);
+    // The client has had answers to many requests, but the log has no such session.
+    resume(&mut lab, client, 1000);
+    lab.ask(client, 0, vec![ObjectAsk::Use]);
+    lab.run();
+    lab.ask(client, 1, send("late"));
+    lab.run();
+    let outputs = lab.rest(0).into_iter();
+    let lost = outputs.filter(|it| matches!(it, Output::SessionLost(who) if *who == client.id));
+    assert_eq!(lost.count(), 1);
+}
+
+#[test]
+fn a_connection_that_changes_its_public_id_leaves_no_presence_behind() {
+    let mut lab = Lab::attached(7, 1, 1);
+    lab.commit(Command::Room(room::Entry::Enable).encode());
+    let [guest, watcher] = [1, 2].map(|id| Who::new(0, id));
+    for who in [guest, watcher] {
+        lab.ask(who, 0, vec![ObjectAsk::Use]);
+        lab.run();
+    }
+    for number in [1, 2] {
+        let operation = room::Operation {
+            key: key("chat"),
+            client: SessionId(number.into()),
+            number,
+            first: None,
+            session: None,
+            action: room::Action::Enter(model::SlotValue(Bytes::from_static(b"\x05"))),
+        };
+        let (now, replica) = (lab.now, &mut lab.edges[0].replica);
+        replica.handle_operation(guest.subscriber(), CallId(number), operation, now);
+        lab.run();
+    }
+    leave(&mut lab, guest);
+    let updates = lab.updates(0).into_iter().filter(|it| it.0 == watcher.id);
+    let events: Vec<_> = updates.flat_map(|it| it.1.events.clone()).collect();
+    let count = |is_meant: fn(&&ObjectEvent) -> bool| events.iter().filter(is_meant).count();
+    assert_eq!(count(|it| matches!(it, ObjectEvent::Change { .. })), 2);
+    assert_eq!(count(|it| matches!(it, ObjectEvent::Remove { .. })), 2);
 }
