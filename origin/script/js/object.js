@@ -342,7 +342,9 @@
         if (events.length === 1 && events[0][0] === "all") {
             const all = new Map(events[0][2]);
             const removed = [...own.slots.keys()].filter((name) => !all.has(name)).map((name) => ["delete", name]);
-            events = removed.concat([...all].map(([name, value]) => ["change", name, value]));
+            // A proxy must not pass on unchanged slots: the other server may have newer values.
+            const isDue = ([name, value]) => own.proxy === undefined || host("amfWrite", own.slots.get(name), 0) !== host("amfWrite", value, 0);
+            events = removed.concat([...all].filter(isDue).map(([name, value]) => ["change", name, value]));
         }
         own.version = Math.max(version, own.version);
         // The error of a handler is thrown at the end, when `slots` has all changes.

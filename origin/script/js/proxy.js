@@ -18,6 +18,9 @@
     /** Milliseconds until a server that does not answer the probe counts as no part of a loop. */
     const PROBE_TIMEOUT = 5000;
 
+    /** Presence belongs to the clients of one object, and only they can change it. A proxy passes none in either direction. */
+    const isPresence = (/** @type {string} */ slot) => slot.startsWith("selvage.presence:");
+
     /** Notes that a message will come back. */
     function expect(/** @type {string[]} */ echoes, /** @type {unknown[]} */ message) {
         if (echoes.push(encoded(message)) > ECHOES_MAX) {
@@ -149,6 +152,9 @@
         }
 
         write(/** @type {string} */ name, /** @type {unknown} */ value) {
+            if (isPresence(name)) {
+                return;
+            }
             if (this.#isOpen) {
                 host("objectWrite", this.number, [[name, value]]);
             } else {
@@ -193,6 +199,9 @@
             /** The outcomes of this instance's writes. @type {Map<string, string>} */
             const outcomes = new Map();
             const set = (/** @type {string} */ name, /** @type {unknown} */ value, isAfterClear = false) => {
+                if (isPresence(name)) {
+                    return;
+                }
                 const oldValue = copy.slots().get(name);
                 const isNew = encoded(oldValue) !== encoded(value);
                 if (isNew) {
@@ -212,7 +221,7 @@
                 if (code === "all") {
                     const all = new Map(value);
                     changes.push({ code: "clear" });
-                    if ([...copy.slots().keys()].some((slot) => !all.has(slot))) {
+                    if ([...copy.slots().keys()].some((slot) => !all.has(slot) && !isPresence(slot))) {
                         copy.clear();
                     }
                     all.forEach((content, slot) => set(String(slot), content, true));

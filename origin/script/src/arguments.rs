@@ -191,6 +191,10 @@ pub(crate) fn action(name: &str, args: &mut Args<'_, '_>) -> Result<Option<Actio
             let object = args.id();
             let mut changes = Vec::new();
             for (slot, value) in args.pairs()? {
+                if slot.len() > NAME_MAX {
+                    let why = format!("a slot's name has more than {NAME_MAX} bytes");
+                    return Err(args.meter.refuse(args.ctx, &why));
+                }
                 let value = (!value.is_undefined())
                     .then(|| args.read(&value))
                     .transpose()?;

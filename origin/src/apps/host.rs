@@ -4,6 +4,7 @@
 //! that the script gets later.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::mem::take;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use script::{Destination, Host, RecordingFile, Slots};
 use tokio::runtime::Handle;
 use tracing::warn;
 
+use super::batches::batches;
 use super::clearing::Clearing;
 use super::inbox::{Inbox, ToInstance};
 use super::objects::{Member, News};
@@ -63,6 +65,8 @@ struct Mirror {
     is_other_kind: bool,
     /// The script has missed an update, and gets no more until it has read all slots.
     is_missed: bool,
+    /// The script has set a slot that the log has not kept, and must read all slots.
+    has_diverged: bool,
     version: Version,
     slots: BTreeMap<SlotName, SlotValue>,
     /// Changes that are not answered, oldest first, with their bytes and numbers.
@@ -88,12 +92,14 @@ impl Used {
                 update,
                 is_answer,
             } => {
-                if let Some(mirror) = state.update(key, update, *is_answer)
-                    && (*is_answer || !mirror.is_missed)
-                    && !inbox.send_update(mirror.number, update, *is_answer)
-                {
-                    mirror.is_missed = true;
-                    inbox.send(ToInstance::Missed(mirror.number));
+                if let Some(mirror) = state.update(key, update, *is_answer) {
+                    let is_due = *is_answer || !mirror.is_missed;
+                    let is_lost = is_due && !inbox.send_update(mirror.number, update, *is_answer);
+                    let must_read = take(&mut mirror.has_diverged);
+                    mirror.is_missed |= is_lost;
+                    if is_lost || must_read {
+                        inbox.send(ToInstance::Missed(mirror.number));
+                    }
                 }
             }
             News::Called(call, result) => {
@@ -143,10 +149,16 @@ impl State {
         let was_open = std::mem::replace(&mut mirror.is_open, true);
         let other_kind = ObjectEvent::Status(ObjectStatus::BadPersistence);
         mirror.is_other_kind |= !was_open && update.events.contains(&other_kind);
-        let is_removal = matches!(
-            update.events[..],
-            [ObjectEvent::Remove { .. } | ObjectEvent::Clear]
-        );
+        let is_removal = match &update.events[..] {
+            [ObjectEvent::Remove { .. } | ObjectEvent::Clear] => true,
+            // The log refuses to remove a presence slot, and answers with its value.
+            [ObjectEvent::Change { slot, .. }] => mirror.written.front().is_some_and(|it| {
+                let is_meant =
+                    |op: &SlotOp| matches!(op, SlotOp::Remove { slot: it } if it == slot);
+                ledger::object::is_presence_slot(slot) && it.0.iter().all(is_meant)
+            }),
+            _ => false,
+        };
         let own = if is_answer && was_open && (update.events.len() > 1 || is_removal)
             || update
                 .events
@@ -158,6 +170,7 @@ impl State {
             None
         };
         self.writes.1 = self.writes.1.max(own.as_ref().map_or(0, |own| own.2));
+        mirror.has_diverged |= own.as_ref().is_some_and(|it| is_undone(&it.0, update));
         for op in own.into_iter().flat_map(|(ops, ..)| ops) {
             match op {
                 SlotOp::Set { slot, value } => mirror.slots.insert(slot, value),
@@ -195,13 +208,19 @@ impl State {
     }
 }
 
-impl Mirror {
-    fn slots(&self) -> Slots {
-        let slots = self.slots.iter();
-        slots
-            .map(|(slot, value)| (slot.to_string(), read(&value.0)))
-            .collect()
-    }
+fn read_all(slots: &BTreeMap<SlotName, SlotValue>) -> Slots {
+    let slots = slots.iter();
+    slots
+        .map(|(slot, value)| (slot.to_string(), read(&value.0)))
+        .collect()
+}
+
+/// Whether the answer to a script's batch refuses it, or removes a slot that the batch does not remove.
+fn is_undone(ops: &[SlotOp], answer: &ObjectUpdate) -> bool {
+    let asked = ops.iter().filter(|it| matches!(it, SlotOp::Remove { .. }));
+    let events = || answer.events.iter();
+    let removed = events().filter(|it| matches!(it, ObjectEvent::Remove { .. }));
+    removed.count() > asked.count() || events().any(|it| matches!(it, ObjectEvent::Status(_)))
 }
 
 /// Reads the value of a slot.
@@ -259,11 +278,20 @@ impl AppHost {
         }
     }
 
-    /// The version and slots of an object whose updates the script has missed. It gets the following updates again.
+    /// The version and slots of an object whose updates the script has missed, with its unanswered changes. It gets the
+    /// following updates again.
     pub(super) fn catch_up(&self, object: u32) -> Option<(u32, Slots)> {
         self.with(object, |_, mirror| {
             mirror.is_missed = false;
-            (mirror.version.0, mirror.slots())
+            let mut slots = mirror.slots.clone();
+            for op in mirror.written.iter().flat_map(|it| &it.0) {
+                match op {
+                    SlotOp::Set { slot, value } => drop(slots.insert(slot.clone(), value.clone())),
+                    SlotOp::Remove { slot } => drop(slots.remove(slot)),
+                    SlotOp::Clear => slots.clear(),
+                }
+            }
+            (mirror.version.0, read_all(&slots))
         })
     }
 
@@ -291,7 +319,7 @@ impl AppHost {
     }
 
     fn change(&self, object: u32, ops: &[SlotOp]) {
-        for ops in ops.chunks(ledger::limits::BATCH_OPS_MAX) {
+        for ops in batches(ops) {
             self.pace();
             let size = |op: &SlotOp| match op {
                 SlotOp::Set { value, .. } => value.0.len(),
@@ -371,6 +399,7 @@ impl AppHost {
                 is_open: false,
                 is_other_kind: false,
                 is_missed: false,
+                has_diverged: false,
                 version: Version(0),
                 slots: BTreeMap::new(),
                 written: VecDeque::new(),
@@ -385,7 +414,7 @@ impl AppHost {
         let opened = self.used.wait(|state| {
             let mirror = state.by_key.get(&key).filter(|it| it.is_open)?;
             if !mirror.is_other_kind {
-                return Some(Some((mirror.version.0, mirror.slots())));
+                return Some(Some((mirror.version.0, read_all(&mirror.slots))));
             }
             state.by_key.remove(&key);
             state.by_number.remove(&object);
@@ -434,7 +463,9 @@ impl Host for AppHost {
         if !matches!(result, CallResult::Locked { .. }) {
             return None;
         }
-        self.with(object, |_, mirror| (mirror.version.0, mirror.slots()))
+        self.with(object, |_, mirror| {
+            (mirror.version.0, read_all(&mirror.slots))
+        })
     }
 
     fn clear_objects(&mut self, pattern: &str) -> bool {

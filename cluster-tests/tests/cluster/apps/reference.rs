@@ -83,6 +83,57 @@ fn a_name_has_a_persistent_and_a_temporary_object() {
 }
 
 #[test]
+fn a_script_has_the_stored_slots_after_it_has_exceeded_a_limit() {
+    let served = start();
+    let script = served.connect("a");
+    let url = format!("rtmp://{}/a", served.cluster.edges[0].addr);
+    let stored = |name: &str| {
+        let slots = Process::selvage("so", ["so", "get", &url, name]).wait(SOON);
+        let slots = slots.well("so").stdout;
+        let names = slots.lines().filter_map(|it| it.split('=').next());
+        names.collect::<Vec<_>>().join(",")
+    };
+    let open = "var so, codes, text = function (n) { return new Array(n + 1).join('x'); };
+        var open = function (name) { codes = []; so = SharedObject.get(name); so.onStatus = function (it) { codes.push(it.code); }; };";
+    run(&script, open);
+    let refused = "SharedObject.ObjectCreationFailed";
+    for (name, writes, kept, codes) in [
+        (
+            "value",
+            "so.setProperty('a', 1); so.setProperty('big', text(70000)); so.setProperty('b', 2)",
+            "a,b",
+            refused,
+        ),
+        (
+            "again",
+            "so.setProperty('a', text(70000)); so.setProperty('a', 1)",
+            "a",
+            refused,
+        ),
+        (
+            "batch",
+            "for (var i = 0; i < 9; i++) so.setProperty(i, text(60000))",
+            "0,1,2,3,4,5,6,7,8",
+            "",
+        ),
+        (
+            "name",
+            "so.setProperty('a', 1); try { so.setProperty(text(1025), 1); } catch (it) { codes.push(it.name); }",
+            "a",
+            "RangeError",
+        ),
+    ] {
+        run(&script, &format!("open('{name}'); {writes}"));
+        until(&format!("{name}: {kept} is stored"), SOON, || {
+            stored(name) == kept
+        });
+        until(&format!("{name}: the script has {kept}"), SOON, || {
+            run(&script, "so.getPropertyNames().sort() + ' ' + codes") == format!("{kept} {codes}")
+        });
+    }
+}
+
+#[test]
 fn clients_get_copies_and_clear() {
     let served = start();
     let (script, mut client) = (
@@ -200,4 +251,44 @@ fn a_script_forces_a_publisher_off_and_frees_the_name() {
         "NetStream.Publish.Start"
     );
     assert_eq!(run(&script, "events"), "cam,source");
+}
+
+#[test]
+fn presence_neither_passes_a_proxy_nor_disturbs_a_script() {
+    let served = start();
+    let [master, proxy] = ["a/master", "a/proxy"].map(|it| served.connect(it));
+    let _present = ["a/master", "a/proxy"].map(|instance| {
+        let mut client = Raw::connect(served.cluster.edges[0].addr, instance).unwrap();
+        client.ask(&Batch::new("o", 0).use_it()).unwrap();
+        let one = || Amf::Number(1.0);
+        let args = [Amf::Null, Amf::text("o"), Amf::text("here"), one(), one()];
+        client.call(0, "selvage.presence", &args).unwrap();
+        client
+    });
+    // The other slots, and the number of presence slots.
+    let slots = "var names = so.getPropertyNames(), own = names.filter(function (it) { return it.length < 9; });
+        own.sort().map(function (it) { return it + so.getProperty(it); }) + ' ' + (names.length - own.length)";
+    let until_slots = |script: &Caller, expected: &str| {
+        until(expected, SOON, || run(script, slots) == expected);
+    };
+    run(
+        &master,
+        "var so = SharedObject.get('o'); so.setProperty('n', 1)",
+    );
+    until_slots(&master, "n1 1");
+    let link = "var nc = new NetConnection(), so = SharedObject.get('o');
+        nc.onStatus = function () { SharedObject.get('o', false, nc); };
+        nc.connect('rtmp://localhost/a/master')";
+    run(&proxy, link);
+    until_slots(&proxy, "n1 1");
+    run(&proxy, "so.setProperty('p', 2)");
+    until_slots(&master, "n1,p2 1");
+
+    let remove = "so.getPropertyNames().forEach(function (it) { if (it.length > 8) so.setProperty(it, null); })";
+    run(&master, remove);
+    until_slots(&master, "n1,p2 1");
+    run(&master, "so.setProperty('n', 3)");
+    until_slots(&proxy, "n3,p2 1");
+    let locked = "so.lock(); var n = so.getProperty('n'); so.unlock(); n";
+    assert_eq!(run(&master, locked), "3");
 }
