@@ -351,6 +351,13 @@ impl Edge {
         &self.metrics
     }
 
+    /// The port at which encoders reach RTMPS. `None` with a self-signed certificate, which they refuse.
+    #[must_use]
+    pub fn public_rtmps_port(&self) -> Option<u16> {
+        let bound = self.rtmps_addr.filter(|_| !self.config.tls.self_signed)?;
+        Some(self.config.port_of_domain().unwrap_or(bound.port()))
+    }
+
     /// The edge's health, to wait until it is ready.
     pub fn health(&self) -> Health {
         self.health.clone()
@@ -365,6 +372,7 @@ impl Edge {
     }
 
     async fn serve(self, drain: Drain) -> Result<(), BuildError> {
+        let rtmps_port = self.public_rtmps_port().map_or(0, u32::from);
         let grace = self.config.drain_grace;
         let networks = self.config.listen.proxy_protocol.networks();
         let Sockets {
@@ -390,7 +398,7 @@ impl Edge {
         let site = EdgeSite {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             rtmp_port: self.rtmp_addr.port().into(),
-            rtmps_port: self.rtmps_addr.map_or(0, |addr| addr.port().into()),
+            rtmps_port,
             srt_port: self.srt_addr.map_or(0, |addr| addr.port().into()),
             public_url: self.config.http.public_url.clone().unwrap_or_default(),
             address: node::address::reachable(self.rtmp_addr).ip().to_string(),

@@ -66,10 +66,8 @@ impl Server {
         let here = reachable(edge.rtmp_addr);
         let port = here.port();
         // Only a name can match the certificate.
-        let secure = named
-            .as_ref()
-            .zip(edge.rtmps_addr.filter(|_| !config.tls.self_signed));
-        let secure = secure.map(|(host, addr)| format!("rtmps://{host}:{}/live", addr.port()));
+        let secure = named.as_ref().zip(edge.public_rtmps_port());
+        let secure = secure.map(|(host, port)| format!("rtmps://{host}:{port}/live"));
         let authority = named.map_or_else(|| here.to_string(), |host| format!("{host}:{port}"));
         let web = public.map_or_else(|| format!("http://{authority}"), str::to_owned);
         let console = match config.admin.public {

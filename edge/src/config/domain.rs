@@ -50,6 +50,17 @@ impl Config {
         (name.len() <= 253 && name.split('.').all(is_label)).then_some(name)
     }
 
+    /// The public port of a domain, which has both HTTPS and RTMPS. It may be forwarded to another one.
+    pub(crate) fn port_of_domain(&self) -> Option<u16> {
+        let url = self.domain_name().and(self.http.public_url.as_ref())?;
+        Some(
+            url.parse::<axum::http::Uri>()
+                .ok()?
+                .port_u16()
+                .unwrap_or(443),
+        )
+    }
+
     /// With a domain, sets the default of `http.public_url`. `port` is the bound port for TLS.
     pub(crate) fn settle_public_url(&mut self, port: Option<u16>) {
         if let Some((domain, port)) = self.domain_name().zip(port) {
