@@ -53,7 +53,7 @@ impl Running {
         })
     }
 
-    /// Returns when the origin shuts down.
+    /// Runs until it is dropped.
     async fn track_audience(&self, gap: Duration) {
         while self.raft.barrier().await.is_err() {
             tokio::time::sleep(BARRIER_AGAIN).await;
@@ -64,8 +64,9 @@ impl Running {
         counts.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for count in 0_u64.. {
             counts.tick().await;
+            // This also fails while a second cluster is detected, which may end without a restart.
             let Ok(published) = self.raft.streams(usize::MAX).await else {
-                return;
+                continue;
             };
             let is_idle = published.is_empty() && !tracker.is_active();
             let edges = match is_idle && count % IDLE_COUNTS != 0 {
