@@ -250,8 +250,11 @@ fn keep(text: &str) -> Result<Value, &'static str> {
     match text {
         "forever" => Ok(0.into()),
         "default" => Ok(Value::Null),
-        _ => time(text)
-            .map(|it| seconds(it).into())
-            .map_err(|_| "expected a time such as 90d, forever, or default"),
+        _ => match time(text).map(seconds) {
+            // The API takes 0 for `forever`, which is the opposite of what was asked for.
+            Ok(0) => Err("to keep no recordings, use --no-record"),
+            Ok(seconds) => Ok(seconds.into()),
+            Err(_) => Err("expected a time such as 90d, forever, or default"),
+        },
     }
 }

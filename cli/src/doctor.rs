@@ -16,7 +16,8 @@ use crate::progress::clock;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Flags {
-    /// Only the problems of this stream, such as live/a, and of its recording and its jobs.
+    /// Only the problems of this stream, such as live/a, and of its recording and its jobs. A channel's name stands for its stream.
+    #[arg(value_parser = stream_of)]
     stream: Option<String>,
     #[command(flatten)]
     admin: Admin,
@@ -29,6 +30,12 @@ const HELP: &str = "Exit codes, as Nagios and Icinga expect them:
   3   unknown: the server does not answer or refuses the token, a node does not report, or STREAM is not live";
 
 const UNKNOWN: u8 = 3;
+
+#[expect(clippy::unnecessary_wraps, reason = "clap requires a result")]
+fn stream_of(text: &str) -> Result<String, std::convert::Infallible> {
+    let channel = text.parse::<api::channels::ChannelName>();
+    Ok(channel.map_or_else(|_| text.to_owned(), |it| it.path()))
+}
 
 /// Runs `selvage doctor`.
 pub(crate) fn main(flags: &Flags) -> ExitCode {

@@ -33,7 +33,7 @@ function state(channel) {
     return h("p", { class: "dim" }, next, share);
   }
   const source = { fallback: "The fallback is on air", backup: "The backup is on air" }[String(live.source)];
-  const parts = [source, `Live for ${duration(live.seconds)}`, count(channel.viewers, "viewer"), picture(live.video), scaled(live.bitrate, "bit/s")];
+  const parts = [source, `${source ? "For" : "Live for"} ${duration(live.seconds)}`, count(channel.viewers, "viewer"), picture(live.video), scaled(live.bitrate, "bit/s")];
   return h("p", { class: "dim" }, parts.filter(Boolean).join(" · "), " · ", h("a", { href: `#/streams/${encodeURIComponent(channel.stream)}` }, "Details"), share);
 }
 

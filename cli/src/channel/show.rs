@@ -225,10 +225,12 @@ fn recording(it: &Value) -> String {
 }
 
 fn state(it: &Value) -> &'static str {
-    if it["live"] == true {
-        "live"
-    } else {
-        "off air"
+    match (it["live"] == true, it["source"].as_str()) {
+        (false, _) => "off air",
+        (true, Some("main")) => "live",
+        (true, Some("backup")) => "backup",
+        (true, Some("fallback")) => "fallback",
+        (true, _) => "unknown",
     }
 }
 

@@ -181,6 +181,9 @@ impl Running {
         if self.view(name, &row, &access).is_private() {
             self.check_nothing_opens(name, with_recording).await?;
         }
+        if !with_recording {
+            self.check_nothing_expires(name, &row).await?;
+        }
         let mut unconfirmed = self.revoke_all_keys(name).await?;
         for rule in self.jobs.own(name) {
             self.remove_rule(&rule.about.name).await?;
@@ -214,6 +217,34 @@ impl Running {
             return Err(Error::Refused(format!(
                 "{name} is private and has a recording, which everybody could play afterwards: \
                  delete the recording with the channel, or make the channel public first"
+            )));
+        }
+        for rendition in self.jobs.published_renditions(name).await {
+            let path = rendition.path();
+            if streams.iter().any(|(key, _)| key.is_called(&path))
+                || absent_is_done(self.recording(&rendition).await)?.is_some()
+            {
+                return Err(Error::Refused(format!(
+                    "{name} is private, and everybody could play its rendition {path} afterwards: \
+                     end that publish and delete its recording, or make the channel public first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Without its channel, a recording is kept only for `record.max_age`.
+    async fn check_nothing_expires(&self, name: &ChannelName, row: &Row) -> Result<(), Error> {
+        let stream = name.stream();
+        let configured = self.recordings.recorder().configured_max_age(&stream);
+        let is_longer = |kept: u64| kept == 0 || kept > configured.as_secs();
+        if !configured.is_zero()
+            && row.keep_seconds.is_some_and(is_longer)
+            && absent_is_done(self.recording(&stream).await)?.is_some()
+        {
+            return Err(Error::Refused(format!(
+                "{name} keeps its recording for longer than record.max_age, which would remove the older part afterwards: \
+                 set the channel's time for recordings to the default first, or delete the recording with the channel"
             )));
         }
         Ok(())

@@ -70,12 +70,13 @@ impl Withheld {
 
     /// Whether the caller must not get this stream, rendition or recording.
     pub(super) fn has(&self, key: &StreamKey) -> bool {
-        let (Some(raft), Some(channel)) = (&self.0, ChannelName::of(&key.source().canonical()))
-        else {
+        let Some(raft) = &self.0 else {
             return false;
         };
-        let private = Role::Private.key_name(channel.as_str());
-        raft.access().borrow().key(&private).is_some()
+        // Any ending counts as the suffix of a rendition, because the rules with suffixes may change during a subscription.
+        let (path, access) = (key.source().canonical().path(), raft.access());
+        let is_private = |name| access.borrow().key(&Role::Private.key_name(name)).is_some();
+        ChannelName::candidates(&path).any(is_private)
     }
 
     /// Fails if the caller must not get this stream, rendition or recording.

@@ -17,7 +17,7 @@ use jobs::limits::{REPORT_EVERY, RULES_MAX};
 use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
 use jobs::{Definition, Kind, Reason, Rule, Scheduler};
 use ledger::tables::{Schema, Tables, Write};
-use model::{LogIndex, VhostName};
+use model::{LogIndex, StreamKey, VhostName};
 use node::shutdown::Drain;
 use problems::{Code, HeldBack, Subject};
 use tokio::sync::{Notify, mpsc, watch};
@@ -224,6 +224,22 @@ impl Service {
         let (mut rules, path) = (self.stored(), name.path());
         rules.retain(|it| it.about.streams.only() == Some(&path));
         rules
+    }
+
+    /// The publishes that the rules make renditions of a channel's stream.
+    pub(crate) async fn published_renditions(&self, name: &ChannelName) -> Vec<StreamKey> {
+        self.load();
+        drop(self.schedule(None).await);
+        let (state, path) = (self.state(), name.path());
+        let rules = state
+            .scheduler
+            .rules()
+            .iter()
+            .filter(|it| it.streams.has(&path));
+        let suffixes = rules.flat_map(|it| &it.renditions.suffixes);
+        let stream =
+            |suffix| StreamKey::at_path(VhostName::default_vhost(), &format!("{path}{suffix}"));
+        suffixes.flat_map(stream).collect()
     }
 
     /// See [`Scheduler::host_to_confirm`].

@@ -47,6 +47,12 @@ impl ChannelName {
         is_plain.then(|| stream.name.as_str().parse().ok())?
     }
 
+    /// The names of all channels that a stream may belong to: its own, and each that it may be a rendition of by a suffix.
+    pub fn candidates(path: &str) -> impl Iterator<Item = &str> {
+        let name = Self::rest_of(path).unwrap_or_default();
+        (1..=name.len().min(Self::MAX)).filter_map(|length| name.get(..length))
+    }
+
     /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -302,14 +302,15 @@ fn an_edge_of_the_previous_release_gets_nothing_of_a_private_channel() {
     api.must(r#"POST /channels {"name":"main","private":true}"#);
     numbered::record(edge, "main", "append", 1);
     api.until("/recordings/live/main", |it| it["recording"] == false);
-    let _live = ["main", "other"].map(|name| Live::publish(edge, "live", name, Pace::real()));
+    let names = ["main", "main_360p", "other"];
+    let _live = names.map(|name| Live::publish(edge, "live", name, Pace::real()));
 
     let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
-    let [stranger, other] = ["main", "other"].map(|name| Viewer::play(old.addr, "live", name));
+    let [stranger, lower, other] = names.map(|name| Viewer::play(old.addr, "live", name));
     until("other streams play", SOON, || other.count() > 0);
     assert_ne!(view(old.addr, "/recordings/live/main.flv").status, 200);
     stays("the channel does not play", Duration::from_secs(1), || {
-        stranger.count() == 0
+        stranger.count() + lower.count() == 0
     });
 
     api.until("/nodes", |it| it["edges"][1]["version"] == "0.3.0");

@@ -138,6 +138,46 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
 }
 
 #[test]
+fn a_channel_that_plays_its_fallback_is_not_shown_as_live() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path());
+    let ask = |words: &str| {
+        run(
+            folder.path(),
+            &format!("{words} --admin {}", server.api.addr),
+        )
+    };
+    let tell = |words: &str| ask(&format!("channel {words}")).well(words).stdout;
+    let created = tell("new choir --no-record");
+    let url = format!(
+        "rtmp://{}/live/{}",
+        server.rtmp,
+        line(&created, "Stream key")
+    );
+    let refused = ask("channel set choir --keep 0s");
+    assert!(refused.stderr.contains("--no-record"), "{}", refused.stderr);
+    tell("fallback set choir --duration 1h");
+    let until_state = |source: &str, state: &str| {
+        let is_meant = |it: &Value| it["channels"][0]["source"] == source;
+        server.api.until("/channels", is_meant);
+        assert!(line(&tell("list"), "choir").starts_with(state));
+        let shown = tell("show choir");
+        assert_eq!(line(&shown, "Channel"), format!("choir (public, {state})"));
+    };
+    let mut encoder = publish(Fixture::H264, &url);
+    until_state("main", "live");
+    let is_ready = |it: &Value| it["fallback"]["jobs"][0]["state"] == "idle";
+    server.api.until("/channels/choir", is_ready);
+    encoder.kill();
+    until_state("fallback", "fallback");
+    until("doctor names the channel's problem", PLAYER, || {
+        ask("doctor choir").stdout.contains("live/choir")
+    });
+    let _encoder = publish(Fixture::H264, &url);
+    until_state("main", "live");
+}
+
+#[test]
 fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configuration() {
     let folder = tempfile::tempdir().unwrap();
     // Retention runs as often as the trash is emptied.
@@ -161,6 +201,11 @@ fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configur
             it["recording"] == false
         });
     }
+    let (status, refusal) = api.ask("DELETE /channels/kept");
+    assert!(
+        status == 409 && refusal.to_string().contains("record.max_age"),
+        "{refusal}"
+    );
     api.must(r#"POST /channels/brief {"keep_seconds":1}"#);
     api.must(r#"POST /channels/usual {"keep_seconds":null}"#);
     for name in ["brief", "usual"] {
@@ -174,4 +219,26 @@ fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configur
             1
         );
     }
+}
+
+#[test]
+fn a_private_channel_is_not_deleted_while_that_would_open_a_published_rendition() {
+    let folder = tempfile::tempdir().unwrap();
+    let config =
+        "access.trust_loopback = true\n[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
+    fs::write(folder.path().join("selvage.toml"), config).unwrap();
+    let server = Server::start(folder.path());
+    let api = &server.api;
+    api.must(r#"POST /channels {"name":"choir","private":true}"#);
+    numbered::record(server.rtmp, "choir_360p", "append", 1);
+    let recording = "/recordings/live/choir_360p";
+    api.until(recording, |it| it["recording"] == false);
+    let (status, refusal) = api.ask("DELETE /channels/choir?delete_recording=true");
+    assert!(
+        status == 409 && refusal.to_string().contains("live/choir_360p"),
+        "{refusal}"
+    );
+    api.must(&format!("DELETE {recording}"));
+    api.until("/streams", |it| len(&it["streams"]) == 0);
+    api.must("DELETE /channels/choir");
 }

@@ -192,9 +192,8 @@ impl Gate {
             }
         }
         // Until the rules for renditions are known, any ending may be a suffix.
-        let mut beginnings =
-            (1..name.len().min(ChannelName::MAX + 1)).filter_map(|it| name.get(..it));
-        match self.suffixes.is_none() && beginnings.any(|it| self.is_marked_private(it)) {
+        let mut candidates = ChannelName::candidates(&path);
+        match self.suffixes.is_none() && candidates.any(|it| self.is_marked_private(it)) {
             true => Privacy::Unknown,
             false => Privacy::Ruled,
         }

@@ -100,7 +100,7 @@ impl Poster {
             height,
         }) = header
         else {
-            let why = "a poster is a PNG, JPEG or WebP image, and this file is none";
+            let why = "a poster is a PNG, JPEG or WebP image, and this file is none, or is cut off";
             return Err(Error::Invalid(why.to_owned()));
         };
         if width.max(height) > SIDE_MAX {
@@ -217,6 +217,8 @@ fn jpeg(file: &[u8]) -> Option<Header> {
             [0xff, 0xff, ..] => &rest[1..],
             // The start of a baseline, extended or progressive frame. Browsers show no other kinds.
             [0xff, 0xc0..=0xc2, frame @ ..] => {
+                // A file that was cut off has no marker for the end of the image.
+                frame.windows(2).rfind(|it| it == b"\xff\xd9")?;
                 return Some(Header {
                     kind: ImageKind::Jpeg,
                     height: big_endian(frame.get(3..5)?),
@@ -291,6 +293,17 @@ mod tests {
             let poster = Poster::inspect(file, 1, 2).unwrap();
             assert_eq!((poster.kind, poster.width, poster.height), (kind, 48, 32));
             assert_eq!(json!(poster)["type"], kind.media_type());
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_cut_off_is_refused() {
+        for (kind, file) in FILES {
+            // The checksum of a PNG's last chunk has no content.
+            for length in 0..file.len() - 4 {
+                let poster = Poster::inspect(&file[..length], 1, 2);
+                assert!(poster.is_err(), "{length} bytes of {kind:?}");
+            }
         }
     }
 

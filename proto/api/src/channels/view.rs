@@ -89,6 +89,7 @@ impl View<'_> {
             "record": self.record,
             "keep_seconds": row.keep_seconds,
             "live": on_air.is_some(),
+            "source": on_air.as_ref().map(|it| &it["source"]),
             "viewers": on_air.as_ref().and_then(|it| it["viewers"].as_u64()).unwrap_or(0),
             "problems": problems.map(|it| it.show()).collect::<Vec<_>>(),
         })
