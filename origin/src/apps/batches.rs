@@ -1,16 +1,18 @@
 //! Divides a script's changes of one object into batches that the log accepts.
 
 use ledger::limits::{BATCH_OPS_MAX, VALUE_BYTES_MAX};
+use ledger::object::is_presence_slot;
 use ledger::replica::{BATCH_BYTES_MAX, op_bytes};
 use model::SlotOp;
+use model::object::MARK;
 
-/// The log refuses a batch as a whole. So a value that is too large gets a batch of its own, and the changes beside it succeed.
+/// The log refuses a batch as a whole. So an [invalid](is_invalid) change gets a batch of its own, and the changes beside it succeed.
 pub(super) fn batches(mut ops: &[SlotOp]) -> impl Iterator<Item = &[SlotOp]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fitting = ops.iter().take(BATCH_OPS_MAX).take_while(|op| {
             bytes += op_bytes(op);
-            bytes <= BATCH_BYTES_MAX && !is_too_large(op)
+            bytes <= BATCH_BYTES_MAX && !is_invalid(op)
         });
         let (batch, rest) = ops.split_at_checked(fitting.count().max(1))?;
         ops = rest;
@@ -18,8 +20,12 @@ pub(super) fn batches(mut ops: &[SlotOp]) -> impl Iterator<Item = &[SlotOp]> {
     })
 }
 
-fn is_too_large(op: &SlotOp) -> bool {
-    matches!(op, SlotOp::Set { value, .. } if value.0.len() > VALUE_BYTES_MAX)
+/// Whether the replica refuses this change at once, without asking the log.
+pub(super) fn is_invalid(op: &SlotOp) -> bool {
+    let SlotOp::Set { slot, value } = op else {
+        return false;
+    };
+    value.0.len() > VALUE_BYTES_MAX || is_presence_slot(slot) || slot.as_str() == MARK
 }
 
 #[cfg(test)]

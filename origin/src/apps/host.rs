@@ -19,7 +19,7 @@ use script::{Destination, Host, RecordingFile, Slots};
 use tokio::runtime::Handle;
 use tracing::warn;
 
-use super::batches::batches;
+use super::batches::{batches, is_invalid};
 use super::clearing::Clearing;
 use super::inbox::{Inbox, ToInstance};
 use super::objects::{Member, News};
@@ -321,6 +321,14 @@ impl AppHost {
     fn change(&self, object: u32, ops: &[SlotOp]) {
         for ops in batches(ops) {
             self.pace();
+            if ops.iter().any(is_invalid) {
+                // Answers are matched with batches by their order, and this refusal would overtake earlier answers.
+                self.used.wait(|state| {
+                    let key = state.by_number.get(&object);
+                    let mirror = key.and_then(|key| state.by_key.get(key));
+                    mirror.is_none_or(|it| it.written.is_empty()).then_some(())
+                });
+            }
             let size = |op: &SlotOp| match op {
                 SlotOp::Set { value, .. } => value.0.len(),
                 SlotOp::Remove { .. } | SlotOp::Clear => 0,
