@@ -12,9 +12,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use client::{
-    Fallback, GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, Options, PeerId, Target,
-};
+use client::{GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, PeerId, PeerKeys};
 use netlab::Host;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::field::Field;
@@ -330,9 +328,7 @@ impl Member {
 }
 
 async fn join(url: String, spec: GroupSpec) -> Member {
-    let target = Target::connection(&url).unwrap();
-    let options = Options::player().with_fallback(Fallback::Never);
-    let (nc, _) = NetConnection::connect(&target, &options).await.unwrap();
+    let nc = super::connect(&url, PeerKeys::default()).await;
     let (group, mut events) = NetGroup::join(&nc, &spec).await.unwrap();
     let member = Member {
         id: nc.near_id().unwrap(),

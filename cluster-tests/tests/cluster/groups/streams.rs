@@ -12,8 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use client::{
-    Fallback, GroupSpec, MessageKind, NetConnection, NetGroup, NetStream, Options, PlayRequest,
-    StreamEvent, StreamSettings, Target,
+    GroupSpec, MessageKind, NetGroup, NetStream, PlayRequest, StreamEvent, StreamSettings,
 };
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::netstream::is_picture;
@@ -360,13 +359,8 @@ fn length(file: &Path) -> u64 {
 
 /// A member of the client library that counts the bytes of pictures and sound.
 async fn view(url: &str, spec: &GroupSpec) -> Arc<AtomicU64> {
-    let target = Target::connection(url).unwrap();
     // The keys of members of other vendors.
-    let keys = client::PeerKeys::Old;
-    let options = Options::player().with_fallback(Fallback::Never);
-    let (nc, _) = NetConnection::connect_with(&target, &options, keys)
-        .await
-        .unwrap();
+    let nc = super::connect(url, client::PeerKeys::Old).await;
     let (group, _) = NetGroup::join(&nc, spec).await.unwrap();
     let settings = StreamSettings::default();
     let (stream, mut events) = NetStream::open_in_group(&group, settings).await.unwrap();
