@@ -15,13 +15,13 @@ export function titleOf(channel) {
   return channel.title || channel.name;
 }
 
-/** The kind and the text of the badge for each source that is on air. @type {Record<string, [string, string]>} */
+/** The kind and the text of the badge for each source that is on air. @type {Record<string, ["live" | "warn" | "bad", string]>} */
 const ON_AIR = { main: ["live", "Live"], backup: ["warn", "Backup"], fallback: ["bad", "Fallback"] };
 
 /** @param {Json} channel */
 export function badges(channel) {
-  const [kind, text] = channel.live ? (ON_AIR[channel.source] ?? ["warn", "Unknown"]) : ["dim", "Off air"];
-  return [badge(kind, text), badge("dim", channel.private ? "Private" : "Public")];
+  const [kind, text] = ON_AIR[channel.source] ?? ["warn", "Unknown"];
+  return [channel.live ? badge(kind, text) : badge("dim", "Off air"), badge("dim", channel.private ? "Private" : "Public")];
 }
 
 /**

@@ -80,7 +80,7 @@ export class Archive {
   #update(sessions, currentId) {
     const wasKnown = currentId === this.current?.id;
     this.sessions = sessions;
-    this.current = sessions.findLast((it) => it.id === currentId);
+    this.current = sessions.slice(-1).find((it) => it.id === currentId);
     const length = (this.current?.seconds ?? 0) + UNLISTED;
     // Small corrections would make the timeline jump back and forth.
     if (!wasKnown || Math.abs(length - this.liveLength) > 2 * UNLISTED) {
