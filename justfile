@@ -34,6 +34,6 @@ advisories:
 fuzz target seconds="600":
     cargo +nightly fuzz run --fuzz-dir proto/fuzz {{target}} -- -max_total_time={{seconds}}
 
-# What CI runs.
-ci:
-    .ci/run
+# What CI runs; `just ci --all` is what a release must pass.
+ci *args:
+    .ci/run {{args}}
