@@ -12,7 +12,6 @@
 //! * [`outside`] has what a script does with streams and with other servers. Streams of this cluster it publishes and plays
 //!   as any client does, through [`pipes`] to an edge.
 
-mod batches;
 mod check;
 mod clearing;
 mod deployments;

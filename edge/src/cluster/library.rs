@@ -81,7 +81,7 @@ pub(crate) struct Found {
     pub(crate) is_live: bool,
     /// An origin records it.
     pub(crate) is_recorded: bool,
-    /// The stream's newest publish. It may have no piece yet.
+    /// The epoch of the stream's newest publish, which may have no recording segment yet.
     pub(crate) last_publish: Epoch,
     /// More pieces will follow.
     pub(crate) is_growing: bool,
@@ -124,7 +124,7 @@ impl Found {
         self.narrowed(timeline, newest, is_last)
     }
 
-    /// The ID of the session that is being recorded. `None` until the present publish has a finished piece.
+    /// The ID of the session that is being recorded. `None` until the present publish has a finished segment.
     pub(crate) fn current_session(&self) -> Option<Epoch> {
         let session = self.grouping.newest(&self.timeline, self.last_publish)?;
         (self.is_recorded && session.is_last).then(|| session.id())

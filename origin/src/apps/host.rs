@@ -4,13 +4,12 @@
 //! that the script gets later.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::mem::take;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use amf::Value;
 use bytes::Bytes;
-use ledger::replica::{CallId, CallResult};
+use ledger::replica::{CallId, CallResult, batches, is_invalid};
 use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{
     AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version,
@@ -19,7 +18,6 @@ use script::{Destination, Host, RecordingFile, Slots};
 use tokio::runtime::Handle;
 use tracing::warn;
 
-use super::batches::{batches, is_invalid};
 use super::clearing::Clearing;
 use super::inbox::{Inbox, ToInstance};
 use super::objects::{Member, News};
@@ -65,8 +63,6 @@ struct Mirror {
     is_other_kind: bool,
     /// The script has missed an update, and gets no more until it has read all slots.
     is_missed: bool,
-    /// The script has set a slot that the log has not kept, and must read all slots.
-    has_diverged: bool,
     version: Version,
     slots: BTreeMap<SlotName, SlotValue>,
     /// Changes that are not answered, oldest first, with their bytes and numbers.
@@ -92,10 +88,9 @@ impl Used {
                 update,
                 is_answer,
             } => {
-                if let Some(mirror) = state.update(key, update, *is_answer) {
+                if let Some((mirror, must_read)) = state.update(key, update, *is_answer) {
                     let is_due = *is_answer || !mirror.is_missed;
                     let is_lost = is_due && !inbox.send_update(mirror.number, update, *is_answer);
-                    let must_read = take(&mut mirror.has_diverged);
                     mirror.is_missed |= is_lost;
                     if is_lost || must_read {
                         inbox.send(ToInstance::Missed(mirror.number));
@@ -127,13 +122,13 @@ impl Used {
 }
 
 impl State {
-    /// Returns the object if the script must learn of the update.
+    /// Returns the object if the script must get the update, and whether the script must then read all slots again.
     fn update(
         &mut self,
         key: &ObjectKey,
         update: &ObjectUpdate,
         is_answer: bool,
-    ) -> Option<&mut Mirror> {
+    ) -> Option<(&mut Mirror, bool)> {
         for event in &update.events {
             if let ObjectEvent::Send(payload) = event
                 && let Some(own) = self.sent.iter().position(|sent| sent == payload)
@@ -170,7 +165,7 @@ impl State {
             None
         };
         self.writes.1 = self.writes.1.max(own.as_ref().map_or(0, |own| own.2));
-        mirror.has_diverged |= own.as_ref().is_some_and(|it| is_undone(&it.0, update));
+        let must_read = own.as_ref().is_some_and(|it| is_undone(&it.0, update));
         for op in own.into_iter().flat_map(|(ops, ..)| ops) {
             match op {
                 SlotOp::Set { slot, value } => mirror.slots.insert(slot, value),
@@ -195,7 +190,7 @@ impl State {
             }
         }
         mirror.version = mirror.version.max(update.version);
-        was_open.then_some(mirror)
+        was_open.then_some((mirror, must_read))
     }
 
     /// Whether the log has answered enough for the script to go on.
@@ -407,7 +402,6 @@ impl AppHost {
                 is_open: false,
                 is_other_kind: false,
                 is_missed: false,
-                has_diverged: false,
                 version: Version(0),
                 slots: BTreeMap::new(),
                 written: VecDeque::new(),

@@ -249,7 +249,7 @@ impl RaftHandle {
         self.0.has_rooms.store(is_enabled, Ordering::Relaxed);
     }
 
-    /// Notified while an edge waits for operations to be enabled.
+    /// The signal that an edge waits for increments, appends and presence to be enabled.
     pub(super) fn rooms_wanted(&self) -> &Notify {
         &self.0.rooms_wanted
     }

@@ -24,7 +24,7 @@ pub const CHANNELS_MAX: usize = 1_000;
 /// Share links of one channel, which one response lists.
 pub const LINKS_MAX: usize = 500;
 
-/// The most valid previews of one channel. Issuing another revokes the oldest.
+/// The number of preview links that a channel may have at a time. A further link revokes the oldest.
 pub const PREVIEWS_MAX: usize = 16;
 
 /// How long a preview is valid.

@@ -49,6 +49,7 @@
 mod answers;
 mod applied;
 mod barriers;
+mod batches;
 mod compat;
 mod departed;
 mod events;
@@ -68,13 +69,12 @@ mod session;
 mod subscriptions;
 mod timers;
 
+pub use batches::{batches, is_invalid};
 pub use interface::{
     Access, CallId, CallResult, ClaimOutcome, Mark, Misbehaviour, Operated, Output, Position,
     Recipients, Setup, Subscriber, SubscriberId,
 };
-pub use limited::BATCH_BYTES_MAX;
 pub use pacer::{Batch, Pace, Paced, Pacer};
-pub use session::op_bytes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -81,7 +81,7 @@ pub enum Action {
     Leave,
     /// By an edge: removes the presence slot, unless the client has set it again through another connection.
     Depart,
-    /// By an edge that has begun a new incarnation: the client is still connected to it.
+    /// Keeps the presence of a connected client after its edge has begun a new incarnation. The edge proposes this action.
     Adopt,
 }
 

@@ -72,7 +72,7 @@ fn a_name_has_a_persistent_and_a_temporary_object() {
         .ask(&Batch::new("t", 9).kept().set("c", &Amf::text("x")))
         .unwrap();
     assert_eq!(written.slots(5), ["c"]);
-    // Another incarnation of the instance finds the stored objects, whichever kind it asks for first.
+    // After a restart the script finds the stored objects, whether it opens the persistent or the temporary one first.
     drop(early);
     script.call("run", ["application.shutdown()".into()]);
     until("the instance ends", SOON, || {

@@ -7,7 +7,7 @@ use crate::observe::trace::Source;
 pub(in crate::http) enum Wanted<'a> {
     /// A playlist of HLS, with its name.
     Playlist(&'a str),
-    /// A segment of HLS, with its name. Some browsers send no referrer for segments.
+    /// An HLS segment with this file name. Some browsers send no referrer for segments.
     Segment(&'a str),
     /// A recording as one file, of which a player asks for several ranges.
     File,

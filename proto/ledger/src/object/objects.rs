@@ -29,7 +29,7 @@ pub(crate) struct Objects {
     /// Bytes of all objects.
     bytes: usize,
     quotas: Quotas,
-    /// Whether the names of presence slots are reserved. Entries from before the reservation treat them as ordinary slots.
+    /// Whether the names of presence slots are reserved. Until operations are enabled, writes may set slots with such names.
     has_presence: bool,
 }
 

@@ -1,8 +1,9 @@
 //! The limit that a client reached. A status of an object has no room for it, so it is reported
 //! separately.
 
-use model::{ObjectKey, SlotOp};
+use model::ObjectKey;
 
+use super::batches::is_too_large;
 use super::interface::{Output, SubscriberId};
 use super::session::{Content, Session, op_bytes};
 use super::{Replica, limits};
@@ -15,8 +16,8 @@ use crate::limits::{
 /// Bytes of a command besides the client's: names, numbers, a trace.
 const COMMAND_OVERHEAD: usize = 4096;
 
-/// The most that the operations of one write [count](op_bytes) together.
-pub const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - COMMAND_OVERHEAD;
+/// Bytes of all operations of one write, as [`op_bytes`] counts them.
+pub(super) const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - COMMAND_OVERHEAD;
 
 /// A limit: its subject and value.
 pub(super) type Reached = (&'static str, usize);
@@ -83,10 +84,9 @@ pub(super) fn of_session(session: &Session) -> Option<Reached> {
 pub(super) fn of_request(what: &Content) -> Option<Reached> {
     match what {
         Content::Write { ops, .. } => {
-            let is_large = |op: &SlotOp| matches!(op, SlotOp::Set { value, .. } if value.0.len() > VALUE_BYTES_MAX);
             if ops.len() > BATCH_OPS_MAX {
                 Some(of_ledger("operations of the batch"))
-            } else if ops.iter().any(is_large) {
+            } else if ops.iter().any(is_too_large) {
                 Some(of_ledger("bytes of the value"))
             } else {
                 (ops.iter().map(op_bytes).sum::<usize>() > BATCH_BYTES_MAX)

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::object::MARK;
 use model::{Epoch, ObjectKey, Policy, SlotOp, Version};
 
 use super::interface::{CallId, SubscriberId};
@@ -102,13 +101,9 @@ impl Content {
         }
     }
 
-    /// Whether a batch sets a presence slot or the [`MARK`]. The ledger refuses only the former, and only once operations are enabled.
+    /// Whether a batch sets a presence slot or the slot that marks answers. The ledger refuses only the former, and only once operations are enabled.
     pub(super) fn sets_reserved_slot(&self) -> bool {
-        let is_such = |op: &SlotOp| match op {
-            SlotOp::Set { slot, .. } => object::is_presence_slot(slot) || slot.as_str() == MARK,
-            SlotOp::Remove { .. } | SlotOp::Clear => false,
-        };
-        matches!(self, Self::Write { ops, .. } if ops.iter().any(is_such))
+        matches!(self, Self::Write { ops, .. } if ops.iter().any(super::batches::sets_reserved_slot))
     }
 
     /// The request as it is proposed.
@@ -157,8 +152,7 @@ impl Content {
 }
 
 /// Bytes of one operation, including its overhead.
-#[must_use]
-pub fn op_bytes(op: &SlotOp) -> usize {
+pub(super) fn op_bytes(op: &SlotOp) -> usize {
     16 + match op {
         SlotOp::Set { slot, value } => slot.as_str().len() + value.0.len(),
         SlotOp::Remove { slot } => slot.as_str().len(),

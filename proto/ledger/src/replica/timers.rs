@@ -24,7 +24,7 @@ pub(super) enum Timer {
     Departed(SessionId),
     /// Operations wait.
     Operations,
-    /// The edge's position is sent to followers.
+    /// Sends the edge's position in the Raft log to the clients that follow an object's messages.
     Mark,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Messages {
     bytes: usize,
     /// Objects that are not in `objects` have had no message after this place. `None` before the first entry.
     complete_after: Option<Place>,
-    /// Pairs of a time and the serial number up to which all messages had arrived by then.
+    /// When messages arrived: at each of these times, all messages up to that serial number were here.
     times: VecDeque<(Instant, u64)>,
 }
 

@@ -1,13 +1,15 @@
-//! Divides a script's changes of one object into batches that the log accepts.
+//! Divides changes of one object into batches that the replica accepts.
 
-use ledger::limits::{BATCH_OPS_MAX, VALUE_BYTES_MAX};
-use ledger::object::is_presence_slot;
-use ledger::replica::{BATCH_BYTES_MAX, op_bytes};
 use model::SlotOp;
 use model::object::MARK;
 
-/// The log refuses a batch as a whole. So an [invalid](is_invalid) change gets a batch of its own, and the changes beside it succeed.
-pub(super) fn batches(mut ops: &[SlotOp]) -> impl Iterator<Item = &[SlotOp]> {
+use super::limited::BATCH_BYTES_MAX;
+use super::session::op_bytes;
+use crate::limits::{BATCH_OPS_MAX, VALUE_BYTES_MAX};
+use crate::object::is_presence_slot;
+
+/// A batch is refused as a whole. So an [invalid](is_invalid) change gets a batch of its own, and the changes beside it succeed.
+pub fn batches(mut ops: &[SlotOp]) -> impl Iterator<Item = &[SlotOp]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fitting = ops.iter().take(BATCH_OPS_MAX).take_while(|op| {
@@ -21,11 +23,17 @@ pub(super) fn batches(mut ops: &[SlotOp]) -> impl Iterator<Item = &[SlotOp]> {
 }
 
 /// Whether the replica refuses this change at once, without asking the log.
-pub(super) fn is_invalid(op: &SlotOp) -> bool {
-    let SlotOp::Set { slot, value } = op else {
-        return false;
-    };
-    value.0.len() > VALUE_BYTES_MAX || is_presence_slot(slot) || slot.as_str() == MARK
+#[must_use]
+pub fn is_invalid(op: &SlotOp) -> bool {
+    is_too_large(op) || sets_reserved_slot(op)
+}
+
+pub(super) fn is_too_large(op: &SlotOp) -> bool {
+    matches!(op, SlotOp::Set { value, .. } if value.0.len() > VALUE_BYTES_MAX)
+}
+
+pub(super) fn sets_reserved_slot(op: &SlotOp) -> bool {
+    matches!(op, SlotOp::Set { slot, .. } if is_presence_slot(slot) || slot.as_str() == MARK)
 }
 
 #[cfg(test)]
