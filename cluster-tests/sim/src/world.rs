@@ -40,9 +40,10 @@ const QUIET_WITHIN: Duration = Duration::from_secs(60);
 /// The longest time between two faults.
 const FAULTS_EVERY: Duration = Duration::from_millis(1500);
 
-/// Pacing begins at two guests.
+/// Pacing begins at two guests, and a second group at three.
 const PACE: Pace = Pace {
     crowd: 2,
+    group: 2,
     per_subscriber: Duration::from_millis(20),
     longest: Duration::from_millis(120),
 };

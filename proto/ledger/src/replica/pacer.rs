@@ -2,25 +2,33 @@
 //!
 //! Each update costs a system call for each subscriber. So the updates of an object wait for a time that grows with its
 //! audience, and leave as one. A write ends the wait, so writers are not slowed down.
+//!
+//! The subscribers form groups, which get their batches in turn. Writing to all at once would keep a shard from reading
+//! for a large part of the interval, and a message would wait for that twice: on its way in, and on its way out.
+
+mod group;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::object::{ObjectEvent, ObjectUpdate};
-use model::{ObjectKey, SlotName};
+use model::ObjectKey;
+use model::object::ObjectEvent;
 
-use super::interface::{Output, Position, Recipients, SubscriberId};
+use self::group::Group;
+pub use self::group::{Batch, Paced};
+use super::interface::{Output, Recipients, SubscriberId};
 
-/// A batch takes no more events once it has this many, or [`BATCH_BYTES`]. Clients limit the size of one update.
-const BATCH_EVENTS: usize = 1024;
-const BATCH_BYTES: usize = 256 * 1024;
+/// Each group has its own copy of a batch, so their number is limited.
+const GROUPS_MAX: usize = 16;
 
 /// When and how long updates wait.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// Objects with fewer subscribers are not paced.
     pub crowd: usize,
+    /// An object gets more groups if its groups would have more subscribers than this.
+    pub group: usize,
     /// The time between two batches, for each subscriber.
     pub per_subscriber: Duration,
     /// The longest time between two batches.
@@ -28,39 +36,15 @@ pub struct Pace {
 }
 
 impl Default for Pace {
-    /// A write to a socket takes about 10 µs, so one object takes less than half a core up to 5,000 subscribers.
+    /// A write to a socket takes 10 to 15 µs, so one object takes about a third of a core up to 5,000 subscribers.
     fn default() -> Self {
         Self {
             crowd: 200,
-            per_subscriber: Duration::from_micros(25),
-            longest: Duration::from_millis(120),
+            group: 300,
+            per_subscriber: Duration::from_micros(38),
+            longest: Duration::from_millis(190),
         }
     }
-}
-
-/// What the shell must do.
-#[derive(Debug)]
-pub enum Paced {
-    /// An output of the replica.
-    Output(Output),
-    /// Several updates as one.
-    Batch(Batch),
-}
-
-/// Messages and changes for the same subscribers.
-#[derive(Debug)]
-pub struct Batch {
-    /// The object.
-    pub key: ObjectKey,
-    /// The subscribers, ascending.
-    pub to: Arc<[SubscriberId]>,
-    /// The events.
-    pub update: ObjectUpdate,
-    /// One position for each message in the update.
-    pub positions: Vec<Position>,
-    bytes: usize,
-    /// The index of each slot's change since the last message.
-    changed: BTreeMap<SlotName, usize>,
 }
 
 /// Batches the updates of crowded objects. The shell passes it every output of the replica, and handles the pacer's outputs instead.
@@ -71,13 +55,20 @@ pub struct Pacer {
     outputs: VecDeque<Paced>,
 }
 
+type Subscribers = Arc<[SubscriberId]>;
+
 #[derive(Debug)]
 struct Room {
+    /// When the group `next` gets its batch.
     due: Instant,
+    next: usize,
+    /// The time between two batches for one group.
     interval: Duration,
-    held: Vec<Paced>,
-    /// Confirmations for single clients. They follow everything else, so they do not split a batch.
-    answers: Vec<Output>,
+    groups: Vec<Group>,
+    /// The number of groups in a row that had no batch when they were due.
+    idle: usize,
+    /// The subscribers of the last update, and those of each group.
+    split: Option<(Subscribers, Vec<Subscribers>)>,
 }
 
 impl Pacer {
@@ -94,14 +85,32 @@ impl Pacer {
     pub fn handle_output(&mut self, output: Output, now: Instant) {
         match &output {
             Output::Update { .. } => return self.handle_update(output, now),
-            Output::Mark { key, .. } => {
+            Output::Mark {
+                to,
+                key,
+                kind,
+                mark,
+            } => {
                 if let Some(room) = self.rooms.get_mut(key) {
-                    return room.held.push(Paced::Output(output));
+                    let parts = split(to, room.groups.len());
+                    for (group, to) in room.groups.iter_mut().zip(parts) {
+                        let (key, kind, mark) = (key.clone(), *kind, *mark);
+                        let part = (!to.is_empty()).then_some(Output::Mark {
+                            to,
+                            key,
+                            kind,
+                            mark,
+                        });
+                        group.held.extend(part.map(Paced::Output));
+                    }
+                    return;
                 }
             }
-            Output::Operated { key, .. } => {
+            Output::Operated {
+                key, subscriber, ..
+            } => {
                 if let Some(room) = self.rooms.get_mut(key) {
-                    return room.answers.push(output);
+                    return room.group(*subscriber).answers.push(output);
                 }
             }
             // The holder of a lock must have all earlier changes, and the answer does not name its object.
@@ -143,30 +152,40 @@ impl Pacer {
             } if is_batchable => Some(subscribers),
             Recipients::Many { .. } | Recipients::One(_) => None,
         };
-        let crowd = audience.filter(|all| all.len() >= self.pace.crowd);
-        let interval = crowd.map(|all| self.pace.interval(all.len()));
-        match (self.rooms.get_mut(key), audience, &update.events[..]) {
-            (Some(room), Some(audience), _) => {
-                room.interval = interval.unwrap_or(room.interval);
-                return room.add(key, audience, update, *position);
-            }
-            (Some(room), None, [ObjectEvent::Sent { .. }]) => return room.answers.push(output),
-            (Some(room), None, [ObjectEvent::UseSuccess, ..]) => {
-                return room.held.push(Paced::Output(output));
-            }
-            (Some(room), None, _) => room.flush(&mut self.outputs),
+        let crowd = audience
+            .map(|all| all.len())
+            .filter(|count| *count >= self.pace.crowd);
+        let Some(room) = self.rooms.get_mut(key) else {
             // The first update after a pause leaves at once.
-            (None, ..) => {
-                let room = interval.map(|interval| Room {
-                    due: now + interval,
-                    interval,
-                    held: Vec::new(),
-                    answers: Vec::new(),
-                });
-                self.rooms.extend(room.map(|room| (key.clone(), room)));
+            let room = crowd.map(|count| (key.clone(), Room::new(&self.pace, count, now)));
+            self.rooms.extend(room);
+            return self.outputs.push_back(Paced::Output(output));
+        };
+        if let Some(audience) = audience {
+            if let Some(count) = crowd {
+                room.interval = self.pace.interval(count);
+                if self.pace.groups(count) > room.groups.len() {
+                    room.flush(&mut self.outputs);
+                    *room = Room::new(&self.pace, count, now);
+                }
+            }
+            for (group, to) in room.groups_of(audience) {
+                group.add(key, to, update, *position);
+            }
+            return;
+        }
+        match (to, &update.events[..]) {
+            (Recipients::One(one), [ObjectEvent::Sent { .. }]) => {
+                room.group(*one).answers.push(output);
+            }
+            (Recipients::One(one), [ObjectEvent::UseSuccess, ..]) => {
+                room.group(*one).held.push(Paced::Output(output));
+            }
+            _ => {
+                room.flush(&mut self.outputs);
+                self.outputs.push_back(Paced::Output(output));
             }
         }
-        self.outputs.push_back(Paced::Output(output));
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) must be called.
@@ -177,15 +196,8 @@ impl Pacer {
 
     /// Releases the batches that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.rooms.retain(|_, room| {
-            if now < room.due {
-                return true;
-            }
-            let is_busy = room.held.iter().any(|it| matches!(it, Paced::Batch(_)));
-            room.due = now + room.interval;
-            room.flush(&mut self.outputs);
-            is_busy
-        });
+        self.rooms
+            .retain(|_, room| room.release(now, &mut self.outputs));
     }
 
     /// What the shell must do next. Call this until there is nothing.
@@ -199,91 +211,91 @@ impl Pace {
         let count = u32::try_from(subscribers).unwrap_or(u32::MAX);
         self.per_subscriber.saturating_mul(count).min(self.longest)
     }
+
+    /// A power of two, so that a growing audience is rarely grouped anew.
+    fn groups(&self, subscribers: usize) -> usize {
+        let needed = subscribers.div_ceil(self.group.max(1));
+        needed.min(GROUPS_MAX).next_power_of_two()
+    }
 }
 
 impl Room {
-    fn flush(&mut self, outputs: &mut VecDeque<Paced>) {
-        outputs.extend(self.held.drain(..));
-        outputs.extend(self.answers.drain(..).map(Paced::Output));
-    }
-
-    fn add(
-        &mut self,
-        key: &ObjectKey,
-        to: &Arc<[SubscriberId]>,
-        update: &ObjectUpdate,
-        position: Position,
-    ) {
-        let is_message = matches!(update.events[..], [ObjectEvent::Send(_)]);
-        let newest = self
-            .held
-            .iter()
-            .rposition(|it| matches!(it, Paced::Batch(_)));
-        let continued = newest.filter(|at| match &self.held[*at] {
-            Paced::Batch(batch) if batch.has_room() => {
-                let is_last = at + 1 == self.held.len() && Arc::ptr_eq(&batch.to, to);
-                // Changes alone can move past the first states of new subscribers, who then get some of them twice. A
-                // change goes to all subscribers, so nobody who needs the earlier ones is left out.
-                is_last || (!is_message && batch.positions.is_empty())
-            }
-            Paced::Batch(_) | Paced::Output(_) => false,
-        });
-        let mut batch = match continued.map(|at| self.held.remove(at)) {
-            Some(Paced::Batch(batch)) => batch,
-            Some(Paced::Output(_)) | None => Batch {
-                key: key.clone(),
-                to: to.clone(),
-                update: ObjectUpdate {
-                    name: update.name.clone(),
-                    events: Vec::new(),
-                    ..*update
-                },
-                positions: Vec::new(),
-                bytes: 0,
-                changed: BTreeMap::new(),
-            },
+    fn new(pace: &Pace, subscribers: usize, now: Instant) -> Self {
+        let groups = std::iter::repeat_with(Group::default).take(pace.groups(subscribers));
+        let mut room = Self {
+            due: now,
+            next: 0,
+            interval: pace.interval(subscribers),
+            groups: groups.collect(),
+            idle: 0,
+            split: None,
         };
-        batch.to = to.clone();
-        batch.update.version = update.version;
-        for event in &update.events {
-            batch.push(event.clone(), position);
-        }
-        self.held.push(Paced::Batch(batch));
-    }
-}
-
-impl Batch {
-    const fn has_room(&self) -> bool {
-        self.update.events.len() < BATCH_EVENTS && self.bytes < BATCH_BYTES
+        room.due += room.step();
+        room
     }
 
-    /// Adds an event. A change replaces an earlier one of its slot, unless a message came between them.
-    fn push(&mut self, event: ObjectEvent, position: Position) {
-        let events = &mut self.update.events;
-        self.bytes += bytes(&event);
-        if let ObjectEvent::Change { slot, .. } | ObjectEvent::Remove { slot } = &event {
-            let at = *self.changed.entry(slot.clone()).or_insert(events.len());
-            if let Some(earlier) = events.get_mut(at) {
-                self.bytes -= bytes(earlier);
-                *earlier = event;
-                return;
+    /// The time between the batches of two groups.
+    fn step(&self) -> Duration {
+        self.interval / u32::try_from(self.groups.len()).unwrap_or(1)
+    }
+
+    fn group(&mut self, subscriber: SubscriberId) -> &mut Group {
+        let index = group_index(subscriber, self.groups.len());
+        &mut self.groups[index]
+    }
+
+    /// The groups that have some of these subscribers, each with its own.
+    fn groups_of(&mut self, all: &Subscribers) -> impl Iterator<Item = (&mut Group, &Subscribers)> {
+        self.split.take_if(|(known, _)| !Arc::ptr_eq(known, all));
+        let count = self.groups.len();
+        let (_, parts) = self
+            .split
+            .get_or_insert_with(|| (all.clone(), split(all, count)));
+        let pairs = self.groups.iter_mut().zip(&*parts);
+        pairs.filter(|(_, to)| !to.is_empty())
+    }
+
+    /// Releases the groups that are due. Returns false once a whole interval had no batch; the room then holds nothing.
+    fn release(&mut self, now: Instant, outputs: &mut VecDeque<Paced>) -> bool {
+        let (count, step) = (self.groups.len(), self.step());
+        // A late timer does not stretch the interval: the groups that it has passed catch up.
+        for _ in 0..count {
+            if now < self.due {
+                break;
             }
-        } else {
-            self.changed.clear();
-            self.positions.push(position);
+            let group = &mut self.groups[self.next];
+            self.idle = if group.has_batch() { 0 } else { self.idle + 1 };
+            group.flush(outputs);
+            self.next = (self.next + 1) % count;
+            self.due += step;
         }
-        events.push(event);
+        if self.due <= now {
+            self.due = now + step;
+        }
+        if self.idle >= count {
+            self.flush(outputs);
+        }
+        self.idle < count
+    }
+
+    fn flush(&mut self, outputs: &mut VecDeque<Paced>) {
+        for group in &mut self.groups {
+            group.flush(outputs);
+        }
     }
 }
 
-fn bytes(event: &ObjectEvent) -> usize {
-    match event {
-        ObjectEvent::Change { slot, value } => slot.as_str().len() + value.0.len(),
-        ObjectEvent::Remove { slot } | ObjectEvent::Success { slot } => slot.as_str().len(),
-        ObjectEvent::Send(payload) => payload.len(),
-        ObjectEvent::UseSuccess
-        | ObjectEvent::Clear
-        | ObjectEvent::Sent { .. }
-        | ObjectEvent::Status(_) => 0,
+/// Subscribers' numbers may all be even, for example, so they are hashed.
+fn group_index(subscriber: SubscriberId, groups: usize) -> usize {
+    let hash = subscriber.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 48;
+    (usize::try_from(hash).unwrap_or_default() * groups) >> 16
+}
+
+/// The subscribers of each group, in their order.
+fn split(all: &[SubscriberId], groups: usize) -> Vec<Subscribers> {
+    let mut parts = vec![Vec::new(); groups];
+    for one in all {
+        parts[group_index(*one, groups)].push(*one);
     }
+    parts.into_iter().map(Arc::from).collect()
 }

@@ -1,0 +1,136 @@
+//! The outputs that wait for one group of an object's subscribers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use model::object::{ObjectEvent, ObjectUpdate};
+use model::{ObjectKey, SlotName};
+
+use crate::replica::interface::{Output, Position, SubscriberId};
+
+/// A batch takes no more events once it has this many, or [`BATCH_BYTES`]. Clients limit the size of one update.
+const BATCH_EVENTS: usize = 1024;
+const BATCH_BYTES: usize = 256 * 1024;
+
+/// What the shell must do.
+#[derive(Debug)]
+pub enum Paced {
+    /// An output of the replica.
+    Output(Output),
+    /// Several updates as one.
+    Batch(Batch),
+}
+
+/// Messages and changes for the same subscribers.
+#[derive(Debug)]
+pub struct Batch {
+    /// The object.
+    pub key: ObjectKey,
+    /// The subscribers, ascending.
+    pub to: Arc<[SubscriberId]>,
+    /// The events.
+    pub update: ObjectUpdate,
+    /// One position for each message in the update.
+    pub positions: Vec<Position>,
+    bytes: usize,
+    /// The index of each slot's change since the last message.
+    changed: BTreeMap<SlotName, usize>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) held: Vec<Paced>,
+    /// Confirmations for single clients. They follow everything else, so they do not split a batch.
+    pub(super) answers: Vec<Output>,
+}
+
+impl Group {
+    pub(super) fn has_batch(&self) -> bool {
+        self.held.iter().any(|it| matches!(it, Paced::Batch(_)))
+    }
+
+    pub(super) fn flush(&mut self, outputs: &mut VecDeque<Paced>) {
+        outputs.extend(self.held.drain(..));
+        outputs.extend(self.answers.drain(..).map(Paced::Output));
+    }
+
+    pub(super) fn add(
+        &mut self,
+        key: &ObjectKey,
+        to: &Arc<[SubscriberId]>,
+        update: &ObjectUpdate,
+        position: Position,
+    ) {
+        let is_message = matches!(update.events[..], [ObjectEvent::Send(_)]);
+        let newest = self
+            .held
+            .iter()
+            .rposition(|it| matches!(it, Paced::Batch(_)));
+        let continued = newest.filter(|at| match &self.held[*at] {
+            Paced::Batch(batch) if batch.has_room() => {
+                let is_last = at + 1 == self.held.len() && Arc::ptr_eq(&batch.to, to);
+                // Changes alone can move past the first states of new subscribers, who then get some of them twice. A
+                // change goes to all subscribers, so nobody who needs the earlier ones is left out.
+                is_last || (!is_message && batch.positions.is_empty())
+            }
+            Paced::Batch(_) | Paced::Output(_) => false,
+        });
+        let mut batch = match continued.map(|at| self.held.remove(at)) {
+            Some(Paced::Batch(batch)) => batch,
+            Some(Paced::Output(_)) | None => Batch {
+                key: key.clone(),
+                to: to.clone(),
+                update: ObjectUpdate {
+                    name: update.name.clone(),
+                    events: Vec::new(),
+                    ..*update
+                },
+                positions: Vec::new(),
+                bytes: 0,
+                changed: BTreeMap::new(),
+            },
+        };
+        batch.to = to.clone();
+        batch.update.version = update.version;
+        for event in &update.events {
+            batch.push(event.clone(), position);
+        }
+        self.held.push(Paced::Batch(batch));
+    }
+}
+
+impl Batch {
+    const fn has_room(&self) -> bool {
+        self.update.events.len() < BATCH_EVENTS && self.bytes < BATCH_BYTES
+    }
+
+    /// Adds an event. A change replaces an earlier one of its slot, unless a message came between them.
+    fn push(&mut self, event: ObjectEvent, position: Position) {
+        let events = &mut self.update.events;
+        self.bytes += bytes(&event);
+        if let ObjectEvent::Change { slot, .. } | ObjectEvent::Remove { slot } = &event {
+            let at = *self.changed.entry(slot.clone()).or_insert(events.len());
+            if let Some(earlier) = events.get_mut(at) {
+                self.bytes -= bytes(earlier);
+                *earlier = event;
+                return;
+            }
+        } else {
+            self.changed.clear();
+            self.positions.push(position);
+        }
+        events.push(event);
+    }
+}
+
+fn bytes(event: &ObjectEvent) -> usize {
+    match event {
+        ObjectEvent::Change { slot, value } => slot.as_str().len() + value.0.len(),
+        ObjectEvent::Remove { slot } | ObjectEvent::Success { slot } => slot.as_str().len(),
+        ObjectEvent::Send(payload) => payload.len(),
+        ObjectEvent::UseSuccess
+        | ObjectEvent::Clear
+        | ObjectEvent::Sent { .. }
+        | ObjectEvent::Status(_) => 0,
+    }
+}
