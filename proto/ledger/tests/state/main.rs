@@ -8,6 +8,7 @@
 
 mod corpus;
 mod golden;
+mod pacer;
 mod quota;
 mod replica;
 mod rooms;
