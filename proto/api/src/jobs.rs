@@ -57,6 +57,13 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     if let (Err(why), false) = (listed.worker, listed.is_held) {
         (status.state, status.error) = (State::Waiting, Some(Failure::new("no_worker", why)));
     }
+    // A fallback covers only an encoder that its worker has seen. The default fallback is listed unless it is idle.
+    let is_unready = kind == Kind::Fallback
+        && status.memo.is_none()
+        && listed.id.rule != jobs::fallback::DEFAULT_RULE;
+    if is_unready && status.state == State::Idle {
+        status.state = State::Connecting;
+    }
     let mut shown = status.show();
     shown["edge"] = json!(listed.worker.ok());
     // The result of a running pull is the publish of its stream.
@@ -75,4 +82,36 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     }
     shown["problems"] = own.iter().map(|it| it.show()).collect();
     shown
+}
+
+#[cfg(test)]
+mod tests {
+    use jobs::fallback::Memo;
+    use jobs::wire::JobId;
+
+    use super::*;
+
+    #[test]
+    fn a_fallback_is_idle_only_after_its_worker_has_seen_the_encoder() {
+        let id = JobId {
+            rule: "slate".to_owned(),
+            stream: "live/a".to_owned(),
+        };
+        let state = |status: Option<&Status>| {
+            let listed = Listed {
+                id: &id,
+                worker: Ok("edge-0"),
+                status,
+                is_held: false,
+            };
+            job(&listed, Kind::Fallback, None)["state"].clone()
+        };
+        let watching = Status {
+            memo: Some(Memo::default()),
+            ..Status::default()
+        };
+        assert_eq!(state(None), "connecting");
+        assert_eq!(state(Some(&Status::default())), "connecting");
+        assert_eq!(state(Some(&watching)), "idle");
+    }
 }
