@@ -57,7 +57,8 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     if let (Err(why), false) = (listed.worker, listed.is_held) {
         (status.state, status.error) = (State::Waiting, Some(Failure::new("no_worker", why)));
     }
-    // A fallback covers only an encoder that its worker has seen. The default fallback is listed unless it is idle.
+    // A fallback covers only an encoder that its worker has seen. The default fallback stays idle here, because any
+    // other state would add it to the list at the start of each stream.
     let is_unready = kind == Kind::Fallback
         && status.memo.is_none()
         && listed.id.rule != jobs::fallback::DEFAULT_RULE;

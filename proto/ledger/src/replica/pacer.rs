@@ -19,7 +19,7 @@ use self::group::Group;
 pub use self::group::{Batch, Paced};
 use super::interface::{Output, Recipients, SubscriberId};
 
-/// Each group has its own copy of a batch, so their number is limited.
+/// The most groups of one object. Each group costs a copy of every batch.
 const GROUPS_MAX: usize = 16;
 
 /// When and how long updates wait.
@@ -65,7 +65,7 @@ struct Room {
     /// The time between two batches for one group.
     interval: Duration,
     groups: Vec<Group>,
-    /// The number of groups in a row that had no batch when they were due.
+    /// Counts consecutive groups that were due without a batch. The room is removed when this covers all groups.
     idle: usize,
     /// The subscribers of the last update, and those of each group.
     split: Option<(Subscribers, Vec<Subscribers>)>,
@@ -156,7 +156,7 @@ impl Pacer {
             .map(|all| all.len())
             .filter(|count| *count >= self.pace.crowd);
         let Some(room) = self.rooms.get_mut(key) else {
-            // The first update after a pause leaves at once.
+            // The object has had no recent update, so this one is sent at once.
             let room = crowd.map(|count| (key.clone(), Room::new(&self.pace, count, now)));
             self.rooms.extend(room);
             return self.outputs.push_back(Paced::Output(output));
@@ -200,7 +200,7 @@ impl Pacer {
             .retain(|_, room| room.release(now, &mut self.outputs));
     }
 
-    /// What the shell must do next. Call this until there is nothing.
+    /// The pacer's next output. Call this until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Paced> {
         self.outputs.pop_front()
     }
@@ -234,7 +234,7 @@ impl Room {
         room
     }
 
-    /// The time between the batches of two groups.
+    /// The time from one group's batch to the next group's batch.
     fn step(&self) -> Duration {
         self.interval / u32::try_from(self.groups.len()).unwrap_or(1)
     }
@@ -244,7 +244,7 @@ impl Room {
         &mut self.groups[index]
     }
 
-    /// The groups that have some of these subscribers, each with its own.
+    /// Pairs each group with its subscribers among `all`, and skips groups without any.
     fn groups_of(&mut self, all: &Subscribers) -> impl Iterator<Item = (&mut Group, &Subscribers)> {
         self.split.take_if(|(known, _)| !Arc::ptr_eq(known, all));
         let count = self.groups.len();
@@ -255,7 +255,7 @@ impl Room {
         pairs.filter(|(_, to)| !to.is_empty())
     }
 
-    /// Releases the groups that are due. Returns false once a whole interval had no batch; the room then holds nothing.
+    /// Moves the batches that are due to `outputs`. Returns false if the room is empty and has been idle for a whole interval.
     fn release(&mut self, now: Instant, outputs: &mut VecDeque<Paced>) -> bool {
         let (count, step) = (self.groups.len(), self.step());
         // A late timer does not stretch the interval: the groups that it has passed catch up.
@@ -291,7 +291,7 @@ fn group_index(subscriber: SubscriberId, groups: usize) -> usize {
     (usize::try_from(hash).unwrap_or_default() * groups) >> 16
 }
 
-/// The subscribers of each group, in their order.
+/// Divides subscribers into one list for each group. An ascending list gives ascending lists.
 fn split(all: &[SubscriberId], groups: usize) -> Vec<Subscribers> {
     let mut parts = vec![Vec::new(); groups];
     for one in all {

@@ -40,7 +40,7 @@ fn message(to: &Arc<[SubscriberId]>, index: u64) -> Output {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "any instant is a start")]
 fn a_large_room_is_served_in_small_groups_and_each_client_has_each_message_in_time() {
-    // Even numbers, as if each client had drawn two.
+    // Subscriber IDs can all be even, and the groups must still have similar sizes.
     let all: Arc<[_]> = (0..CLIENTS as u64).map(|it| SubscriberId(2 * it)).collect();
     let (pace, start) = (Pace::default(), Instant::now());
     let mut pacer = Pacer::new(pace);

@@ -12,12 +12,12 @@ use crate::replica::interface::{Output, Position, SubscriberId};
 const BATCH_EVENTS: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// What the shell must do.
+/// An output of the pacer, which the edge delivers.
 #[derive(Debug)]
 pub enum Paced {
     /// An output of the replica.
     Output(Output),
-    /// Several updates as one.
+    /// Several updates of one object, combined into one.
     Batch(Batch),
 }
 
@@ -33,14 +33,14 @@ pub struct Batch {
     /// One position for each message in the update.
     pub positions: Vec<Position>,
     bytes: usize,
-    /// The index of each slot's change since the last message.
+    /// For each slot that has changed since the batch's last message, the index of that change in `update.events`.
     changed: BTreeMap<SlotName, usize>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) held: Vec<Paced>,
-    /// Confirmations for single clients. They follow everything else, so they do not split a batch.
+    /// Confirmations for single clients. They are sent after `held`, so that a confirmation never splits a batch.
     pub(super) answers: Vec<Output>,
 }
 
@@ -104,7 +104,7 @@ impl Batch {
         self.update.events.len() < BATCH_EVENTS && self.bytes < BATCH_BYTES
     }
 
-    /// Adds an event. A change replaces an earlier one of its slot, unless a message came between them.
+    /// Adds an event to the batch. A change replaces the earlier change of the same slot, unless a message lies between the two.
     fn push(&mut self, event: ObjectEvent, position: Position) {
         let events = &mut self.update.events;
         self.bytes += bytes(&event);
