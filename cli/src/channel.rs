@@ -106,6 +106,12 @@ pub(crate) struct Change {
     /// Viewers need no link.
     #[arg(long, conflicts_with = "private")]
     public: bool,
+    /// Its page plays by WebRTC, well under a second behind the encoder.
+    #[arg(long)]
+    low_latency: bool,
+    /// Its page plays by HLS or FLV, which cost the server less.
+    #[arg(long, conflicts_with = "low_latency")]
+    no_low_latency: bool,
     /// Record its broadcasts.
     #[arg(long)]
     record: bool,
@@ -230,6 +236,7 @@ impl Change {
             ("description", text(&self.description)),
             ("off_air_text", text(&self.off_air_text)),
             ("private", either(self.private, self.public)),
+            ("low_latency", either(self.low_latency, self.no_low_latency)),
             ("record", either(self.record, self.no_record)),
             ("keep_seconds", self.keep.clone()),
         ];

@@ -45,7 +45,7 @@ use node::config::keys;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A media server for RTMP, SRT, RTMFP and HLS: one process, or a cluster.
+/// A media server for RTMP, SRT, WebRTC, RTMFP and HLS: one process, or a cluster.
 #[derive(Parser)]
 #[command(name = "selvage", version)]
 struct Arguments {

@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::admission::{AtScript, Details, Progress};
 use self::back_end::BackEnd;
+pub(crate) use self::back_end::Permission;
 pub(crate) use self::grant::{Grant, Watch};
 pub(crate) use self::loading::AccessError;
 pub(crate) use self::places::Places;

@@ -224,7 +224,20 @@ impl Edge {
         let library = Library::new(dialling, addresses.clone(), &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
+        let tunnels = Tunnels::new();
+        let webrtc = sockets.udp.webrtc.map(|udp| {
+            let tcp = [Some(sockets.rtmp.1), sockets.rtmps.as_ref().map(|it| it.1)];
+            let ports = tcp.into_iter().flatten().map(|it| it.port()).collect();
+            let candidates = http::Candidates::new(&config, udp, ports);
+            http::Sessions::new(
+                candidates,
+                config.http.public_url.as_deref(),
+                tunnels.passage(),
+            )
+        });
         let web = Web {
+            webrtc,
+            webrtc_readers: Readers::with_publish_times(&streams.0, config.play.join_age),
             gate: gate.clone(),
             senders: Senders::new(
                 proxies.unwrap_or_default(),
@@ -236,7 +249,7 @@ impl Edge {
             readers,
             segments: Lives::new(streams.0.clone()),
             recordings: Recordings::new(library.clone()),
-            tunnels: Tunnels::new(),
+            tunnels,
             channels: http::ChannelPages::new(gate.clone(), Cards::new(channels.clone(), &budget)),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,

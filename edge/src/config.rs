@@ -10,6 +10,7 @@ mod proxy;
 mod srt;
 mod validation;
 mod warnings;
+mod webrtc;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -29,6 +30,8 @@ pub use self::jobs::{Fallback, Jobs, Pull, Push, Renditions, Rung, Transcode};
 pub use self::proxy::Trust;
 pub(crate) use self::srt::LATENCY_MAX as SRT_LATENCY_MAX;
 pub use self::srt::{PassphraseError, Srt};
+pub(crate) use self::webrtc::Announced;
+pub use self::webrtc::{Convert, Webrtc};
 
 /// The configuration of an edge. Every key except `origins` has a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,6 +61,8 @@ pub struct Config {
     pub rtmfp: Rtmfp,
     /// SRT clients.
     pub srt: Srt,
+    /// WHIP and WHEP.
+    pub webrtc: Webrtc,
     /// Streams that are exchanged with RTMFP groups.
     pub groups: Vec<Group>,
     /// How this edge runs pushes, pulls and transcodes.
@@ -113,6 +118,8 @@ pub struct Listen {
     pub rtmfp: Option<SocketAddr>,
     /// SRT, over UDP; the address of RTMP if absent. It may be that of RTMFP.
     pub srt: Option<SocketAddr>,
+    /// WebRTC by UDP; the address for RTMP if absent.
+    pub webrtc: Option<SocketAddr>,
     /// HTTP: probes, metrics, and streams if `http.streams` is `true`.
     pub http: SocketAddr,
 }
@@ -304,6 +311,7 @@ impl Default for Config {
             http: Http::default(),
             rtmfp: Rtmfp::default(),
             srt: Srt::default(),
+            webrtc: Webrtc::default(),
             groups: Vec::new(),
             jobs: Jobs::default(),
             push: Vec::new(),
@@ -335,6 +343,7 @@ impl Default for Listen {
             rtmpe: false,
             rtmfp: None,
             srt: None,
+            webrtc: None,
             http: ([127, 0, 0, 1], 8080).into(),
         }
     }

@@ -22,6 +22,7 @@ mod sharing;
 mod tracks;
 mod visits;
 mod watch;
+mod webrtc;
 
 use model::StreamKey;
 
@@ -38,6 +39,7 @@ pub(crate) use self::sender::Senders;
 pub(crate) use self::visits::Visits;
 pub use self::watch::BadWords;
 pub(crate) use self::watch::PageSettings;
+pub(crate) use self::webrtc::{Candidates, Sessions};
 use crate::access::Gate;
 use crate::egress::Readers;
 use crate::egress::Recordings;
@@ -53,6 +55,9 @@ pub(crate) struct Web {
     pub(crate) senders: Senders,
     pub(crate) visits: Visits,
     pub(crate) readers: Readers,
+    /// `None` unless WHIP and WHEP are served.
+    pub(crate) webrtc: Option<Sessions>,
+    pub(crate) webrtc_readers: Readers,
     pub(crate) segments: Lives,
     pub(crate) recordings: Recordings,
     pub(crate) tunnels: Tunnels,
@@ -75,6 +80,11 @@ impl Web {
             channels: ChannelPages::new(gate.clone(), Cards::unreachable(gate.budget())),
             gate,
             readers: Readers::new(streams, std::time::Duration::from_secs(10)),
+            webrtc: None,
+            webrtc_readers: Readers::with_publish_times(
+                streams,
+                std::time::Duration::from_secs(10),
+            ),
             segments: Lives::new(streams.clone()),
             recordings: Recordings::new(crate::cluster::library::Library::unreachable()),
             tunnels: Tunnels::new(),
@@ -86,7 +96,8 @@ impl Web {
 
     /// How many HTTP clients each stream has.
     pub(crate) fn audience(&self) -> Vec<(StreamKey, Share)> {
-        let readers = self.readers.audience().into_iter();
+        let webrtc = self.webrtc_readers.audience();
+        let readers = self.readers.audience().into_iter().chain(webrtc);
         let readers = readers.map(|(key, count)| (key, Share::whole(count)));
         readers.chain(self.hls_viewers().shares()).collect()
     }

@@ -5,12 +5,14 @@
 
 mod align;
 mod compat;
+mod converter;
 pub(crate) mod exchange;
 mod fallback;
 mod ffmpeg;
 mod job;
 mod lease;
 mod losses;
+mod opus;
 mod permits;
 mod pull;
 mod push;

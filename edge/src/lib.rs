@@ -40,6 +40,7 @@ mod ingest;
 mod jobs;
 pub mod limits;
 mod observe;
+mod offers;
 mod prices;
 mod runtime;
 mod session;

@@ -10,6 +10,9 @@ pub(crate) const ENCRYPTED_CONNECTION: u64 = 48 << 10;
 /// An SRT connection with its keys, and the state of its MPEG-TS. The packets and frames that it holds are charged by their size.
 pub(crate) const SRT_CONNECTION: u64 = 48 << 10;
 
+/// A WebRTC connection with its keys. The packets and frames that it holds are charged by their size.
+pub(crate) const WEBRTC_CONNECTION: u64 = 128 << 10;
+
 /// A client in a WebSocket or in RTMPT, with its pipe.
 pub(crate) const TUNNEL: u64 = 96 << 10;
 

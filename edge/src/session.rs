@@ -8,3 +8,4 @@ pub(crate) mod neutral;
 pub(crate) mod shard;
 pub(crate) mod srt;
 mod strangers;
+pub(crate) mod webrtc;

@@ -8,6 +8,7 @@ pub(crate) mod accept;
 pub(crate) mod batch;
 mod charge;
 pub(crate) mod datagrams;
+pub(crate) mod ice;
 mod outbox;
 mod pages;
 pub(crate) mod permits;
@@ -91,6 +92,8 @@ pub(crate) struct Spoken {
     pub(crate) http: bool,
     /// RTMPE.
     pub(crate) rtmpe: bool,
+    /// ICE-TCP.
+    pub(crate) ice: bool,
 }
 
 /// What an accepted connection turned out to be.
@@ -99,6 +102,8 @@ pub(crate) enum Opened {
     Rtmp(Transport),
     /// HTTP.
     Http(HttpSocket),
+    /// ICE-TCP.
+    Ice(tokio::net::TcpStream),
 }
 
 /// The socket of an HTTP client.
@@ -150,7 +155,17 @@ impl Transport {
         charge: &Arc<Charge>,
     ) -> io::Result<Opened> {
         let (mut socket, is_tunnel) = match incoming {
-            Incoming::Tcp(socket) => (Socket::open(socket, tls, timeout, charge).await?, false),
+            Incoming::Tcp(socket) => {
+                let socket = tokio::net::TcpStream::from_std(socket)?;
+                let mut first = [u8::MAX];
+                if spoken.ice {
+                    tokio::time::timeout(timeout, socket.peek(&mut first)).await??;
+                }
+                if ice::tcp::may_begin(first[0]) {
+                    return Ok(Opened::Ice(socket));
+                }
+                (Socket::open(socket, tls, timeout, charge).await?, false)
+            }
             Incoming::Pipe(protocol, pipe) => (Socket::Pipe(protocol, pipe), true),
         };
         let mut unparsed = BytesMut::new();
@@ -462,6 +477,7 @@ mod tests {
         let spoken = Spoken {
             http: false,
             rtmpe: false,
+            ice: false,
         };
         let charge = Charge::free();
         let opened = Transport::open(

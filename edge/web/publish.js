@@ -2,6 +2,7 @@
 
 import { NetConnection, NetStream } from "./client/index.js";
 import { root } from "./root.js";
+import { publishByWhip } from "./whip.js";
 
 const RETRY_MS = 1000;
 
@@ -23,6 +24,7 @@ function end(text) {
   live = null;
   ended?.media.getTracks().forEach((track) => track.stop());
   ended?.connection?.close();
+  ended?.whip.abort();
   preview.srcObject = null;
   preview.hidden = stop.hidden = watch.hidden = true;
   form.querySelector("button").hidden = false;
@@ -76,7 +78,7 @@ form.addEventListener("submit", async (event) => {
   } catch (error) {
     return end(`There is nothing to publish: ${error.message}`);
   }
-  const current = (live = { media, connection: null });
+  const current = (live = { media, connection: null, whip: new AbortController() });
   // The browser has a button of its own that ends it.
   media.getTracks().forEach((track) => track.addEventListener("ended", () => current === live && end("It has ended.")));
   preview.srcObject = media;
@@ -87,7 +89,15 @@ form.addEventListener("submit", async (event) => {
   say("Connecting.");
   const [app, ...rest] = names;
   const key = fields.get("key") ? `?${new URLSearchParams({ key: fields.get("key") })}` : "";
-  publish(current, encodeURIComponent(app), rest.join("/") + key);
+  const refusal = await publishByWhip(media, `${link.href}/whip${key}`, current.whip.signal, (isLive) => {
+    say(isLive ? "You are live." : "The connection was lost. Connecting again.");
+    watch.hidden &&= !isLive;
+  });
+  if (current === live && refusal !== null) {
+    end(`Refused: ${refusal}`);
+  } else if (current === live) {
+    publish(current, encodeURIComponent(app), rest.join("/") + key);
+  }
 });
 
 stop.addEventListener("click", () => end("You are not live any more."));

@@ -10,7 +10,7 @@ import { attempt, button, card, date, duration, h, row, show } from "./view.js";
 const OFFERED = 200;
 
 /** @type {Record<string, string>} */
-const NAMES = { flv: "HTTP-FLV", websocket: "WebSocket", source: "Source", other: "Other" };
+const NAMES = { flv: "HTTP-FLV", websocket: "WebSocket", webrtc: "WebRTC", source: "Source", other: "Other" };
 
 /**
  * @param {string} field `by_protocol` or `by_quality`.

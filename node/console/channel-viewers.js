@@ -107,3 +107,19 @@ export function appearance(name) {
   const poster = h("div", { class: "poster-field" }, image, h("div", { class: "stack" }, choosing, removing));
   return { element: card("Title and poster", form("Save texts", save, ...fields), poster), update };
 }
+
+/**
+ * @param {string} name
+ * @returns {Part}
+ */
+export function latency(name) {
+  const status = h("div", { class: "stack" });
+  const update = (/** @type {Json} */ { low_latency: isLow }) => {
+    const meaning = isLow
+      ? "The page plays by WebRTC, less than a second behind. Where that fails, it plays as usual."
+      : "The page is one to three seconds behind. Low latency suits auctions and questions, but each viewer costs the server more.";
+    const change = () => call("POST", `/channels/${name}`, { low_latency: !isLow });
+    show(status, h("p", {}, h("strong", {}, isLow ? "Low. " : "Normal. "), meaning), row(action(isLow ? "Use normal latency" : "Use low latency", change)));
+  };
+  return { element: card("Latency", status), update };
+}

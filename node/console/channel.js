@@ -3,7 +3,7 @@
 import { ApiError, call, find, login, remembered } from "./api.js";
 import { audience } from "./audience.js";
 import { camera, destinations, fallback, qualities } from "./channel-jobs.js";
-import { appearance, sharing } from "./channel-viewers.js";
+import { appearance, latency, sharing } from "./channel-viewers.js";
 import { badges, titleOf } from "./channels.js";
 import { field, following, form, select } from "./forms.js";
 import { preview } from "./preview.js";
@@ -63,6 +63,7 @@ function encoder(name, urls) {
         ["Server", copyable(`${urls.encoder}/live`, "server")],
         ["Stream key", known ? copyable(known, "stream key") : h("span", { class: "dim" }, unknown)],
         ["Or by SRT", urls.srt && (known ? copyable(srt, "SRT URL") : h("code", {}, srt))],
+        ["Or by WHIP", h("span", {}, h("code", {}, `${urls.web}/live/whip`), ", with the stream key as the bearer token")],
       ]),
       known && h("p", { class: "hint good" }, "Copy the stream key now: it is not shown again. Whoever has it can broadcast on this channel."),
       h("p", { class: "dim" }, "In Settings → Output, choose the mode Advanced, and set the keyframe interval to 2 s."),
@@ -162,6 +163,7 @@ export async function channel(name) {
     destinations: await destinations(name),
     camera: camera(name),
     qualities: qualities(name),
+    latency: latency(name),
     fallback: fallback(name),
     removal: removal(),
   };
@@ -198,7 +200,7 @@ export async function channel(name) {
       parts.recording.element,
       viewers.element,
       parts.destinations.element,
-      h("div", { class: "columns thirds" }, parts.camera.element, parts.qualities.element, parts.fallback.element),
+      h("div", { class: "columns thirds" }, parts.camera.element, parts.qualities.element, parts.latency.element, parts.fallback.element),
       parts.removal.element,
     ],
     refresh,

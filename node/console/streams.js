@@ -135,6 +135,7 @@ export async function stream(name) {
     ["RTMP", copyable(`${rtmp}/${path}`)],
     ["RTMPS", rtmps && copyable(`${rtmps}/${path}`)],
     ["SRT", srt && copyable(`${srt}?streamid=read:${name}`)],
+    ["WHEP", copyable(`${web}/${path}/whep`)],
     ["Embed", embedCode(`${web}/${path}`)],
   ]);
   const [player, viewers] = [preview(urls, name), audience(name)];

@@ -115,6 +115,9 @@ pub(super) fn channel(it: &Value, site: &Site) -> String {
             false => page,
         },
     );
+    if it["low_latency"] == true {
+        add("Latency", "low: the page plays by WebRTC".to_owned());
+    }
     add("OBS server", format!("{}/live", site.rtmp));
     add(
         "Stream key",

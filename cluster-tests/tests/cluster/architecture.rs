@@ -53,6 +53,8 @@ const WRAPPED: &[(&str, &str)] = &[
     ("raft-proto", "consensus"),
     ("slog", "consensus"),
     ("rquickjs", "script"),
+    ("str0m", "webrtc"),
+    ("dimpl", "webrtc"),
 ];
 
 /// Crates that need more than a Rust toolchain. Nothing may depend on them.

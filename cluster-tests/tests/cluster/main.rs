@@ -32,3 +32,4 @@ mod streams;
 mod timeline;
 mod transports;
 mod web;
+mod webrtc;

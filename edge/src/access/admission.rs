@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{AppInstance, StreamKey};
 use node::budget::{Need, Payer};
 
-use super::back_end::Allowance;
+use super::back_end::{Allowance, Permission};
 use super::grant::{Held, Slot};
 use super::{Caller, Cause, Connect, Gate, Grant, Introduction, Play, Refusal, Request, Rooms};
 use crate::cluster::apps::{Verdict, Visitor};
@@ -55,6 +55,8 @@ pub(crate) struct Details {
     pub(crate) slot: Option<Slot>,
     /// The instances that the client visits for its other streams.
     pub(crate) rooms: Rooms,
+    /// What the webhook has answered to another edge. It is then not asked again.
+    pub(crate) permission: Option<Permission>,
 }
 
 /// How long a script may take to accept or reject a client that it cannot call.
@@ -268,9 +270,11 @@ impl Gate {
         stream: StreamKey,
         details: &Details,
     ) -> Result<(StreamKey, Allowance), Refusal> {
-        match &self.in_force().back_end {
-            Some(back_end) => back_end.ask(stream, details.question.clone()).await,
-            None => Err(Refusal::new(
+        let question = details.question.clone();
+        match (&self.in_force().back_end, details.permission.clone()) {
+            (Some(back_end), Some(permission)) => back_end.adopt(stream, question, permission),
+            (Some(back_end), None) => back_end.ask(stream, question).await,
+            (None, _) => Err(Refusal::new(
                 Cause::Unavailable,
                 "unavailable",
                 "The access rules have changed. Try again.",

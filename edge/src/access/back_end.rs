@@ -8,6 +8,7 @@
 //! Notices and repeated questions about a stream are sent one after the other. A question about the next publisher
 //! waits for them, but not long.
 
+mod handover;
 mod lines;
 mod memory;
 
@@ -24,6 +25,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 
+pub(crate) use self::handover::Permission;
 use self::lines::{Line, Lines};
 use self::memory::Memory;
 use super::address::{Address, Failure};
@@ -180,7 +182,7 @@ impl BackEnd {
         question: Question,
     ) -> Result<(StreamKey, Allowance), Refusal> {
         let inner = &*self.0;
-        let mut question = Question {
+        let question = Question {
             epoch: inner.next_epoch(),
             path: key.path(),
             ..question
@@ -202,23 +204,14 @@ impl BackEnd {
         };
         match said {
             Said::Yes { path, lasts } => {
-                let public = match &path {
-                    Some(path) => StreamKey::at_path(key.at.vhost, path).map_err(|_| {
-                        inner.complain("it gives a stream a name that cannot be used");
-                        Refusal::new(Cause::Unavailable, "webhook_invalid", UNCLEAR)
-                    })?,
-                    None => key,
-                };
-                question.renamed = path;
-                let allowance = Allowance {
-                    back_end: self.clone(),
-                    question: Arc::new(question),
+                let permission = Permission {
+                    client: question.client,
+                    epoch: question.epoch,
+                    renamed: path,
                     is_own,
-                    is_recorded: false,
-                    began: Instant::now(),
                     lasts,
                 };
-                Ok((public, allowance))
+                self.adopt(key, question, permission)
             }
             Said::No(why) => Err(Refusal::new(Cause::Denied, "webhook_denied", why)),
             Said::Nothing(code, why) => Err(Refusal::new(Cause::Unavailable, code, why)),

@@ -16,7 +16,7 @@ use model::StreamKey;
 use node::budget::{Account, Budget, Need, Payer, Permit, Short};
 use tokio::task::AbortHandle;
 
-use super::back_end::Allowance;
+use super::back_end::{Allowance, Permission};
 use super::places::{News, Place};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
 use crate::cluster::apps::Visitor;
@@ -66,6 +66,7 @@ trait Reviewed {
     fn review(&self, gate: &Gate) -> Result<(), Refusal>;
     fn review_at(&self, gate: &Gate) -> Option<Instant>;
     fn slot(&self) -> Option<Slot>;
+    fn hand_over(&self) -> Option<Permission>;
     fn trace(&self) -> &RequestTrace;
 }
 
@@ -366,6 +367,12 @@ impl Grant<Play> {
         Self(self.0.clone(), own.map(Arc::new))
     }
 
+    /// As [`Self::of_rendition`], for a rendition that the viewer reads beside its stream. `None` if the name would be too long.
+    pub(crate) fn beside(&self, rendition: &str) -> Option<Self> {
+        let key = self.named().rendition(rendition).ok()?;
+        Some(Self(self.0.clone(), Some(Arc::new(key))))
+    }
+
     /// See [`gate::Grant::is_unconditional`].
     pub(crate) fn is_unconditional(&self) -> bool {
         lock(&self.0.granted).is_unconditional()
@@ -430,6 +437,10 @@ impl<A> Reviewed for Inner<A> {
         lock(&self.held).slot.clone()
     }
 
+    fn hand_over(&self) -> Option<Permission> {
+        Some(lock(&self.held).allowance.as_mut()?.hand_over())
+    }
+
     fn trace(&self) -> &RequestTrace {
         &self.trace
     }
@@ -457,6 +468,11 @@ impl Watch {
     /// The trace of the grant, if that is still kept.
     pub(crate) fn trace(&self) -> Option<RequestTrace> {
         Some(self.0.upgrade()?.trace().clone())
+    }
+
+    /// What the webhook has allowed, for the edge that goes on with the session and tells the webhook of its end.
+    pub(crate) fn hand_over(&self) -> Option<Permission> {
+        self.0.upgrade()?.hand_over()
     }
 
     /// The slot that the grant has.

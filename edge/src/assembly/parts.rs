@@ -176,6 +176,24 @@ impl Parts {
                 web.readers.clone(),
             )
         });
+        let (ice, strays) = crate::transport::ice::Ice::new();
+        let (sessions, senders) = (web.webrtc.clone(), web.senders.clone());
+        let webrtc = sessions.as_ref().map(|sessions| {
+            let shards = shards.clone();
+            sessions.connect(move |arrival| {
+                if let Some(shard) = shards.iter().min_by_key(|it| it.clients()) {
+                    shard.send_control(ToShard::Offer(Box::new(arrival)));
+                }
+            });
+            let readers = web.webrtc_readers.clone();
+            crate::session::webrtc::Shared::new(
+                &config,
+                ice,
+                permits.clone(),
+                readers,
+                &ingest.problems,
+            )
+        });
         let (load, reported) = watch::channel(fabric::v1::Load::default());
         let link = LinkSetup {
             edge: id.clone(),
@@ -210,6 +228,7 @@ impl Parts {
                 metrics: edge_metrics.clone(),
                 rtmfp,
                 srt,
+                webrtc,
                 count,
             },
             udp.ports,
@@ -240,9 +259,15 @@ impl Parts {
         let decisions = Decisions::new(link.clone(), gate.clone(), status.clone(), requests);
         tasks.spawn(node::task::boxed(decisions.run(addresses.clone())));
 
-        tasks.spawn(node::task::boxed(
-            tunnels.run(link.clone(), addresses.clone()),
-        ));
+        let others = sessions.as_ref().map(crate::http::Sessions::serve_others);
+        tasks.spawn(node::task::boxed(tunnels.run(
+            link.clone(),
+            addresses.clone(),
+            others,
+        )));
+        if let Some(sessions) = sessions {
+            tasks.spawn(node::task::boxed(sessions.take_over(senders, strays)));
+        }
 
         let witness = Witness {
             id: id.clone(),

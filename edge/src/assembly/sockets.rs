@@ -29,13 +29,14 @@ pub(super) struct Sockets {
     pub(super) udp: Udp,
 }
 
-/// The sockets for RTMFP and SRT.
+/// The sockets for RTMFP, SRT and WebRTC.
 #[derive(Default)]
 pub(super) struct Udp {
     /// The ports of each shard.
     pub(super) ports: Vec<Vec<Port>>,
     pub(super) rtmfp: Option<SocketAddr>,
     pub(super) srt: Option<SocketAddr>,
+    pub(super) webrtc: Option<SocketAddr>,
 }
 
 impl Sockets {
@@ -93,6 +94,7 @@ impl Udp {
                 socket,
                 has_rtmfp: true,
                 has_srt: is_shared,
+                has_webrtc: false,
             };
             udp.rtmfp = Some(udp.add("rtmfp", addr, port)?);
             udp.srt = udp.rtmfp.filter(|_| is_shared);
@@ -102,6 +104,7 @@ impl Udp {
                 socket,
                 has_rtmfp: false,
                 has_srt: true,
+                has_webrtc: false,
             };
             match udp.add("srt", addr, port) {
                 Ok(addr) => udp.srt = Some(addr),
@@ -116,7 +119,49 @@ impl Udp {
                 Err(error) => return Err(error),
             }
         }
+        if config.webrtc.enabled && config.http.streams != Some(false) {
+            let bound = [(rtmfp, udp.rtmfp), (srt, udp.srt)];
+            let wanted = listen.webrtc.unwrap_or(listen.rtmp);
+            let is_same = |it: SocketAddr| {
+                it == wanted || listen.webrtc.is_none() && it.port() == wanted.port()
+            };
+            let shared = bound
+                .into_iter()
+                .find_map(|(asked, bound)| bound.filter(|_| asked.is_some_and(is_same)));
+            match udp.add_webrtc(wanted, shared) {
+                Ok(addr) => udp.webrtc = Some(addr),
+                Err(error) if listen.webrtc.is_none() => {
+                    let error = node::failure::chain(&error);
+                    warn!(
+                        error,
+                        "WebRTC is not served: set listen.webrtc to a free port, or webrtc.enabled = false"
+                    );
+                }
+                Err(error) => return Err(error),
+            }
+        }
         Ok(udp)
+    }
+
+    /// Serves WebRTC at the sockets that are bound to `shared`, or else at new ones.
+    fn add_webrtc(
+        &mut self,
+        addr: SocketAddr,
+        shared: Option<SocketAddr>,
+    ) -> Result<SocketAddr, BuildError> {
+        let port = |socket| Port {
+            socket,
+            has_rtmfp: false,
+            has_srt: false,
+            has_webrtc: true,
+        };
+        let Some(shared) = shared else {
+            return self.add("webrtc", addr, port);
+        };
+        for port in self.ports.iter_mut().flatten() {
+            port.has_webrtc = port.socket.local_addr().is_ok_and(|it| it == shared);
+        }
+        Ok(shared)
     }
 
     /// Gives each shard a socket at this address. Returns the address with its port.

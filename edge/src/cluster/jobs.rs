@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use jobs::demand::{self, Wanted};
 use jobs::via::Via;
-use jobs::wire::Report;
+use jobs::wire::{JobId, Report};
 use jobs::{Catalog, Kind};
 use model::StreamKey;
 use node::budget::Payer;
@@ -31,6 +31,8 @@ struct State {
     watched: HashMap<StreamKey, Watched>,
     /// The history of jobs that have asked for a stream on demand, and when the last one did.
     asked: BTreeMap<String, (Via, Instant)>,
+    /// The conversions that viewers need, each with their number.
+    conversions: BTreeMap<JobId, usize>,
     /// The history of jobs that publish here.
     routes: BTreeMap<String, Weak<Via>>,
 }
@@ -54,6 +56,10 @@ const NOTED_WITHIN: Duration = Duration::from_millis(500);
 /// Counts as demand for a stream until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Demand(Directory, StreamKey);
+
+/// Counts as demand for a conversion until it is dropped.
+#[derive(Debug)]
+pub(crate) struct ConversionDemand(Directory, JobId);
 
 /// How long it may take from a request for a stream to its subscription.
 const SUBSCRIBES_WITHIN: Duration = Duration::from_secs(2);
@@ -81,6 +87,17 @@ impl Directory {
             self.notify();
         }
         Demand(self.clone(), key)
+    }
+
+    /// A viewer needs a conversion.
+    pub(crate) fn convert(&self, job: JobId) -> ConversionDemand {
+        let mut state = self.state();
+        let viewers = state.conversions.entry(job.clone()).or_default();
+        *viewers += 1;
+        if *viewers == 1 {
+            self.notify();
+        }
+        ConversionDemand(self.clone(), job)
     }
 
     /// A viewer has joined a subscription. The scheduler shares the pulls on demand between the viewers' addresses.
@@ -143,14 +160,16 @@ impl Directory {
         Ok(Some(via))
     }
 
-    /// Fills in [`Report::demand`], [`Report::viewers`] and [`Report::routes`].
+    /// Fills in [`Report::demand`], [`Report::viewers`], [`Report::conversions`] and [`Report::routes`].
     pub(crate) fn report(&self, report: &mut Report) {
         let State {
             catalog,
             watched,
             asked,
+            conversions,
             routes,
         } = &mut *self.state();
+        report.conversions = conversions.keys().cloned().collect();
         let has_pulls = catalog.rules.iter().any(|it| it.on_demand);
         let wanted = watched.iter().take_while(|_| has_pulls);
         let wanted =
@@ -202,6 +221,16 @@ impl Drop for Demand {
         match watched.get_mut(&self.1) {
             Some(it) if it.subscriptions > 1 => it.subscriptions -= 1,
             Some(_) | None => drop(watched.remove(&self.1)),
+        }
+    }
+}
+
+impl Drop for ConversionDemand {
+    fn drop(&mut self) {
+        let conversions = &mut self.0.state().conversions;
+        match conversions.get_mut(&self.1) {
+            Some(viewers @ 2..) => *viewers -= 1,
+            Some(_) | None => drop(conversions.remove(&self.1)),
         }
     }
 }

@@ -30,6 +30,7 @@ impl Validate for Config {
         self.validate_access()?;
         self.validate_groups()?;
         self.srt.validate()?;
+        self.webrtc.announced()?;
         jobs::validate((&self.push, &self.pull, &self.renditions, &self.fallback))?;
         self.pages()?;
         self.live_only()?;

@@ -2,14 +2,14 @@
 //!
 //! A stream is received once for all its readers.
 
-use std::collections::{HashMap, VecDeque};
-use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+mod readers;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flv::Tracks;
 use media::{Backlog, Read, View};
-use model::{Frame, MediaTime, Sequenced, StreamKey};
+use model::{Frame, MediaTime, Position, Sequenced, StreamKey};
 use node::budget::Short;
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
@@ -20,20 +20,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub(crate) use self::readers::Readers;
 use super::frame_traces::Arrived;
 use super::run::Run;
 use super::times::{Given, Times};
 use crate::access::{Grant, Play};
 use crate::cluster::streams::{self, OutputCharge, Subscription};
 use crate::observe::trace::{Fault, RequestTrace, Spans};
-
-/// Where readers begin. Clones are the same.
-#[derive(Clone)]
-pub(crate) struct Readers {
-    streams: streams::Handle,
-    join_ms: u32,
-    feeds: Arc<Mutex<HashMap<StreamKey, Weak<Feed>>>>,
-}
 
 /// Reads one stream, until it is dropped.
 ///
@@ -50,6 +43,8 @@ pub(crate) struct Reader {
     found: VecDeque<Found>,
     /// It has read everything since the stream changed.
     is_current: bool,
+    /// It joins only after the past has arrived, since it would begin at an old key frame otherwise.
+    awaits_past: bool,
     /// As in [`State`], of what was told.
     ends: u64,
     trace: RequestTrace,
@@ -107,6 +102,8 @@ struct State {
     times: Option<Times>,
     /// What was read since the stream changed.
     bursts: Vec<Burst>,
+    /// See [`Event::Behind`].
+    behind: Option<Position>,
     /// How often the stream has ended.
     ends: u64,
     is_unpublished: bool,
@@ -131,9 +128,6 @@ struct Burst {
 /// Bursts kept until the stream changes. Usually one is enough; readers that join together share others.
 const BURSTS: usize = 8;
 
-/// How far back a stream can be read, in milliseconds: longer than it takes until another edge replaces a lost one.
-const PAST_MS: u64 = 12_000;
-
 /// Frames that a reader takes at a time.
 const BATCH_MAX: usize = 64;
 
@@ -142,94 +136,6 @@ const FOUND_MAX: usize = 64;
 
 /// Bytes after which it takes no more: it holds their memory until its client has them.
 const BATCH_BYTES: usize = crate::limits::OUTBOX_HIGH_WATER;
-
-impl Readers {
-    /// Readers join at most `join_age` behind the live point.
-    pub(crate) fn new(streams: &streams::Handle, join_age: Duration) -> Self {
-        Self {
-            streams: streams.clone(),
-            join_ms: u32::try_from(join_age.as_millis()).unwrap_or(u32::MAX),
-            feeds: Arc::default(),
-        }
-    }
-
-    /// Why nothing of a stream has arrived.
-    pub(crate) fn why_absent(&self, grant: &Grant<Play>) -> Fault {
-        self.streams.why_absent(grant.stream(), false)
-    }
-
-    /// How many readers each stream has.
-    pub(crate) fn audience(&self) -> Vec<(StreamKey, usize)> {
-        let feeds = lock(&self.feeds);
-        let readers = feeds
-            .iter()
-            .map(|(key, it)| (key.clone(), it.strong_count()));
-        readers.filter(|(_, readers)| *readers > 0).collect()
-    }
-
-    /// Begins to read a stream some seconds ago, with the times of its publishers.
-    pub(crate) fn join_past(&self, grant: &Grant<Play>) -> Reader {
-        let key = grant.stream().clone();
-        let limits = media::Limits {
-            time_ms: PAST_MS,
-            ..media::Limits::DEFAULT
-        };
-        let feed = Feed::new(
-            &self.streams,
-            (key, Reach::Past),
-            limits,
-            None,
-            OutputCharge::free(),
-        );
-        Reader::new(Arc::new(feed), View::from_tail(), grant)
-    }
-
-    /// Begins to read a stream for a job, which has a permit of its own.
-    pub(crate) fn join(&self, grant: &Grant<Play>) -> Reader {
-        let Ok(reader) = self.join_with(grant, || Ok::<_, Infallible>(OutputCharge::free()));
-        reader
-    }
-
-    /// Begins to read a stream for a viewer.
-    ///
-    /// # Errors
-    /// The process cannot afford another stream.
-    pub(crate) fn watch(&self, grant: &Grant<Play>) -> Result<Reader, Short> {
-        self.join_with(grant, || {
-            self.streams.charge(grant.stream(), grant.account())
-        })
-    }
-
-    fn join_with<E>(
-        &self,
-        grant: &Grant<Play>,
-        charge: impl FnOnce() -> Result<OutputCharge, E>,
-    ) -> Result<Reader, E> {
-        let key = grant.stream();
-        let mut feeds = lock(&self.feeds);
-        let known = feeds.get(key).and_then(Weak::upgrade);
-        let feed = match known.filter(|it| lock(&it.shared.state).short.is_none()) {
-            Some(feed) => feed,
-            None => {
-                // Dead entries are removed only before the map grows, so that many new streams do not take quadratic time.
-                if feeds.len() == feeds.capacity() {
-                    feeds.retain(|_, feed| feed.strong_count() > 0);
-                    let room = feeds.len();
-                    feeds.reserve(room);
-                }
-                let wanted = (key.clone(), Reach::Live);
-                let (limits, span) = (media::Limits::DEFAULT, grant.trace().place());
-                let feed = Arc::new(Feed::new(&self.streams, wanted, limits, span, charge()?));
-                feeds.insert(key.clone(), Arc::downgrade(&feed));
-                feed
-            }
-        };
-        drop(feeds);
-        feed.shared.charge.join(grant.account());
-        self.streams.jobs().note_viewer(key, grant.address());
-        Ok(Reader::new(feed, View::join_within(self.join_ms), grant))
-    }
-}
 
 impl Reader {
     fn new(feed: Arc<Feed>, view: View, grant: &Grant<Play>) -> Self {
@@ -242,6 +148,7 @@ impl Reader {
             given: None,
             found: VecDeque::new(),
             is_current: false,
+            awaits_past: false,
             ends,
             trace: grant.trace().clone(),
         }
@@ -279,13 +186,17 @@ impl Reader {
     /// The `time` of each [`Next::Frame`] then counts from 0, never goes back within video or audio, and continues across
     /// publishers. There are no [`Found::Run`]s. Call it before the first read.
     #[must_use]
-    pub(crate) fn on_timeline(mut self) -> Self {
+    pub(crate) fn on_timeline(self) -> Self {
+        self.with_times(Times::new, Given::default())
+    }
+
+    fn with_times(mut self, new: fn() -> Times, given: Given) -> Self {
         let mut state = lock(&self.feed.shared.state);
         let State { backlog, times, .. } = &mut *state;
-        let times = times.get_or_insert_with(Times::new);
+        let times = times.get_or_insert_with(new);
         backlog.iter().for_each(|backlog| times.follow(backlog));
         drop(state);
-        self.given = Some(Given::default());
+        self.given = Some(given);
         self.with_tracks(Tracks::First)
     }
 
@@ -364,11 +275,21 @@ impl Reader {
             backlog,
             times,
             bursts,
+            behind,
             ends,
             is_unpublished,
             ..
         } = &mut *state;
-        let Some(backlog) = backlog else {
+        let has_past = |it: &Backlog| {
+            it.head().is_some_and(|head| {
+                Some(Position {
+                    seq: head.seq + 1,
+                    ..head
+                }) >= *behind
+            })
+        };
+        self.awaits_past &= !backlog.as_ref().is_some_and(has_past);
+        let Some(backlog) = backlog.as_mut().filter(|_| !self.awaits_past) else {
             self.is_current = true;
             return;
         };
@@ -474,6 +395,7 @@ impl Feed {
                 backlog: None,
                 times: None,
                 bursts: Vec::new(),
+                behind: None,
                 ends: 0,
                 is_unpublished: false,
                 publish: None,
@@ -578,7 +500,7 @@ impl Output<Spans> for Shared {
                 state.publish = publish;
                 return;
             }
-            Event::Behind { .. } => return,
+            Event::Behind { next } => return state.behind = Some(next),
         }
         drop(state);
         self.changed.send_replace(());
@@ -591,8 +513,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use bytes::Bytes;
-    use model::{Class, Epoch, FourCc, Kind, Position, Slot, VhostName};
+    use model::{Class, Epoch, FourCc, Kind, Slot, VhostName};
     use relay::{OutputId, Stream};
 
     use super::*;

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use media::Backlog;
-use model::{Frame, Kind, MediaTime, Position};
-use segment::timeline::Continuous;
+use model::{Epoch, Frame, Kind, MediaTime, Position, Sequenced};
+use segment::timeline::{self, Continuous};
 use tokio::time::Instant;
 
 /// The times of the frames in a backlog. They are found once for all readers, from all frames: a reader gets no stamps, and may
 /// skip frames.
 pub(super) struct Times {
-    timeline: Continuous,
+    timeline: Timeline,
     began: Instant,
     /// The position after the last entry.
     next: Option<Position>,
@@ -18,10 +18,38 @@ pub(super) struct Times {
     entries: VecDeque<Option<MediaTime>>,
 }
 
+enum Timeline {
+    Continuous(Box<Continuous>),
+    /// The stamps of one publish.
+    OfPublish(Option<Epoch>, timeline::Reader),
+}
+
+impl Timeline {
+    fn place(&mut self, item: &Sequenced, now_ms: u64) -> Option<MediaTime> {
+        match self {
+            Self::Continuous(timeline) => timeline.place(item, now_ms),
+            Self::OfPublish(epoch, stamps) => {
+                if epoch.replace(item.at.epoch) != Some(item.at.epoch) {
+                    *stamps = timeline::Reader::default();
+                }
+                Some(stamps.place(&item.frame)).filter(|_| timeline::is_media(&item.frame))
+            }
+        }
+    }
+}
+
 impl Times {
+    /// For frames that no subscription has shifted.
+    pub(super) fn of_publishes() -> Self {
+        Self {
+            timeline: Timeline::OfPublish(None, timeline::Reader::default()),
+            ..Self::new()
+        }
+    }
+
     pub(super) fn new() -> Self {
         Self {
-            timeline: Continuous::default(),
+            timeline: Timeline::Continuous(Box::default()),
             began: Instant::now(),
             next: None,
             entries: VecDeque::new(),
@@ -55,15 +83,27 @@ impl Times {
 /// What one reader has got: its times begin at 0, and never go back within a track.
 #[derive(Default)]
 pub(super) struct Given {
+    is_unchanged: bool,
     zero: Option<MediaTime>,
     video: MediaTime,
     audio: MediaTime,
 }
 
 impl Given {
+    /// The reader gets the times as they are.
+    pub(super) fn unchanged() -> Self {
+        Self {
+            is_unchanged: true,
+            ..Self::default()
+        }
+    }
+
     /// The time of the frame at a position.
     pub(super) fn place(&mut self, times: &Times, at: Position, frame: &Frame) -> MediaTime {
         if let Some(time) = times.since(at).next().flatten() {
+            if self.is_unchanged {
+                return time;
+            }
             // Audio that follows the first key frame may be older.
             let earliest = || times.since(at).flatten().min().unwrap_or(time);
             let zero = *self.zero.get_or_insert_with(earliest);

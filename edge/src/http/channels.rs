@@ -36,6 +36,7 @@ pub(crate) struct ChannelPages {
 pub(super) struct Card {
     pub(super) name: ChannelName,
     pub(super) is_private: bool,
+    pub(super) is_low_latency: bool,
     pub(super) texts: Texts,
     pub(super) poster: Option<Poster>,
 }
@@ -107,6 +108,7 @@ impl ChannelPages {
         Ok(Card {
             name,
             is_private,
+            is_low_latency: card.low_latency,
             texts: card.texts,
             poster: card.poster,
         })

@@ -48,6 +48,7 @@ const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
     "watch/form.js"
     "watch/live-flv.js"
     "watch/live-hls.js"
+    "watch/live-webrtc.js"
     "watch/live.js"
     "watch/recorded.js"
     "watch/segments.js"
@@ -59,6 +60,8 @@ const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
     "watch/view.js"
     "watch/viewer.js"
     "watch/words.js"
+    "webrtc.js"
+    "whip.js"
 );
 
 /// A stream's name is in the address of the page. Nothing in it can become a script, even if the page had a mistake.

@@ -32,7 +32,7 @@ use super::refusal::{absent, full, short};
 use super::sender::Sender;
 use super::sharing::{preflight, share};
 use super::visits::Wanted;
-use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks, watch};
+use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks, watch, webrtc};
 use crate::egress::Reader;
 use crate::prices;
 use crate::transport::Charge;
@@ -138,11 +138,24 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
                 .serve(sender, &path, bypass, upgrade.ok(), connection)
                 .await
         };
+    let sessions = web.webrtc.clone();
+    let offer = async move |sender: Sender, body: Body| {
+        webrtc::post(sessions.as_ref(), &sender, body).await
+    };
+    let sessions = web.webrtc.clone();
+    let end = async move |sender: Sender| webrtc::delete(sessions.as_ref(), &sender).await;
+    let options = async |uri: axum::http::Uri| match webrtc::parse(uri.path()).is_some()
+        || webrtc::session_in(uri.path()).is_some()
+    {
+        true => webrtc::preflight(),
+        false => preflight().await,
+    };
+    let methods = get(serve).post(offer).patch(webrtc::patch).delete(end);
     let router = page::routes(web)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
         .merge(super::channels::routes(web))
-        .route("/{*path}", get(serve).options(preflight))
+        .route("/{*path}", methods.options(options))
         .route_layer(from_fn_with_state(web.senders.clone(), charge))
         .with_state(web.senders.clone());
     Routes { router, streams }

@@ -56,6 +56,25 @@ pub(super) struct Sender {
     request: Arc<Permit>,
 }
 
+/// What the gate reads of a request, for another edge. It has secrets.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(super) struct Saved {
+    address: SocketAddr,
+    is_relayed: bool,
+    is_cross_origin: bool,
+    uri: String,
+    headers: Vec<(String, String)>,
+}
+
+/// The headers of a [`Saved`] request.
+const SAVED: [HeaderName; 5] = [
+    header::AUTHORIZATION,
+    header::HOST,
+    header::ORIGIN,
+    header::REFERER,
+    header::USER_AGENT,
+];
+
 /// The credentials of `Authorization`.
 enum Authorization<'a> {
     Bearer(&'a str),
@@ -135,6 +154,31 @@ impl Senders {
             is_forwarded,
             senders: self.clone(),
             request: Arc::new(request),
+        })
+    }
+
+    /// The sender of a request that another edge has received. `None` beyond the limits.
+    pub(super) fn restore(&self, saved: &Saved) -> Option<Sender> {
+        let headers = saved.headers.iter();
+        let headers = headers.map(|(name, value)| {
+            Some((
+                name.parse::<HeaderName>().ok()?,
+                value.parse::<HeaderValue>().ok()?,
+            ))
+        });
+        Some(Sender {
+            peer: Peer {
+                address: saved.address,
+                is_relayed: saved.is_relayed,
+            },
+            headers: headers.collect::<Option<_>>()?,
+            is_head: false,
+            is_console: false,
+            uri: saved.uri.parse().ok()?,
+            is_forwarded: false,
+            is_cross_origin: saved.is_cross_origin,
+            senders: self.clone(),
+            request: Arc::new(self.0.requests.take(saved.address.ip()).ok()?),
         })
     }
 
@@ -221,6 +265,25 @@ impl FromRequestParts<Senders> for Sender {
 }
 
 impl Sender {
+    pub(super) fn save(&self) -> Saved {
+        let header = |name: HeaderName| Some((name.to_string(), self.header(name)?.to_owned()));
+        Saved {
+            address: self.peer.address,
+            is_relayed: self.peer.is_relayed,
+            is_cross_origin: self.is_cross_origin,
+            uri: self.uri.to_string(),
+            headers: SAVED.into_iter().filter_map(header).collect(),
+        }
+    }
+
+    /// The credentials of `Authorization: Bearer`.
+    pub(super) fn bearer(&self) -> Option<&str> {
+        match self.authorization()? {
+            Authorization::Bearer(credentials) => Some(credentials),
+            Authorization::Basic(..) => None,
+        }
+    }
+
     pub(super) fn path(&self) -> &str {
         self.uri.path()
     }
@@ -308,6 +371,7 @@ impl Sender {
             question,
             uri: format!("{scheme}://{host}{path}{mark}{query}"),
             slot: None,
+            permission: None,
             rooms: Rooms::default(),
         }
     }

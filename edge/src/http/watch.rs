@@ -197,6 +197,7 @@ pub(super) async fn serve(web: &Web, sender: &Sender, path: &str, is_plain: bool
         return refuse(StatusCode::NOT_FOUND, why);
     };
     let card = web.channels.card_for(sender, &key).await;
+    let is_low_latency = card.as_ref().is_some_and(|it| it.is_low_latency);
     let card = card.filter(|it| !it.is_private);
     // The programs that make link previews do not ask for HTML.
     if card.is_none() && !page::is_wanted(&sender.headers) {
@@ -211,6 +212,12 @@ pub(super) async fn serve(web: &Web, sender: &Sender, path: &str, is_plain: bool
         .is_some()
     {
         attributes.push_str(" data-adaptive");
+    }
+    if web.webrtc.is_some() {
+        attributes.push_str(" data-webrtc");
+    }
+    if is_low_latency {
+        attributes.push_str(" data-low-latency");
     }
     if uncounted(&web.gate, sender, &key).is_some() {
         attributes.push_str(" data-uncounted");

@@ -55,6 +55,8 @@ pub(super) struct Tags {
     pipe: pipe::Receiver,
     buffer: BytesMut,
     reader: Reader,
+    /// Set if the pipe has Opus instead.
+    opus: Option<jobs::pull::OpusReader>,
 }
 
 /// The first argument with which this program becomes FFmpeg: see [`exec_if_child`].
@@ -196,6 +198,7 @@ impl Ffmpeg {
                     pipe,
                     buffer: BytesMut::new(),
                     reader: Reader::new(),
+                    opus: None,
                 });
             }
             let numbers: Vec<_> = inherited.iter().map(OwnedFd::as_raw_fd).collect();
@@ -280,17 +283,22 @@ impl Ffmpeg {
 }
 
 impl Tags {
+    /// FFmpeg writes what an [`OpusReader`](jobs::pull::OpusReader) reads.
+    pub(super) fn expect_opus(&mut self) {
+        self.opus = Some(jobs::pull::OpusReader::default());
+    }
+
     /// The next tag; `None` when FFmpeg has closed the pipe. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Tag>, Failure> {
         let failure = |why: &dyn std::fmt::Display| {
             Failure::new("ffmpeg", &format!("FFmpeg's output cannot be read: {why}"))
         };
         loop {
-            if let Some(tag) = self
-                .reader
-                .handle_bytes(&mut self.buffer)
-                .map_err(|it| failure(&it))?
-            {
+            let tag = match &mut self.opus {
+                Some(opus) => opus.handle_bytes(&mut self.buffer),
+                None => (self.reader.handle_bytes(&mut self.buffer)).map_err(|it| failure(&it))?,
+            };
+            if let Some(tag) = tag {
                 return Ok(Some(tag));
             }
             if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 16 {

@@ -439,7 +439,7 @@ impl Job {
         };
         let counted = problems::job::Progress {
             activity,
-            awaits_key_frame: about.kind == Kind::Renditions,
+            awaits_key_frame: matches!(about.kind, Kind::Renditions | Kind::Conversion),
             // A group without members, or without a publisher, keeps an exchange connecting.
             may_wait: about.kind == Kind::Exchange,
             bytes: self.bytes.load(Ordering::Relaxed),
@@ -447,7 +447,7 @@ impl Job {
             is_destination_busy: error.is_some_and(|it| it.code == BUSY),
             is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
             lost_audio: progress.lost_audio.as_deref(),
-            is_unproven: about.on_demand && about.streams.only().is_none(),
+            is_unproven: about.is_pulled_by_name(),
             skips: status.skips,
             failures: status.failures,
             error: error.map_or("", |it| &it.message),

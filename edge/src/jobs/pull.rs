@@ -2,7 +2,6 @@
 //!
 //! Each protocol has a module that yields [`Frames`]. [`driver`] obeys [`jobs::pull`], which judges them.
 
-mod converter;
 mod driver;
 mod external;
 mod hls;

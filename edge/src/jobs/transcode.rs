@@ -87,11 +87,11 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             &job.context.streams,
             &Grant::play_as_server(job.stream.clone()),
         );
-        let (rule, mut before) = (&job.rule.about.renditions, Outputs::default());
+        let mut before = Outputs::default();
         loop {
             let wanted = |backlog: &media::Backlog| {
                 let source = inventory(backlog)?;
-                let outputs = before.for_source(rule, &source);
+                let outputs = outputs_of(job, &before, &source);
                 (outputs != Outputs::default()).then_some((source, outputs))
             };
             let (source, outputs) = tap.wait(wanted).await;
@@ -111,9 +111,11 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 .iter()
                 .filter_map(Source::last_cut)
                 .max_by_key(|cut| cut.number);
-            let Ok(start) =
-                tokio::time::timeout(3 * STALL, tap.wait(|it| Start::find(it, last))).await
-            else {
+            let find = |backlog: &media::Backlog| match outputs.is_for_webrtc {
+                true => Start::live(backlog),
+                false => Start::find(backlog, last),
+            };
+            let Ok(start) = tokio::time::timeout(3 * STALL, tap.wait(find)).await else {
                 return Err(Failure::new(
                     "absent",
                     "the stream has had no key frame for 30 s",
@@ -146,6 +148,14 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             before = outputs;
         }
     })
+}
+
+/// What a job makes of a source, after it has made `before`.
+fn outputs_of(job: &Job, before: &Outputs, source: &Inventory) -> Outputs {
+    match job.rule.about.kind == jobs::Kind::Conversion {
+        true => jobs::conversion::outputs(source),
+        false => before.for_source(&job.rule.about.renditions, source),
+    }
 }
 
 /// The size that FFmpeg must be able to decode, according to the sequence header.
@@ -366,9 +376,7 @@ impl Session<'_> {
     }
 
     fn has_changed(&self) -> bool {
-        let outputs = self
-            .outputs
-            .for_source(&self.job.rule.about.renditions, &self.source);
+        let outputs = outputs_of(self.job, &self.outputs, &self.source);
         outputs != self.outputs || self.transcoder.is_exhausted()
     }
 

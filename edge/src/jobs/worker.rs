@@ -7,9 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
+use jobs::conversion::Conversion;
 use jobs::fallback::DEFAULT_RULE;
 use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER};
-use jobs::wire::{Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
+use jobs::wire::{CHECKING_FFMPEG, Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
 use model::Backoff;
 use node::failure::Failure;
@@ -31,7 +32,7 @@ use tracing::{Level, info, warn};
 use super::compat::EarlierOrigins;
 use super::job::{Context, Job};
 use super::reloading::Configured;
-use super::{align, exchange, fallback, ffmpeg, pull, push, transcode};
+use super::{align, exchange, fallback, ffmpeg, opus, pull, push, transcode};
 use crate::cluster::channels::Dialling;
 use crate::cluster::origins::Following;
 
@@ -208,7 +209,7 @@ impl Worker {
             knows_fallbacks: true,
             is_worker: settings.worker,
             takes_confirmed: settings.confirm_hosts,
-            lacks_ffmpeg: Some("FFmpeg is being checked".to_owned()),
+            lacks_ffmpeg: Some(CHECKING_FFMPEG.to_owned()),
             misses_ffmpeg: !ffmpeg::is_installed(settings),
             transcodes: settings.transcodes,
             exchanges: context
@@ -345,6 +346,7 @@ impl Worker {
             rules,
             unserved,
             failing,
+            unconverted,
             offers,
             served,
             ..
@@ -356,11 +358,14 @@ impl Worker {
             rules,
             unserved,
             failing,
+            unconverted,
             served,
         });
         let is_taken = |rule: &Rule| match rule.about.kind {
             Kind::Exchange => !self.report.is_draining,
-            Kind::Push | Kind::Pull | Kind::Renditions | Kind::Fallback => self.report.is_worker,
+            Kind::Push | Kind::Pull | Kind::Renditions | Kind::Fallback | Kind::Conversion => {
+                self.report.is_worker
+            }
         };
         let offers: Vec<_> = offers
             .into_iter()
@@ -389,7 +394,8 @@ impl Worker {
     /// The rule of an offer. The origin has checked the hosts, too, but this edge makes the connection.
     fn rule(&self, offer: &Offer) -> Option<Rule> {
         let Some(stored) = &offer.stored else {
-            return self.configured.get(&offer.id.rule).cloned();
+            let configured = self.configured.get(&offer.id.rule).cloned();
+            return configured.or_else(|| Some(Conversion::named(&offer.id.rule)?.rule()));
         };
         let rule = Rule::new(stored.clone()).ok()?;
         let (listed, takes_confirmed) = (&self.report.hosts, self.report.takes_confirmed);
@@ -496,6 +502,8 @@ async fn run(job: Arc<Job>) {
         Kind::Pull => return pull::run(&job).await,
         Kind::Renditions if job.aligns() => align::attempt,
         Kind::Renditions => transcode::attempt,
+        Kind::Conversion if job.rule.about.name == Conversion::Audio.name() => opus::attempt,
+        Kind::Conversion => transcode::attempt,
         Kind::Exchange => return exchange::run(&job).await,
         Kind::Fallback => return fallback::run(&job).await,
     };

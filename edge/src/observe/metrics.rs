@@ -33,10 +33,12 @@ pub(crate) enum Protocol {
     WebSocket,
     /// SRT.
     Srt,
+    /// WHIP and WHEP.
+    Webrtc,
 }
 
 impl Protocol {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Rtmp,
         Self::Rtmps,
         Self::Rtmfp,
@@ -46,6 +48,7 @@ impl Protocol {
         Self::Rtmpe,
         Self::WebSocket,
         Self::Srt,
+        Self::Webrtc,
     ];
 
     /// Its name in labels and span attributes.
@@ -60,6 +63,7 @@ impl Protocol {
             Self::Rtmpe => "rtmpe",
             Self::WebSocket => "websocket",
             Self::Srt => "srt",
+            Self::Webrtc => "webrtc",
         }
     }
 }

@@ -53,6 +53,8 @@ pub(crate) enum Newcomer {
     Client(Rc<Client>),
     /// A client that speaks HTTP.
     Visitor(Visitor),
+    /// A connection of a WebRTC session, with its client's address.
+    Ice(tokio::net::TcpStream, SocketAddr, Admitted),
 }
 
 /// A client that speaks HTTP, and counts as a connection.
@@ -123,7 +125,11 @@ impl Client {
     ///
     /// # Errors
     /// The socket cannot be registered, or the TLS handshake fails or takes too long.
-    pub(crate) async fn open(context: &Rc<Context>, accepted: Accepted) -> io::Result<Newcomer> {
+    pub(crate) async fn open(
+        context: &Rc<Context>,
+        accepted: Accepted,
+        ice: bool,
+    ) -> io::Result<Newcomer> {
         let Accepted {
             socket,
             peer,
@@ -135,6 +141,7 @@ impl Client {
         let spoken = Spoken {
             http: context.settings.http.is_some(),
             rtmpe: context.settings.rtmpe,
+            ice,
         };
         let opened = Transport::open(
             socket,
@@ -156,6 +163,7 @@ impl Client {
                 let state = State::new(transport, context, seed, Instant::now());
                 Newcomer::Client(Self::with_state(context, arrived, state))
             }
+            Opened::Ice(socket) => Newcomer::Ice(socket, peer.address, admitted),
             Opened::Http(socket) => Newcomer::Visitor(Visitor {
                 socket,
                 peer: peer.address,

@@ -1,7 +1,7 @@
 //! The protocol-neutral client: everything about a connection that does not depend on its protocol.
 //!
 //! ```text
-//!  shard ──Served──▶ Client<A> ──Adapter──▶ A: RTMP, SRT
+//!  shard ──Served──▶ Client<A> ──Adapter──▶ A: RTMP, SRT, WebRTC
 //!                    permit, grants, liveness, publications
 //! ```
 //!
@@ -11,6 +11,7 @@
 
 mod grants;
 mod publication;
+mod waiting;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -28,6 +29,7 @@ pub(super) use self::grants::Watched;
 pub(super) use self::publication::{
     Denial, Outcome, Parting, Publication, publisher_priority, publisher_token,
 };
+pub(super) use self::waiting::Waiting;
 use super::context::Context;
 use crate::cluster::link::PublishEvent;
 use crate::observe::metrics::{Connected, Protocol};

@@ -39,6 +39,9 @@ use crate::session::client::{self, Client, ClientsReport, Newcomer, Visitor};
 use crate::session::context::{self, Context};
 use crate::session::neutral::{Host, Served};
 use crate::session::srt::{self, Calls};
+use crate::session::webrtc;
+use crate::transport::datagrams::Socket;
+use crate::transport::ice;
 use crate::transport::rtmfp::{self as listener, Clients, Listener, NewClient};
 use crate::transport::udp::{self, Claimant, Port};
 use crate::transport::{Accepted, Shared, WeakShared};
@@ -62,6 +65,8 @@ pub(crate) struct Setup {
     pub(crate) rtmfp: Option<listener::Shared>,
     /// What the SRT listener is made of, if there is one.
     pub(crate) srt: Option<srt::Shared>,
+    /// What WebRTC sessions share, if they are served.
+    pub(crate) webrtc: Option<webrtc::Shared>,
     /// Number of shards.
     pub(crate) count: usize,
 }
@@ -108,6 +113,8 @@ struct Shard {
     /// The sockets of HTTP clients, also those that have become WebSockets, and some that are closed.
     http_sockets: RefCell<Vec<WeakShared>>,
     listener: Option<Rc<Listener>>,
+    webrtc: Option<webrtc::Shared>,
+    webrtc_socket: webrtc::SharedSocket,
     /// Notified when a client has disconnected.
     left: Notify,
     /// Started by [`ToShard::ReleaseHttp`].
@@ -147,6 +154,8 @@ impl Shard {
             by_session: RefCell::default(),
             http_sockets: RefCell::default(),
             listener,
+            webrtc: setup.webrtc,
+            webrtc_socket: Rc::default(),
             left: Notify::new(),
             http_leaving: Drain::new(),
             closed: Notify::new(),
@@ -160,9 +169,17 @@ impl Shard {
     async fn serve_udp(self: Rc<Self>, port: Port, srt: Option<srt::Shared>) {
         let calls = |shared| Calls::new(shared, self.context.clone(), Rc::new(self.clone()));
         let calls = srt.filter(|_| port.has_srt).map(calls);
-        let claimants: Vec<_> = calls.iter().map(|it| it as &dyn Claimant).collect();
+        let mut claimants: Vec<_> = calls.iter().map(|it| it as &dyn Claimant).collect();
+        let socket = match Socket::new(port.socket) {
+            Ok(socket) => Rc::new(socket),
+            Err(error) => return tracing::warn!(%error, "cannot serve UDP in one shard"),
+        };
+        if let Some(shared) = self.webrtc.as_ref().filter(|_| port.has_webrtc) {
+            claimants.push(shared.ice());
+            self.webrtc_socket.get_or_init(|| socket.clone());
+        }
         let rtmfp = self.listener.as_ref().filter(|_| port.has_rtmfp);
-        udp::serve(port.socket, &claimants, rtmfp, &self).await;
+        udp::serve(socket, &claimants, rtmfp, &self).await;
     }
 
     async fn run(self: Rc<Self>, mut events: mpsc::UnboundedReceiver<ToShard>) {
@@ -219,6 +236,11 @@ impl Shard {
     fn handle(self: &Rc<Self>, event: ToShard) {
         match event {
             ToShard::Accepted(accepted) => self.accept_socket(*accepted),
+            ToShard::Offer(arrival) => {
+                if let Some(shared) = &self.webrtc {
+                    webrtc::accept(shared, &self.context, &self.webrtc_socket, self, *arrival);
+                }
+            }
             ToShard::Stream(event) => self.context.viewers.handle(event),
             ToShard::Publish(publication, event) => self.handle_publish(publication, event),
             ToShard::Object(event) => self.handle_object(event),
@@ -320,7 +342,14 @@ impl Shard {
     fn accept_socket(self: &Rc<Self>, accepted: Accepted) {
         let shard = self.clone();
         node::task::spawn_local(async move {
-            match Client::open(&shard.context, accepted).await {
+            match Client::open(&shard.context, accepted, shard.webrtc.is_some()).await {
+                Ok(Newcomer::Ice(socket, peer, _admitted)) => {
+                    if let Some(shared) = &shard.webrtc
+                        && let Err(error) = ice::tcp::serve(shared.ice(), socket, peer).await
+                    {
+                        tracing::debug!(%peer, %error, "a connection of ICE-TCP has ended");
+                    }
+                }
                 Ok(Newcomer::Visitor(visitor)) => shard.serve_http(visitor).await,
                 Ok(Newcomer::Client(client)) => {
                     shard.add(client.clone());

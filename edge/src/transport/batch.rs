@@ -12,6 +12,14 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    /// With room for so many bytes, as far as one batch can have them.
+    pub(crate) fn with_room(bytes: usize) -> Self {
+        Self {
+            bytes: Vec::with_capacity(bytes.min(BATCH)),
+            ..Self::default()
+        }
+    }
+
     /// Adds datagrams until the batch has `most`, or cannot go on. `next` appends one, and returns its length.
     /// Returns the batch and the length of its datagrams, or `None` if it is empty.
     pub(crate) fn fill(

@@ -104,6 +104,22 @@ impl Charge {
         state.settle()
     }
 
+    /// As [`Self::hold`], for bytes that change with each packet. `charged` is what the last call has charged.
+    ///
+    /// # Errors
+    /// The process cannot afford them.
+    pub(crate) fn hold_about(&self, bytes: usize, charged: &mut u64) -> Result<(), Short> {
+        // With steps, the budget's lock is rarely taken.
+        const STEP: u64 = 64 << 10;
+        let bytes = bytes as u64 / STEP * STEP;
+        // A charge that is a little too high stays, since it would rise again with the next frame.
+        if bytes <= *charged && bytes + 4 * STEP > *charged {
+            return Ok(());
+        }
+        *charged = bytes;
+        self.hold(bytes)
+    }
+
     /// Counts an HTTP response that begins, or stops, to wait for the client.
     pub(crate) fn count_waiting(&self, is_waiting: bool) {
         match is_waiting {

@@ -50,7 +50,7 @@ impl Socket {
     ///
     /// # Errors
     /// It cannot be registered or set up.
-    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         socket.set_nonblocking(true)?;
         // Only a privileged process may exceed `net.core.rmem_max`.

@@ -32,14 +32,13 @@ pub(super) enum Socket {
 }
 
 impl Socket {
-    /// Registers a socket with the reactor of this thread, and accepts TLS if there is an acceptor.
+    /// Accepts TLS if there is an acceptor.
     pub(super) async fn open(
-        socket: std::net::TcpStream,
+        socket: TcpStream,
         tls: Option<TlsAcceptor>,
         timeout: Duration,
         charge: &Arc<Charge>,
     ) -> io::Result<Self> {
-        let socket = TcpStream::from_std(socket)?;
         let Some(acceptor) = tls else {
             return Ok(Self::Tcp(socket));
         };

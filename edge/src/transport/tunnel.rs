@@ -11,11 +11,13 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use access::Peer;
+use fabric::v1::TunnelRequest;
+use fabric::v1::tunnel_request::Kind;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
-use self::passage::Passage;
+pub(crate) use self::passage::{NAME as EDGE_NAME, Passage, Serve};
 use self::post::Session;
 use super::Charge;
 use crate::cluster::link::LinkSetup;
@@ -72,13 +74,26 @@ impl Tunnels {
         let _ = self.0.entrance.set(Box::new(entrance));
     }
 
-    /// Exchanges requests of RTMPT with other edges, through the origins at these addresses.
+    /// The way to other edges.
+    pub(crate) fn passage(&self) -> Passage {
+        self.0.passage.clone()
+    }
+
+    /// Exchanges requests with other edges, through the origins at these addresses. `webrtc` answers those about its sessions.
     pub(crate) fn run(
         &self,
         link: LinkSetup,
         addresses: watch::Receiver<Addresses>,
+        webrtc: Option<Serve>,
     ) -> impl Future<Output = ()> + use<> {
-        let serve = self.serve_others();
+        let rtmpt = self.serve_others();
+        let serve = Arc::new(
+            move |request: TunnelRequest| match (request.kind(), &webrtc) {
+                (Kind::WebrtcTake | Kind::WebrtcEnd, Some(webrtc)) => webrtc(request),
+                (Kind::WebrtcTake | Kind::WebrtcEnd, None) => Box::pin(std::future::ready(None)),
+                (Kind::Send | Kind::Idle | Kind::Close | Kind::Unspecified, _) => rtmpt(request),
+            },
+        );
         self.0.passage.clone().run(link, addresses, serve)
     }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use node::moderation;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::datagrams::{BATCH, Path, ReceiveBuffers, Socket};
 use super::rtmfp::{Clients, Listener};
@@ -17,6 +17,7 @@ pub(crate) struct Port {
     pub(crate) socket: std::net::UdpSocket,
     pub(crate) has_rtmfp: bool,
     pub(crate) has_srt: bool,
+    pub(crate) has_webrtc: bool,
 }
 
 /// A protocol that can tell its datagrams from those of others.
@@ -33,15 +34,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves a socket until the future is dropped.
 pub(crate) async fn serve(
-    socket: std::net::UdpSocket,
+    socket: Rc<Socket>,
     claimants: &[&dyn Claimant],
     rtmfp: Option<&Rc<Listener>>,
     clients: &impl Clients,
 ) {
-    let socket = match Socket::new(socket) {
-        Ok(socket) => Rc::new(socket),
-        Err(error) => return warn!(%error, "cannot serve UDP in one shard"),
-    };
     let (mut buffers, mut batch) = (ReceiveBuffers::new(), vec![0; BATCH]);
     loop {
         let due = match rtmfp {

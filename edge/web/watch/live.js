@@ -2,7 +2,8 @@
 
 import { playFlv } from "./live-flv.js";
 import { playHlsJs, playNativeHls } from "./live-hls.js";
-import { getJson, hasHlsJs, hasMediaSource, hasNativeHls, isAdaptive, urlOf } from "./site.js";
+import { playWhep } from "./live-webrtc.js";
+import { getJson, hasHlsJs, hasMediaSource, hasNativeHls, hasWebrtc, isAdaptive, isLowLatency, urlOf } from "./site.js";
 import { loadVariants } from "./variants.js";
 import { word } from "./words.js";
 
@@ -23,10 +24,18 @@ export const PROTOCOLS = new Map(hasMediaSource ? [["flv", "HTTP-FLV"], ["ws", "
 if (hasHlsJs || hasNativeHls) {
   PROTOCOLS.set("hls", hasHlsJs ? "LL-HLS" : "HLS");
 }
+if (hasWebrtc) {
+  PROTOCOLS.set("webrtc", "WebRTC");
+}
+
+/** FLV has less delay than HLS, but does not change its quality. */
+const USUAL = PROTOCOLS.has("hls") && (isAdaptive || !PROTOCOLS.has("flv")) ? "hls" : "flv";
+
+/** The page gives WebRTC up after an edge has been unavailable for it so often in a row. */
+const UNAVAILABLE_MAX = 3;
 
 export class Live {
-  /** FLV has less delay, but does not change its quality. */
-  protocol = PROTOCOLS.has("hls") && (isAdaptive || !PROTOCOLS.has("flv")) ? "hls" : "flv";
+  protocol = hasWebrtc && (isLowLatency || PROTOCOLS.size === 1) ? "webrtc" : USUAL;
   /** @type {import("./source.js").Delay} */
   delay = () => NaN;
 
@@ -37,6 +46,9 @@ export class Live {
   #missing = [];
   #hasAskedForTracks = false;
   #hasAskedForVariants = false;
+  #unavailable = 0;
+  /** WebRTC has failed, and gets another chance with the next broadcast. */
+  #hasFallenBack = false;
   /** The HLS folder of the quality that the viewer has chosen, for players other than hls.js. @type {string | null} */
   #folder = null;
 
@@ -60,8 +72,12 @@ export class Live {
       offer: whileCurrent(this.#listener.offer),
     };
     this.#hasAskedForTracks = this.#hasAskedForVariants = false;
-    if (this.protocol !== "hls") {
-      const url = urlOf("", ".flv", this.#folder ? { rendition: this.#folder.slice(1) } : {});
+    /** @type {Record<string, string>} */
+    const quality = this.#folder ? { rendition: this.#folder.slice(1) } : {};
+    if (this.protocol === "webrtc") {
+      this.delay = playWhep(attempt, urlOf("", "/whep", quality), whileCurrent((isCertain) => this.#fallBack(isCertain)));
+    } else if (this.protocol !== "hls") {
+      const url = urlOf("", ".flv", quality);
       const leftOut = this.#missing.length === 1 ? this.#missing[0].kind : undefined;
       this.delay = playFlv(attempt, this.protocol === "ws" ? url.replace(/^http/, "ws") : url, leftOut);
     } else if (hasHlsJs) {
@@ -83,6 +99,7 @@ export class Live {
   }
 
   handlePlaying() {
+    this.#unavailable = 0;
     if (this.protocol === "hls" && !this.#hasAskedForTracks) {
       this.#askForTracks();
     }
@@ -102,7 +119,9 @@ export class Live {
     if (signal.aborted || variants.length < 2) {
       return;
     }
-    const choices = this.protocol === "hls" ? [{ name: word("automatic"), folder: null }, ...variants] : variants;
+    const automatic = { name: word("automatic"), folder: null };
+    // With WebRTC, the edge chooses the quality unless the URL names a rendition.
+    const choices = { hls: [automatic, ...variants], webrtc: [automatic, ...variants.filter((it) => it.folder)] }[this.protocol] ?? variants;
     this.#listener.offer("quality", {
       entries: choices.map((it) => it.name),
       chosen: Math.max(0, choices.findIndex((it) => it.folder === this.#folder)),
@@ -113,6 +132,16 @@ export class Live {
     });
   }
 
+  /** @param {boolean} isCertain Another attempt with WebRTC would fail, too. */
+  #fallBack(isCertain) {
+    if (PROTOCOLS.size === 1 || (!isCertain && ++this.#unavailable < UNAVAILABLE_MAX)) {
+      this.#retry(isCertain ? "unplayable" : "interrupted");
+    } else {
+      [this.protocol, this.#hasFallenBack] = [USUAL, true];
+      this.start();
+    }
+  }
+
   /** @param {Outcome} outcome */
   #retry(outcome) {
     const signal = this.stop();
@@ -120,6 +149,7 @@ export class Live {
     this.#folder = null;
     if (outcome === "ended") {
       this.#setMissing([]);
+      [this.protocol, this.#hasFallenBack] = [this.#hasFallenBack ? "webrtc" : this.protocol, false];
     }
     if (outcome !== "refused") {
       setTimeout(() => signal.aborted || this.start(), RETRY_MS);

@@ -13,6 +13,12 @@ export const isEmbedded = parent !== window;
 /** A rule gives the stream renditions. */
 export const isAdaptive = "adaptive" in document.body.dataset;
 
+/** The edge serves WHEP, and the browser has WebRTC. */
+export const hasWebrtc = "webrtc" in document.body.dataset && "RTCPeerConnection" in window;
+
+/** The stream's channel has chosen WebRTC. */
+export const isLowLatency = "lowLatency" in document.body.dataset;
+
 /** A further request of this viewer reaches neither a webhook nor a script, and takes no quota slot. */
 export const isUncounted = "uncounted" in document.body.dataset;
 

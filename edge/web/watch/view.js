@@ -77,7 +77,7 @@ export class View {
    */
   show({ phase, isLive, title, caption, card, poster, note }) {
     const [status, advice] = noticeOf(phase, card?.off_air_text ?? "");
-    const isStarving = phase === "showing" && (video.readyState === 0 || (!video.paused && video.readyState < 3));
+    const isStarving = phase === "showing" && (video.readyState === 0 || (!video.paused && (video.readyState < 3 || "silent" in video.dataset)));
     const isAudioOnly = video.readyState > 0 && video.videoWidth === 0;
     if (this.#poster.getAttribute("src") !== (poster || null)) {
       this.#poster.removeAttribute("src");

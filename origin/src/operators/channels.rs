@@ -164,7 +164,7 @@ impl Running {
         let change = |row: Option<Row>| row.map(|row| settings.apply(row));
         decided(CHANGE_TIMEOUT, self.raft.update(name.as_str(), change)).await?;
         let revision = Role::Revision.key_name(name.as_str());
-        if settings.has_texts() || self.keys_now().key(&revision).is_none() {
+        if settings.changes_card() || self.keys_now().key(&revision).is_none() {
             unconfirmed.extend(self.new_revision(name).await?);
         }
         if closes.is_none() {

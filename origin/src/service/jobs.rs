@@ -161,7 +161,8 @@ impl Service {
     pub(crate) fn without_worker(&self) -> Vec<(Subject, String)> {
         let state = self.state();
         let all = state.scheduler.list().into_iter();
-        all.filter(|it| !it.is_held)
+        // The viewers' edge reports a missing conversion, together with the setting of the encoder.
+        all.filter(|it| !it.is_held && jobs::conversion::Conversion::named(&it.id.rule).is_none())
             .filter_map(|it| {
                 Some((
                     Subject::job(&it.id.rule, &it.id.stream),

@@ -297,6 +297,7 @@ impl Question {
             _ if self.is_hls => hls,
             "http" | "https" => "http",
             "srt" => "srt",
+            "webrtc" => "webrtc",
             _ => "rtmp",
         }
     }

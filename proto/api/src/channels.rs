@@ -85,6 +85,8 @@ pub struct Settings {
     pub description: Option<String>,
     /// See [`Texts::off_air_text`].
     pub off_air_text: Option<String>,
+    /// See [`Row::is_low_latency`].
+    pub is_low_latency: Option<bool>,
     /// Whether viewers need a link.
     pub is_private: Option<bool>,
     /// Whether broadcasts are recorded.
@@ -117,6 +119,8 @@ pub struct Row {
     pub poster: Option<Poster>,
     /// The age at which its recording segments are removed. 0 keeps them; `None` leaves it to the configuration.
     pub keep_seconds: Option<u64>,
+    /// Whether its page plays by WebRTC.
+    pub is_low_latency: bool,
 }
 
 /// The label of a share link, under the name of the link's key.
@@ -137,8 +141,11 @@ impl ChannelRequest {
 impl Settings {
     /// Whether viewers are shown something else afterwards.
     #[must_use]
-    pub const fn has_texts(&self) -> bool {
-        self.title.is_some() || self.description.is_some() || self.off_air_text.is_some()
+    pub const fn changes_card(&self) -> bool {
+        self.is_low_latency.is_some()
+            || self.title.is_some()
+            || self.description.is_some()
+            || self.off_air_text.is_some()
     }
 
     /// The row with these settings.
@@ -151,6 +158,7 @@ impl Settings {
                 off_air_text: self.off_air_text.clone().unwrap_or(row.texts.off_air_text),
             },
             keep_seconds: self.keep_seconds.unwrap_or(row.keep_seconds),
+            is_low_latency: self.is_low_latency.unwrap_or(row.is_low_latency),
             ..row
         }
     }

@@ -17,6 +17,8 @@ pub struct Catalog {
     pub unserved: BTreeSet<String>,
     /// Streams whose pull fails, with the code of the error.
     pub failing: BTreeMap<String, String>,
+    /// See [`Plan::unconverted`](crate::wire::Plan::unconverted).
+    pub unconverted: Vec<(crate::wire::JobId, String)>,
     /// See [`Plan::served`](crate::wire::Plan::served).
     pub served: Option<BTreeSet<String>>,
 }

@@ -8,7 +8,7 @@ use segment::{Colours, Look};
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
 use crate::memory::Size;
-use crate::pull::Treatment;
+use crate::pull::{Treatment, opus};
 use crate::wire::Failure;
 
 /// One video output of a transcoder.
@@ -24,6 +24,8 @@ pub struct Video {
     pub from_ms: u64,
     /// The video that it is made of.
     pub source: Source,
+    /// See [`Outputs::is_for_webrtc`](crate::transcoder::Outputs::is_for_webrtc).
+    pub is_for_webrtc: bool,
 }
 
 /// What decides the filters between the source's video and a rendition.
@@ -72,7 +74,9 @@ pub fn pull(endpoint: &Endpoint, audio: Treatment, pipe: i32) -> Vec<String> {
         Scheme::Rtmp | Scheme::Rtmps | Scheme::Http | Scheme::Https => "",
     };
     let audio = match audio {
-        Treatment::Keep => "-map 0:a:0? -c:a copy".to_owned(),
+        Treatment::Keep | Treatment::ReplaceOpus | Treatment::MakeOpus => {
+            "-map 0:a:0? -c:a copy".to_owned()
+        }
         Treatment::Drop => String::new(),
         Treatment::Convert => format!("-map 0:a:0? -af {LAYOUTS} -c:a aac -ar 48000"),
     };
@@ -104,14 +108,23 @@ pub fn source(endpoint: &Endpoint, stream: &StreamKey) -> String {
     list + "option analyzeduration 3000000\noption fpsprobesize 0\n"
 }
 
-/// The arguments with which FFmpeg reads audio in Matroska from its standard input, and writes AAC as FLV to a pipe.
+/// The arguments with which FFmpeg reads audio in Matroska from its standard input, and writes AAC as FLV to a pipe. For
+/// [`Treatment::MakeOpus`] it writes what an [`OpusReader`](crate::pull::OpusReader) reads.
 #[must_use]
-pub fn convert(pipe: i32) -> Vec<String> {
+pub fn convert(treatment: Treatment, pipe: i32) -> Vec<String> {
+    let output = match treatment == Treatment::MakeOpus {
+        true => format!(
+            "-ac 2 -c:a libopus -b:a {} -vbr off -frame_duration {} -flush_packets 1 -f data",
+            opus::BITRATE,
+            opus::PACKET_MS
+        ),
+        false => format!("-c:a aac {AS_FLV}"),
+    };
     // Audio that is 20 ms off its timestamps is stretched by up to 0.5 %. At 100 ms it is cut, or filled with silence.
     words(&format!(
         "{QUIET} -filter_threads 1 -protocol_whitelist pipe -copyts -threads 1 -probesize 32 -analyzeduration 1 \
          -f matroska -i pipe:0 -map 0:a:0 -af aresample=48000:min_comp=0.02:max_soft_comp=0.005:min_hard_comp=0.1,{LAYOUTS} \
-         -c:a aac {AS_FLV} pipe:{pipe}"
+         {output} pipe:{pipe}"
     ))
 }
 
@@ -138,9 +151,20 @@ pub fn transcode(
              -force_key_frames source -fps_mode passthrough -enc_time_base:v 1:1000"
         )));
         // Without B-frames and lookahead, a rendition is a few frames behind its source.
+        let (threads, own) = match video.is_for_webrtc {
+            // Some browsers need one slice, so each thread delays by a frame. A viewer's losses heal at the next key frame.
+            true => {
+                all.extend(words(&format!("-bf 0 -g {}", 2 * frame_rate)));
+                (
+                    threads.min(3),
+                    "-profile:v baseline -x264-params sliced-threads=0",
+                )
+            }
+            false => (threads, "-x264-params keyint=infinite:sliced-threads=1"),
+        };
         let x264 = format!(
-            "-c:v libx264 -threads {threads} -preset veryfast -forced-idr 1 -x264-params \
-             keyint=infinite:scenecut=0:bframes=0:rc-lookahead=0:sync-lookahead=0:mbtree=0:sliced-threads=1:fps={frame_rate}"
+            "-c:v libx264 -threads {threads} -preset veryfast -forced-idr 1 \
+             {own}:scenecut=0:bframes=0:rc-lookahead=0:sync-lookahead=0:mbtree=0:fps={frame_rate}"
         );
         all.extend(if encoder.is_empty() {
             words(&x264)

@@ -17,6 +17,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`endpoint`] | URLs with secrets and placeholders, and the hosts that the API may name |
+//! | [`conversion`] | the renditions that WebRTC viewers need |
 //! | [`demand`] | which requests of its viewers an edge reports |
 //! | [`fallback`] | when a fallback goes on air, its format, and its loop |
 //! | [`fallback_encoding`] | the arguments with which FFmpeg encodes a fallback |
@@ -33,6 +34,7 @@
 
 mod catalog;
 pub mod compat;
+pub mod conversion;
 pub mod demand;
 pub mod endpoint;
 pub mod fallback;

@@ -18,6 +18,7 @@
 mod audio;
 mod connection;
 mod matroska;
+pub(crate) mod opus;
 mod pauses;
 
 use std::collections::VecDeque;
@@ -27,6 +28,7 @@ use model::{Frame, Kind};
 
 pub use self::audio::{Audio, AudioAction, Treatment};
 use self::connection::{Connection, PATIENCE_MAX};
+pub use self::opus::OpusReader;
 pub use self::pauses::Pauses;
 use crate::endpoint::Endpoint;
 use crate::limits::STALL;

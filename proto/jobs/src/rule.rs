@@ -7,6 +7,7 @@ use access::Pattern;
 use model::{Secret, StreamKey, VhostName};
 use serde::{Deserialize, Serialize};
 
+use crate::conversion::Conversion;
 use crate::endpoint::{Endpoint, Host, Scheme};
 use crate::fallback;
 use crate::ladder::{self, Renditions};
@@ -28,6 +29,8 @@ pub enum Kind {
     Exchange,
     /// Publishes a file, an image or another stream while no encoder of a stream works. Release 0.3.0 cannot read this kind.
     Fallback,
+    /// Converts a track for WebRTC viewers. See [`Conversion`]. Release 0.3.0 cannot read this kind.
+    Conversion,
 }
 
 /// A rule as it is configured or stored, with its secrets. Empty texts are absent values.
@@ -140,12 +143,13 @@ const NAME_MAX: usize = 64;
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Push,
         Self::Pull,
         Self::Renditions,
         Self::Exchange,
         Self::Fallback,
+        Self::Conversion,
     ];
 
     /// Its name in the configuration, the API and metrics.
@@ -157,6 +161,7 @@ impl Kind {
             Self::Renditions => "renditions",
             Self::Exchange => "exchange",
             Self::Fallback => "fallback",
+            Self::Conversion => "conversion",
         }
     }
 }
@@ -193,7 +198,7 @@ impl Rule {
         let (is_push, is_pull) = (it.kind == Kind::Push, it.kind == Kind::Pull);
         let rules = [
             (
-                it.kind != Kind::Exchange,
+                !matches!(it.kind, Kind::Exchange | Kind::Conversion),
                 "kind",
                 "push, pull, renditions or fallback",
             ),
@@ -323,10 +328,12 @@ impl Rule {
                 expected: "a name without a query: jobs need no key",
             });
         }
-        if self.about.name == fallback::DEFAULT_RULE {
+        if self.about.name == fallback::DEFAULT_RULE
+            || Conversion::named(&self.about.name).is_some()
+        {
             return Err(Invalid {
                 field: "name",
-                expected: "another name than that of the default fallback",
+                expected: "another name than that of the default fallback or of a conversion for WebRTC",
             });
         }
         let checked = self.endpoints.iter().try_for_each(Endpoint::check_options);
@@ -379,6 +386,12 @@ impl About {
         }
     }
 
+    /// Whether viewers choose the names that it pulls.
+    #[must_use]
+    pub fn is_pulled_by_name(&self) -> bool {
+        self.kind == Kind::Pull && self.on_demand && self.streams.only().is_none()
+    }
+
     /// The first of its hosts that a worker does not connect to, if the rule is from the API. `listed` and `takes_confirmed` are the
     /// worker's `jobs.hosts` and `jobs.confirm_hosts`.
     #[must_use]
@@ -396,6 +409,7 @@ impl About {
             Kind::Pull | Kind::Renditions | Kind::Fallback => {
                 format!("{} {stream}", self.kind.name())
             }
+            Kind::Conversion => format!("{} {stream}", self.name),
             // Without the direction: a stream that comes from a group must not go into it, whatever other edges are
             // configured with.
             Kind::Exchange => format!("group {}", self.group),
@@ -441,6 +455,13 @@ fn default_name(it: &Definition, streams: &Streams, endpoints: &[Endpoint]) -> S
 }
 
 impl Streams {
+    pub(crate) fn all() -> Self {
+        Self {
+            text: "*".to_owned(),
+            pattern: "*".parse().ok(),
+        }
+    }
+
     /// Whether it includes the stream with this path.
     #[must_use]
     pub fn has(&self, path: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Which jobs there are, and which worker each is offered to.
 
 mod continuity;
+mod conversions;
 mod exchanges;
 mod fallbacks;
 mod held;
@@ -181,7 +182,8 @@ impl Scheduler {
     /// Whether there is anything to schedule.
     #[must_use]
     pub fn has_rules(&self) -> bool {
-        !self.stored.is_empty() || self.edges.values().any(|it| !it.report.rules.is_empty())
+        let is_configured = self.edges.values().any(|it| !it.report.rules.is_empty());
+        is_configured || !self.stored.is_empty() || !self.conversion_rules().is_empty()
     }
 
     /// Decides which jobs there are, and their workers. `published` has the paths of all streams with a publisher.
@@ -206,7 +208,8 @@ impl Scheduler {
             };
             report.rules.values().filter(is_current)
         });
-        for about in configured.chain(self.stored.values().map(|it| &it.about)) {
+        let (stored, built_in) = (self.stored.values(), self.conversion_rules());
+        for about in configured.chain(stored.map(|it| &it.about).chain(&built_in)) {
             rules.entry(&about.name).or_insert(about);
         }
         if !self.catalog.rules.iter().eq(rules.values().copied()) {
@@ -267,6 +270,7 @@ impl Scheduler {
         (self.ending, self.served) = (ending, served);
         (self.jobs, self.held, self.trials) = (jobs, held, trials);
         (self.catalog.unserved, self.catalog.failing) = (self.unserved(), self.failing());
+        self.catalog.unconverted = self.unconverted();
     }
 
     /// Changes whenever [`Self::rules`] does.
@@ -414,6 +418,7 @@ impl Scheduler {
             self.jobs.contains_key(id) || reported.get(id).is_some_and(is_adopted)
         };
         let named = self.catalog.named_streams();
+        let conversions: BTreeSet<_> = self.conversions().collect();
         for about in &self.catalog.rules {
             if self.is_paused(&about.name) {
                 continue;
@@ -440,7 +445,7 @@ impl Scheduler {
                 (Kind::Push | Kind::Pull, Some(only)) => drop(paths.insert(only)),
                 (Kind::Exchange, only) => paths.extend(only),
                 (Kind::Pull, None) => paths.extend(demand.keys()),
-                (Kind::Push | Kind::Renditions | Kind::Fallback, _) => {
+                (Kind::Push | Kind::Renditions | Kind::Fallback | Kind::Conversion, _) => {
                     paths.extend(published.iter().map(String::as_str));
                 }
             }
@@ -463,11 +468,16 @@ impl Scheduler {
                     !edge.is_silent && matches!(status.state, State::Connecting | State::Running)
                 });
                 let is_live = published.contains(path) || is_busy;
-                let before = self.jobs.get(&id).filter(|_| !demand.contains_key(path));
+                let is_converted = conversions.contains(&id);
+                let is_asked = demand.contains_key(path) && about.kind != Kind::Conversion;
+                let before = self.jobs.get(&id).filter(|_| !is_asked && !is_converted);
                 let demanded = before.map_or(now, |it| it.demanded);
                 let is_wanted = match (about.kind, aligned) {
                     (Kind::Push, _) => is_live,
                     (Kind::Exchange, _) => true,
+                    (Kind::Conversion, _) => {
+                        is_live && (is_converted || is_known(&id)) && now < demanded + PULL_LINGER
+                    }
                     (Kind::Fallback, _) => self.wants_fallback(&id, is_live),
                     (Kind::Renditions, Some((rule, source, _))) => {
                         rule.name == about.name
@@ -500,7 +510,7 @@ impl Scheduler {
                         Job {
                             is_known: is_known(&id),
                             is_for_viewers: about.on_demand,
-                            is_named_by_viewer: about.on_demand && about.streams.only().is_none(),
+                            is_named_by_viewer: about.is_pulled_by_name(),
                             has_delivered,
                             trial: None,
                             worker: Err(String::new()),
@@ -570,6 +580,7 @@ impl Scheduler {
                         .is_none_or(|_| about.kind != Kind::Renditions);
                 let is_transcode = needs_ffmpeg && about.renditions.is_transcoded();
                 let is_stored = self.stored_rule(&id.rule).is_some();
+                let is_built_in = about.kind == Kind::Conversion;
                 let load = |edge: &Edge| {
                     loads
                         .get(edge.report.edge.as_str())
@@ -581,9 +592,11 @@ impl Scheduler {
                     let (report, name) = (&edge.report, &edge.report.edge);
                     if !report.is_worker || edge.is_silent {
                         Some((0, NO_WORKER.to_owned()))
-                    } else if about.kind == Kind::Fallback && !report.knows_fallbacks {
+                    } else if (about.kind == Kind::Fallback || is_built_in)
+                        && !report.knows_fallbacks
+                    {
                         Some((1, "no worker has release 0.4.0 or later".to_owned()))
-                    } else if !is_stored && !report.rules.contains_key(&id.rule) {
+                    } else if !is_stored && !is_built_in && !report.rules.contains_key(&id.rule) {
                         Some((1, "no worker has this rule in its configuration".to_owned()))
                     } else if let Some(why) = unlisted(report, about).filter(|_| is_stored) {
                         Some((2, why))

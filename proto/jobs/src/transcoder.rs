@@ -11,6 +11,7 @@
 //! The machine outlasts FFmpeg. The next process decodes from the last key frame on, and encodes from the first missing
 //! frame on. When the source changes its size or its look, one process finishes the old frames and another one follows.
 
+mod order;
 mod start;
 
 use std::collections::VecDeque;
@@ -22,6 +23,7 @@ use segment::aligner::{Aligner, Selection, Take, composition};
 use segment::inventory::Inventory;
 use segment::timeline::{self, is_media};
 
+use self::order::Order;
 pub use self::start::{Start, inventory};
 use crate::ffmpeg::{Source, Video};
 use crate::ladder::{CONVERTED, Renditions, Rung};
@@ -33,6 +35,8 @@ pub struct Outputs {
     pub rungs: Vec<Rung>,
     /// Whether audio is converted: for the rungs, and for the rendition [`CONVERTED`].
     pub converts: bool,
+    /// The one rung is a [conversion](crate::conversion): video alone, from the live point on, with a key frame every 2 s.
+    pub is_for_webrtc: bool,
 }
 
 /// See the [module](self).
@@ -69,7 +73,7 @@ pub struct Transcoder {
 
 #[derive(Debug)]
 struct Rendition {
-    aligner: Aligner,
+    order: Order,
     pending: VecDeque<Pending>,
     /// The presentation time of the newest encoded frame.
     done: Option<i64>,
@@ -122,6 +126,7 @@ impl Outputs {
         Self {
             rungs,
             converts: rule.converts(source),
+            is_for_webrtc: false,
         }
     }
 
@@ -148,9 +153,12 @@ impl Transcoder {
             .map(|_| Take::Encoded)
             .chain(outputs.converts.then_some(Take::Main));
         let renditions = videos.map(|video| Rendition {
-            aligner: Aligner::new(Selection { video, audio }, true),
+            order: match outputs.is_for_webrtc {
+                true => Order::Direct(VecDeque::new()),
+                false => Order::Aligned(Box::new(Aligner::new(Selection { video, audio }, true))),
+            },
             pending: VecDeque::new(),
-            done: None,
+            done: start.past.as_ref().map(|it| it.end),
         });
         let mut this = Self {
             tracks: source.clone(),
@@ -158,7 +166,7 @@ impl Transcoder {
             renditions: renditions.collect(),
             outputs,
             timeline: timeline::Reader::default(),
-            offset: None,
+            offset: start.past.as_ref().map(|it| FIRST_MS - it.start),
             newest: 0,
             frame_rate: start.frame_rate,
             any_audio: start.audio.clone(),
@@ -174,7 +182,7 @@ impl Transcoder {
         for config in &start.configs {
             this.tracks.note(config);
             for rendition in &mut this.renditions {
-                rendition.aligner.push_source(0, config);
+                rendition.order.push_source(config);
             }
             if config.kind == Kind::Video {
                 this.video
@@ -248,6 +256,7 @@ impl Transcoder {
                 source: self.source,
                 height: rung.height,
                 bitrate: rung.bitrate,
+                is_for_webrtc: self.outputs.is_for_webrtc,
                 from_ms: it
                     .done
                     .map_or(0, |done| (done + offset + 1).max(0).cast_unsigned()),
@@ -258,7 +267,7 @@ impl Transcoder {
     /// Takes the next frame of the source.
     pub fn push(&mut self, frame: &Frame) {
         for rendition in &mut self.renditions {
-            rendition.aligner.push_source(0, frame);
+            rendition.order.push_source(frame);
         }
         self.tracks.note(frame);
         let time = self.timeline.place(frame);
@@ -304,7 +313,10 @@ impl Transcoder {
                 orientation: is_key.then(|| segment::sei::orientation(&frame)).flatten(),
             };
             for rendition in &mut self.renditions[..self.outputs.rungs.len()] {
-                rendition.pending.push_back(pending);
+                // FFmpeg only decodes the past of a conversion.
+                if !self.outputs.is_for_webrtc || Some(pending.shown) > rendition.done {
+                    rendition.pending.push_back(pending);
+                }
             }
         }
         self.keep(frame);
@@ -331,7 +343,7 @@ impl Transcoder {
             } else {
                 frame
             };
-            return rendition.aligner.push_replacement(frame);
+            return rendition.order.push_replacement(frame);
         }
         if is_media(&frame) {
             // A new process repeats some frames, and the encoder begins before the stream.
@@ -346,18 +358,22 @@ impl Transcoder {
             {}
         }
         for rendition in &mut self.renditions {
-            rendition.aligner.push_replacement(frame.clone());
+            rendition.order.push_replacement(frame.clone());
         }
     }
 
     /// The next frame of the rendition with this index.
     pub fn poll(&mut self, index: usize) -> Option<Frame> {
-        Some(self.renditions.get_mut(index)?.aligner.poll()?.1)
+        self.renditions.get_mut(index)?.order.poll()
     }
 
     /// The source has paused and FFmpeg has ended: what waits for it goes on.
     pub fn flush(&mut self) {
-        self.renditions.iter_mut().for_each(|it| it.aligner.flush());
+        let aligners = self
+            .renditions
+            .iter_mut()
+            .filter_map(|it| it.order.aligner());
+        aligners.for_each(Aligner::flush);
     }
 
     /// Whether FFmpeg keeps up.
@@ -394,7 +410,12 @@ impl Transcoder {
     pub fn lag_ms(&self) -> u64 {
         self.renditions
             .iter()
-            .map(|it| it.aligner.lag_ms())
+            .map(|it| match (&it.order, it.pending.front()) {
+                (Order::Aligned(aligner), _) => aligner.lag_ms(),
+                (Order::Direct(_), oldest) => {
+                    oldest.map_or(0, |it| self.newest.saturating_sub(it.time))
+                }
+            })
             .max()
             .unwrap_or_default()
     }
@@ -536,7 +557,7 @@ mod tests {
             orientation: None,
         });
         let mut rendition = Rendition {
-            aligner: Aligner::new(Selection::default(), true),
+            order: Order::Aligned(Box::new(Aligner::new(Selection::default(), true))),
             pending: pending.into(),
             done: None,
         };

@@ -13,6 +13,9 @@ use crate::{About, Definition};
 /// An origin that understands [`Report::has_same_rules`] says so with this header of its response.
 pub const KEEPS_RULES: &str = "selvage-keeps-rules";
 
+/// [`Report::lacks_ffmpeg`] of an edge that has not needed FFmpeg yet.
+pub const CHECKING_FFMPEG: &str = "FFmpeg is being checked";
+
 /// What an edge tells every origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -39,7 +42,7 @@ pub struct Report {
     pub rules: BTreeMap<String, About>,
     /// The rules for fallbacks. They are apart from `rules`, because an origin of 0.3.0 could not read the report otherwise.
     pub fallbacks: BTreeMap<String, About>,
-    /// Whether the edge can read rules for fallbacks. An edge of 0.3.0 cannot.
+    /// Whether the edge can read rules for fallbacks and conversions. An edge of 0.3.0 cannot.
     pub knows_fallbacks: bool,
     /// `rules` is left out, because the last report on this link had the same ones.
     pub has_same_rules: bool,
@@ -56,6 +59,9 @@ pub struct Report {
     pub demand: BTreeMap<String, Via>,
     /// Some addresses that ask for each stream of `demand`, unless the stream is [served](Plan::served).
     pub viewers: BTreeMap<String, Vec<IpAddr>>,
+    /// The [conversions](crate::conversion) that viewers need here.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conversions: Vec<JobId>,
     /// Streams that the job of another cluster publishes here.
     pub routes: BTreeMap<String, Via>,
     /// The jobs that it was offered.
@@ -196,6 +202,9 @@ pub struct Plan {
     pub unserved: BTreeSet<String>,
     /// Streams whose pull fails, with the code of the error, to tell their viewers.
     pub failing: BTreeMap<String, String>,
+    /// Conversions that have no worker or fail, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconverted: Vec<(JobId, String)>,
     /// The leader has no current report of the edge. The edge ignores `offers`, and keeps the jobs that it has.
     pub keeps_jobs: bool,
     /// The jobs for this edge.

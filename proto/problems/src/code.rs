@@ -79,6 +79,8 @@ codes! {
     KeyFrames "key_frames" Warning "Set the key frame interval of the encoder to 2 s.",
     NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
     VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",
+    NotInWebrtc "not_in_webrtc" Warning "Change the encoder's setting as the cause says, or give a worker FFmpeg and a free slot of jobs.transcodes.",
+    WebrtcUnreachable "webrtc_unreachable" Warning "Set webrtc.addresses to the address at which clients reach this server, and open its port for UDP.",
     JobFailed "job_failed" Critical "Remove the cause; for a push or a pull, check the URL, the key and the other server. The job keeps trying.",
     DestinationBusy "destination_busy" Critical "Drop the other publisher at the destination; it may be the connection of a lost worker. At nginx-rtmp, set drop_idle_publisher 10s. The push tries again every 2 s.",
     JobStalled "job_stalled" Critical "Check the other server and the network, or the load of the worker; or restart the job.",

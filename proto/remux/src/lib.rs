@@ -24,6 +24,7 @@ pub mod packed;
 pub mod rtp;
 pub mod ts;
 pub mod video;
+pub mod webrtc;
 
 use amf::Value;
 use flv::bits;

@@ -3,6 +3,8 @@
 //! The lead moves at any time, and plans of the former leader may still arrive. Two of the workers have an exchange
 //! with a group, which some leaders do not schedule. Some runs are repeated with a flood of invented names for a pull on demand.
 //!
+//! A WebRTC viewer at the first node needs both conversions of a stream, and each worker has one transcode slot.
+//!
 //! Two rules hold at every tick: only the holder of a lease opens a connection, and a former holder that has learned of its
 //! successor has none. A job may run twice until then.
 
@@ -10,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use jobs::conversion::Conversion;
 use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER, TRIALS_PER_ADDRESS};
 use jobs::via::Via;
 use jobs::wire::{JobId, Plan, Report, Role, State, Status};
@@ -298,8 +301,8 @@ impl World {
         }
         let count = |role| jobs.iter().filter(|(_, it)| it.role == role).count();
         let able = self.nodes[..EXCHANGERS].iter().filter(|it| !it.is_draining);
-        // Two pushes of one rule, one of the other, the pull, the exchange, and perhaps the real stream on demand.
-        let wanted = 5 + usize::from(!self.demand.is_empty());
+        // Two pushes of one rule, one of the other, the pull, the exchange, the conversions, and perhaps the real stream on demand.
+        let wanted = 7 + usize::from(!self.demand.is_empty());
         match (working, count(Role::Worker), count(Role::Standby)) {
             found if found == (wanted, wanted, able.count() - 1) => Ok(()),
             (working, offered, standbys) => Err(format!(
@@ -465,6 +468,14 @@ impl World {
                 edge: number.to_string(),
                 leases_since: Some(node.holder.since().0),
                 is_worker: !node.is_draining,
+                knows_fallbacks: true,
+                transcodes: 1,
+                conversions: (Conversion::ALL.iter().filter(|_| number == 0))
+                    .map(|it| JobId {
+                        rule: it.name().to_owned(),
+                        stream: STREAMS[0].to_owned(),
+                    })
+                    .collect(),
                 rules: self.rules.clone(),
                 jobs: jobs.collect(),
                 ..node.report()

@@ -64,6 +64,7 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
         (
             Route::Publish(_)
             | Route::SrtPublish
+            | Route::Whip
             | Route::Objects(_)
             | Route::VodFile
             | Route::Deletion,
@@ -137,7 +138,7 @@ fn every_route_and_protocol_of_the_edge_is_in_the_matrix() {
     let others = NO_ROW
         .iter()
         .map(|(name, _)| *name)
-        .chain(["http", "srt"])
+        .chain(["http", "srt", "webrtc"])
         .map(str::to_owned);
     assert_eq!(found, paths.chain(protocols).chain(others).collect());
 }
@@ -232,7 +233,13 @@ fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session
         let opened = route.open(stage, edge, visitor);
         // The console shows nothing until the edge knows which applications have scripts.
         let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
-        let early = ["status 404", "reason 1404", "does not know the channel yet"];
+        let early = [
+            "status 404",
+            "reason 1404",
+            "does not know the channel yet",
+            "status 409",
+            "being converted",
+        ];
         let is_early = |why: &str| early.iter().any(|it| why.contains(it)) || is_console;
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))

@@ -61,7 +61,11 @@ impl Stage {
         );
         let (origin, edge) = (
             Settings::new(&origin),
-            Settings::new("access.http_without_script = ['*']"),
+            // WHEP needs a conversion of the stream.
+            Settings::new(&format!(
+                "access.http_without_script = ['*']\n{}",
+                crate::jobs::stage::with_ffmpeg()
+            )),
         );
         let admin = ports::any();
         let args = [&edge.args()[..], &["--admin", &admin]].concat();

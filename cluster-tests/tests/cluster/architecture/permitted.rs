@@ -56,6 +56,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     // Processes. `node` has what they share, and no protocol.
     ("node", &["budget", "ledger", "model", "problems"]),
     ("script", &["amf"]),
+    ("webrtc", &["model"]),
     (
         "client",
         &[
@@ -88,6 +89,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
             "segment",
             "session",
             "srt",
+            "webrtc",
         ],
     ),
     (

@@ -8,6 +8,7 @@ mod jobs;
 mod nodes;
 mod srt;
 mod storage;
+mod webrtc;
 
 use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::peer::Ffmpeg;
@@ -41,6 +42,7 @@ macro_rules! rows {
 rows! {
     an_encoder_ends_stalls_loses_a_track_or_is_slow: encoders,
     an_srt_publisher_loses_packets_is_far_away_is_lost_or_sends_mpeg_2: srt::publishers,
+    a_webrtc_viewer_lacks_audio_or_a_client_does_not_reach_the_edge: webrtc::clients,
     a_backup_or_a_fallback_is_on_air_or_the_file_of_a_fallback_is_missing: sources,
     a_push_is_refused_stalls_or_is_slow: jobs::pushes,
     a_pull_ends_stalls_is_slow_or_loses_its_video: jobs::pulls,

@@ -1,4 +1,4 @@
-//! The cases of the matrix over SRT, RTSP and HLS.
+//! The cases of the matrix over SRT, RTSP, HLS and WHIP.
 //!
 //! Every output is made of the frames and times that a recording has, and the matrix over RTMP has FFmpeg judge those outputs. So
 //! these tests compare the recording of each case with its source, within the same tolerances.
@@ -10,6 +10,7 @@ mod caller;
 mod camera;
 mod packager;
 mod transport;
+mod whip;
 
 use std::fmt::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -168,4 +169,21 @@ fn every_case_has_all_its_frames_at_their_times_over_hls() {
     let cases = cases_of(Hls);
     let prefix = format!("http://{}", packager::start(&cases));
     judge(&pulling(&cases, &prefix, "/index.m3u8"), &cases);
+}
+
+#[test]
+fn the_video_of_every_case_has_all_its_frames_at_their_times_over_whip() {
+    // WHIP has RTP, as RTSP has.
+    let mut cases = cases_of(Rtsp);
+    cases.retain(|it| it.encoder.frames(VIDEO).next().is_some() && !it.name.contains("audio"));
+    for case in &mut cases {
+        case.encoder.all.retain(|it| it.kind == VIDEO);
+    }
+    let stage = Stage::start(&[], "");
+    std::thread::scope(|scope| {
+        for case in &cases {
+            scope.spawn(|| whip::publish(stage.edge, case));
+        }
+    });
+    judge(&stage, &cases);
 }

@@ -5,19 +5,18 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use flv::file::Tag;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use jobs::pull::{Action, Audio, AudioAction, Line, Outcome, Pull, TICK, Treatment};
+use jobs::pull::{Action, Line, Outcome, Pull, TICK, Treatment};
 use jobs::wire::{Failure, State};
 use model::Frame;
 use node::budget::Permit;
 use tokio::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::converter::Converter;
 use super::{Frames, WITHOUT_AUDIO};
 use crate::access::Grant;
 use crate::ingest;
+use crate::jobs::converter::AudioConverter;
 use crate::jobs::job::Job;
 
 /// How long the end of a stream waits for the last converted audio.
@@ -43,13 +42,12 @@ struct Connection<'a> {
 /// One publish.
 struct Output {
     ingest: ingest::Source,
-    audio: Audio,
-    converter: Option<Converter>,
+    audio: AudioConverter,
 }
 
 enum Event {
     Source(Line, Option<Result<Frame, Failure>>),
-    Converted(Result<Tag, Failure>),
+    Converted,
     Tick,
 }
 
@@ -86,51 +84,39 @@ impl<'a> Driver<'a> {
     async fn drive(&mut self, pull: &mut Pull) -> Result<Outcome, Failure> {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut now = Instant::now();
-        pull.begin(now);
+        pull.begin(Instant::now());
         loop {
             while let Some(action) = pull.poll() {
-                if let Some(outcome) = self.obey(action, now).await? {
+                if let Some(outcome) = self.obey(action).await? {
                     return Ok(outcome);
                 }
             }
-            let converter = self.output.as_mut().and_then(|it| it.converter.as_mut());
+            let converter = self.output.as_mut().map(|it| it.audio.advance());
             let event = tokio::select! {
                 next = next_of(&mut self.main) => Event::Source(Line::Main, next),
                 next = next_of(&mut self.probe) => Event::Source(Line::Probe, next),
-                next = converted(converter) => Event::Converted(next),
+                Some(()) = futures_util::future::OptionFuture::from(converter) => Event::Converted,
                 _ = ticks.tick() => Event::Tick,
             };
-            now = Instant::now();
+            let now = Instant::now();
             match (event, &mut self.output) {
                 (Event::Source(line, Some(Ok(frame))), _) => pull.handle_frame(line, frame, now),
                 (Event::Source(line, end), _) => {
                     pull.handle_end(line, end.and_then(Result::err), now);
                 }
-                (Event::Converted(next), Some(output)) => {
-                    match next {
-                        Ok(tag) => output.audio.handle_output(tag),
-                        Err(failure) => output.audio.handle_exit(&failure, now),
-                    }
-                    output.drain(self.job).await?;
-                }
-                (Event::Tick, Some(output)) => {
-                    pull.handle_tick(now);
-                    output.audio.handle_tick(now);
-                    output.drain(self.job).await?;
-                }
-                (Event::Tick | Event::Converted(_), None) => pull.handle_tick(now),
+                (Event::Converted, Some(output)) => output.drain(self.job).await?,
+                (Event::Tick, _) | (Event::Converted, None) => pull.handle_tick(now),
             }
         }
     }
 
     /// Returns the outcome if the attempt is over.
-    async fn obey(&mut self, action: Action, now: Instant) -> Result<Option<Outcome>, Failure> {
+    async fn obey(&mut self, action: Action) -> Result<Option<Outcome>, Failure> {
         let job = self.job;
         match action {
             Action::Forward(frame) => {
                 if let Some(output) = &mut self.output {
-                    output.audio.push(frame, now);
+                    output.audio.push(frame);
                     output.drain(job).await?;
                 }
             }
@@ -219,8 +205,7 @@ impl<'a> Driver<'a> {
         let treatment = Treatment::of(&job.rule.definition, is_rtmp);
         self.output = Some(Output {
             ingest,
-            audio: Audio::new(treatment, u64::from_be_bytes(client::random_bytes())),
-            converter: None,
+            audio: AudioConverter::new(treatment),
         });
         job.set_lost_audio(main.lost_audio.take());
         job.enter(State::Running);
@@ -230,41 +215,17 @@ impl<'a> Driver<'a> {
 
 impl Output {
     async fn drain(&mut self, job: &Job) -> Result<(), Failure> {
-        while let Some(action) = self.audio.poll() {
-            match action {
-                AudioAction::Publish(frame) => {
-                    job.count(frame.payload.len());
-                    self.ingest.push(frame).await?;
-                }
-                AudioAction::Start => {
-                    self.converter = None;
-                    match Converter::start(job) {
-                        Ok(converter) => self.converter = Some(converter),
-                        Err(failure) => self.audio.handle_exit(&failure, Instant::now()),
-                    }
-                }
-                AudioAction::Write(bytes) => {
-                    if let Some(converter) = &self.converter {
-                        converter.write(bytes);
-                    }
-                }
-                AudioAction::Stop => self.converter = None,
-                AudioAction::Lost(why) => job.set_lost_audio(why),
-            }
+        while let Some(frame) = self.audio.poll(job) {
+            job.count(frame.payload.len());
+            self.ingest.push(frame).await?;
         }
         Ok(())
     }
 
     /// Publishes the audio that FFmpeg still has.
     async fn finish(&mut self, job: &Job) -> Result<(), Failure> {
-        if let Some(mut converter) = self.converter.take() {
-            converter.finish();
-            while let Ok(tag) = converter.next().await {
-                self.audio.handle_output(tag);
-                self.drain(job).await?;
-            }
-        }
-        Ok(())
+        self.audio.finish().await;
+        self.drain(job).await
     }
 }
 
@@ -278,12 +239,5 @@ async fn next_of(connection: &mut Option<Connection<'_>>) -> Option<Result<Frame
             Some(Err(why)) if why.code == WITHOUT_AUDIO => connection.lost_audio = Some(why),
             next => return next,
         }
-    }
-}
-
-async fn converted(converter: Option<&mut Converter>) -> Result<Tag, Failure> {
-    match converter {
-        Some(converter) => converter.next().await,
-        None => pending().await,
     }
 }

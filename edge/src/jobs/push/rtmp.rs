@@ -7,6 +7,7 @@ use client::{MessageKind, Options, PublishMode, Publisher};
 use futures_util::FutureExt as _;
 use jobs::endpoint::{Endpoint, Host, Server};
 use jobs::limits::{PUSH_LINGER, STALL};
+use jobs::pull::Treatment;
 use jobs::push::KEY_WAIT_MS;
 use jobs::wire::{Failure, State};
 use model::{Class, Frame, Kind};
@@ -16,6 +17,7 @@ use tokio::time::{Instant, interval, sleep_until, timeout};
 
 use super::{EARLY, Frames};
 use crate::egress::{Next, Reader, frame_traces};
+use crate::jobs::converter::AudioConverter;
 use crate::jobs::job::Job;
 use crate::jobs::remote::{self, Accepted};
 
@@ -41,6 +43,7 @@ pub(super) struct Destination<'a> {
     /// When the server accepted the publish.
     since: Instant,
     frames: Frames,
+    audio: AudioConverter,
     next: Move<'a>,
     is_behind: bool,
 }
@@ -73,6 +76,14 @@ impl<'a> Destination<'a> {
         let (server, name) = endpoint.server(&job.stream);
         let Accepted { connection, server } =
             remote::connect(job, endpoint, server, options()).await?;
+        let codecs = connection.welcome().map(|it| &it.capabilities.codecs);
+        let takes_opus = codecs.is_some_and(|all| all.iter().any(|it| it == "*" || it == "Opus"));
+        let treatment =
+            match takes_opus || !crate::jobs::ffmpeg::is_installed(&job.context.settings) {
+                true => Treatment::Keep,
+                false => Treatment::ReplaceOpus,
+            };
+        job.set_lost_audio(None);
         let publisher = connection.publish(&name, PublishMode::Live).await;
         Ok(Self {
             job,
@@ -82,6 +93,7 @@ impl<'a> Destination<'a> {
             publisher: publisher.map_err(|error| remote::failure(&error, endpoint, true))?,
             since: Instant::now(),
             frames: Frames::new(job),
+            audio: AudioConverter::new(treatment),
             next: Move::None,
             is_behind: false,
         })
@@ -102,6 +114,11 @@ impl<'a> Destination<'a> {
                     opened.unwrap_or_else(|failure| self.job.report(failure));
                     continue;
                 }
+                // Its frames leave with the next frame of the stream.
+                () = self.audio.advance() => {
+                    self.feed();
+                    continue;
+                }
                 next = reader.next() => Some(Ok(next)),
                 // It writes what is queued.
                 Err(error) = self.publisher.idle() => Some(Err(error)),
@@ -114,7 +131,11 @@ impl<'a> Destination<'a> {
                     {
                         self = self.switch().await?;
                     }
-                    self.frames.push(&frame, time);
+                    self.audio.push(Frame {
+                        time,
+                        ..frame.clone()
+                    });
+                    self.feed();
                     self.write_traced(&frame, &mut reader).await
                 }
                 Some(Ok(Next::Skipped)) => {
@@ -150,6 +171,12 @@ impl<'a> Destination<'a> {
         // The stream is over, whether the destination confirms that or not.
         let _ = self.publisher.close().await;
         Ok(())
+    }
+
+    fn feed(&mut self) {
+        while let Some(frame) = self.audio.poll(self.job) {
+            self.frames.push(&frame, frame.time);
+        }
     }
 
     /// Begins to open the connection that the server has asked for, if it has.

@@ -361,6 +361,7 @@ impl State {
         Details {
             uri: connected.tc_url.clone(),
             slot: replaced.find_map(|(_, watch)| watch.slot()),
+            permission: None,
             rooms,
             question: Question {
                 verb: asked.verb,

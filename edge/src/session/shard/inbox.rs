@@ -22,6 +22,8 @@ use crate::transport::rtmfp::ForwardedDatagram;
 pub(crate) enum ToShard {
     /// A client has connected.
     Accepted(Box<Accepted>),
+    /// An offer of WHIP or WHEP.
+    Offer(Box<crate::offers::Arrival>),
     /// A stream that viewers watch.
     Stream(viewers::Event),
     /// A publish of a client.

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use relay::overflow::Overflow;
 use remux::ts;
 use srt::Received;
 use tracing::info;
@@ -12,19 +11,15 @@ use super::request::reason_of;
 use super::state::{Client, State};
 use crate::access::{Grant, Publish};
 use crate::ingest::Options;
-use crate::observe::trace::Fault;
 use crate::session::neutral::{
-    Adapter as _, Parting, Publication, publisher_priority, publisher_token,
+    Adapter as _, Parting, Publication, Waiting, publisher_priority, publisher_token,
 };
 
 /// The way from a connection's payloads to the ingest.
 pub(super) struct Inflow {
     pub(super) publication: Publication,
     demuxer: ts::Reader,
-    /// Frames that the ingest does not take yet.
-    waiting: Overflow,
-    /// No more frames come, so those that wait are passed on even if the origin is behind.
-    is_finished: bool,
+    waiting: Waiting,
 }
 
 impl Inflow {
@@ -36,40 +31,12 @@ impl Inflow {
     }
 
     pub(super) fn held(&self) -> usize {
-        self.demuxer.held() + self.waiting.bytes()
+        self.demuxer.held() + self.waiting.frames.bytes()
     }
 
     /// Frames that were damaged, or found no room.
     pub(super) fn dropped(&self) -> u64 {
-        self.demuxer.damaged() + self.waiting.dropped()
-    }
-
-    /// Passes on the complete frames, as far as the ingest takes them. Returns whether there were any.
-    fn pass_frames(&mut self) -> Result<bool, Fault> {
-        let mut has_passed = false;
-        loop {
-            while self.takes_frames()
-                && let Some(frame) = self.waiting.pop()
-            {
-                self.publication.push(frame, || 0)?;
-                has_passed = true;
-            }
-            let Some(frame) = self.demuxer.poll_frame() else {
-                return Ok(has_passed);
-            };
-            let flooded = |_| {
-                Fault::new(
-                    "limit",
-                    "The publisher changes its codec settings too often.",
-                )
-            };
-            self.waiting.push(frame).map_err(flooded)?;
-        }
-    }
-
-    const fn takes_frames(&self) -> bool {
-        let ingest = &self.publication.ingest;
-        !ingest.is_requested() && (ingest.wants_frames() || self.is_finished)
+        self.demuxer.damaged() + self.waiting.frames.dropped()
     }
 }
 
@@ -95,7 +62,6 @@ impl State {
                     publication,
                     demuxer,
                     waiting,
-                    is_finished: false,
                 }));
             }
             Err(denial) => self.refuse(reason_of(denial)),
@@ -111,7 +77,7 @@ impl State {
             info!(client = own.number, stream = %inflow.publication.ingest.stream(), "{notice}");
             self.trace.session().inspect(|it| it.note_skipped(notice));
         }
-        match inflow.pass_frames() {
+        match (inflow.waiting).pass(&mut inflow.publication, || inflow.demuxer.poll_frame()) {
             Ok(true) => inflow.publication.ingest.send(now),
             Ok(false) => {}
             Err(fault) => self.expel(own, fault, now),
@@ -128,7 +94,7 @@ impl State {
                 inflow.demuxer.lose();
             }
             inflow.demuxer.finish();
-            inflow.is_finished = true;
+            inflow.waiting.is_finished = true;
         }
         self.pass_frames(own, now);
         if let Some(inflow) = self.inflow.take() {

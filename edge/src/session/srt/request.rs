@@ -89,6 +89,7 @@ impl Wanted {
                 url::encode_path(&self.stream.path())
             ),
             slot: None,
+            permission: None,
             rooms: Rooms::default(),
             question: Question {
                 client: client.number,

@@ -55,9 +55,6 @@ pub(super) struct Ringing {
     pub(super) heard: Instant,
 }
 
-/// Charges change in steps of this many bytes, so the budget's lock is rarely taken.
-const STEP: u64 = 64 << 10;
-
 /// How often the figures of the connection are passed to its session.
 const REPORT_EVERY: Duration = Duration::from_millis(250);
 
@@ -166,13 +163,8 @@ impl State {
     /// Brings the charge up to date, and ends a client that the process cannot afford.
     fn charge(&mut self, own: &Rc<Client>, now: Instant) {
         let held = self.connection.as_ref().map_or(0, Connection::held) + self.unsent.capacity();
-        let bytes = (held + self.inflow.as_ref().map_or(0, |it| it.held())) as u64 / STEP * STEP;
-        // A charge that is a little too high stays, since it would rise again with the next frame.
-        if bytes <= self.charged && bytes + 4 * STEP > self.charged {
-            return;
-        }
-        self.charged = bytes;
-        if let Err(short) = own.admitted.charge.hold(bytes) {
+        let held = held + self.inflow.as_ref().map_or(0, |it| it.held());
+        if let Err(short) = own.admitted.charge.hold_about(held, &mut self.charged) {
             self.expel(own, short.into(), now);
         }
     }

@@ -27,7 +27,7 @@ use crate::cluster::link::LinkSetup;
 
 /// The way to other edges. Clones are the same.
 #[derive(Clone)]
-pub(super) struct Passage(Arc<Inner>);
+pub(crate) struct Passage(Arc<Inner>);
 
 struct Inner {
     /// Begins the names of this edge's sessions.
@@ -40,13 +40,13 @@ struct Inner {
     places: Arc<Semaphore>,
 }
 
-/// Answers a request for a session of this edge.
-pub(super) type Serve = Arc<
-    dyn Fn(TunnelRequest) -> futures_util::future::BoxFuture<'static, TunnelResponse> + Send + Sync,
+/// Answers a request for a session of this edge; `None` if there is no such session.
+pub(crate) type Serve = Arc<
+    dyn Fn(TunnelRequest) -> futures_util::future::BoxFuture<'static, Option<Bytes>> + Send + Sync,
 >;
 
 /// Characters of an edge's name here: 50 random bits, which differ from edge to edge.
-const NAME: usize = 10;
+pub(crate) const NAME: usize = 10;
 
 /// How long another edge may take to answer: longer than it holds a request.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -82,12 +82,12 @@ impl Passage {
     }
 
     /// What the names of this edge's sessions begin with.
-    pub(super) fn edge(&self) -> &str {
+    pub(crate) fn edge(&self) -> &str {
         &self.0.edge
     }
 
     /// Asks the edge that has the session; `None` if there is none.
-    pub(super) async fn ask(&self, request: TunnelRequest) -> Option<Bytes> {
+    pub(crate) async fn ask(&self, request: TunnelRequest) -> Option<Bytes> {
         let edge = request.session.get(..NAME)?.to_owned();
         if edge == self.0.edge {
             return None;
@@ -192,7 +192,16 @@ impl Passage {
                 let (out, response) = (out.clone(), serve(request));
                 node::task::spawn(async move {
                     let _place = place;
-                    let body = Some(Body::Response(response.await));
+                    let found = response.await;
+                    let state = if found.is_some() {
+                        State::Done
+                    } else {
+                        State::Over
+                    };
+                    let body = Some(Body::Response(TunnelResponse {
+                        state: state.into(),
+                        data: found.unwrap_or_default(),
+                    }));
                     let _ = out.send(TunnelMessage { edge, id, body }).await;
                 });
             }

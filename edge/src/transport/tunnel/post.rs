@@ -15,9 +15,8 @@ use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{BufMut as _, BytesMut};
+use fabric::v1::TunnelRequest;
 use fabric::v1::tunnel_request::Kind;
-use fabric::v1::tunnel_response::State;
-use fabric::v1::{TunnelRequest, TunnelResponse};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::time::Instant;
@@ -141,6 +140,7 @@ impl Tunnels {
                 let sent = tokio::time::timeout(BODY_TIME, sent).await;
                 sent.map_err(|_| StatusCode::REQUEST_TIMEOUT)??;
             }
+            Kind::WebrtcTake | Kind::WebrtcEnd => return Err(StatusCode::BAD_REQUEST),
             Kind::Idle | Kind::Close | Kind::Unspecified => {
                 if !is_read(body).await {
                     return Err(StatusCode::BAD_REQUEST);
@@ -196,18 +196,7 @@ impl Tunnels {
         let tunnels = self.clone();
         Arc::new(move |request| {
             let tunnels = tunnels.clone();
-            async move {
-                let found = tunnels.exchange_here(request, true).await;
-                let state = match &found {
-                    Some(_) => State::Done,
-                    None => State::Over,
-                };
-                TunnelResponse {
-                    state: state.into(),
-                    data: found.unwrap_or_default(),
-                }
-            }
-            .boxed()
+            async move { tunnels.exchange_here(request, true).await }.boxed()
         })
     }
 

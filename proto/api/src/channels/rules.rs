@@ -72,7 +72,7 @@ fn add_settings(shown: &mut Value, about: &About, own: Option<&Definition>) {
             shown["always"] = slate.always.into();
             shown["after_end"] = slate.after_end.into();
         }
-        (Kind::Pull | Kind::Exchange, _) | (Kind::Fallback, None) => {}
+        (Kind::Pull | Kind::Exchange | Kind::Conversion, _) | (Kind::Fallback, None) => {}
     }
 }
 
@@ -115,7 +115,9 @@ pub fn name_rule(
         (Kind::Push, given) => format!("{prefix}{}", given.strip_prefix(&prefix).unwrap_or(given)),
         (Kind::Pull, _) => format!("{prefix}camera"),
         (Kind::Renditions, _) => format!("{prefix}qualities"),
-        (kind @ (Kind::Fallback | Kind::Exchange), _) => format!("{prefix}{}", kind.name()),
+        (kind @ (Kind::Fallback | Kind::Exchange | Kind::Conversion), _) => {
+            format!("{prefix}{}", kind.name())
+        }
     };
     if find(&name).is_some_and(|it| !own(it)) {
         let why = format!("{name} is a rule for other streams: remove it first");

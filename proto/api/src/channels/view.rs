@@ -32,6 +32,9 @@ pub struct Card {
     pub texts: Texts,
     /// Its poster.
     pub poster: Option<Poster>,
+    /// See [`Row::is_low_latency`].
+    #[serde(default)]
+    pub low_latency: bool,
     /// The card is at least as new as this [revision](Role::Revision).
     pub revision: String,
 }
@@ -63,6 +66,7 @@ impl View<'_> {
         Card {
             texts: self.row.texts.clone(),
             poster: self.row.poster.clone(),
+            low_latency: self.row.is_low_latency,
             revision: revision
                 .map(|it| Card::revision_of(&it.hash))
                 .unwrap_or_default(),
@@ -86,6 +90,7 @@ impl View<'_> {
             "created": row.created,
             "private": self.is_private(),
             "poster": row.poster,
+            "low_latency": row.is_low_latency,
             "record": self.record,
             "keep_seconds": row.keep_seconds,
             "live": on_air.is_some(),

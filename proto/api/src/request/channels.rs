@@ -95,6 +95,7 @@ fn settings(body: &mut Body) -> Result<Settings, Error> {
         title: body.title("title")?.map(|it| it.as_str().to_owned()),
         description: body.lines("description", DESCRIPTION_MAX)?,
         off_air_text: body.lines("off_air_text", OFF_AIR_TEXT_MAX)?,
+        is_low_latency: body.given_flag("low_latency")?,
         is_private: body.given_flag("private")?,
         record: body.given_flag("record")?,
         keep_seconds: match body.take_null("keep_seconds") {

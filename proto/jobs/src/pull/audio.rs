@@ -26,6 +26,10 @@ pub enum Treatment {
     Drop,
     /// The first track becomes AAC that browsers play. Further tracks are published only if they are AAC.
     Convert,
+    /// Only Opus becomes AAC, for the destination of a push.
+    ReplaceOpus,
+    /// The first track becomes Opus in stereo, for WebRTC.
+    MakeOpus,
 }
 
 /// What the driver must do.
@@ -89,7 +93,7 @@ struct Splice {
 const AAC: FourCc = FourCc(*b"mp4a");
 
 /// The time of FFmpeg's first frame. The encoder begins somewhat before its input.
-const FIRST_MS: i64 = 10_000;
+pub(super) const FIRST_MS: i64 = 10_000;
 
 /// FFmpeg writes times of 31 bits, so it is replaced after 23 days.
 const LAST_MS: i64 = 2_000_000_000;
@@ -138,13 +142,21 @@ impl Audio {
         }
     }
 
+    /// What becomes of the audio.
+    #[must_use]
+    pub const fn treatment(&self) -> Treatment {
+        self.treatment
+    }
+
     /// Takes the source's next frame, of any kind.
     pub fn push(&mut self, frame: Frame, now: Instant) {
         let frame = match (frame.kind, self.treatment) {
             (Kind::Video, _) | (_, Treatment::Keep) => Some(frame),
             (Kind::Data, _) => Some(self.describe(frame)),
             (Kind::Audio, Treatment::Drop) => None,
-            (Kind::Audio, Treatment::Convert) => self.convert(frame, now),
+            (Kind::Audio, Treatment::Convert | Treatment::ReplaceOpus | Treatment::MakeOpus) => {
+                self.convert(frame, now)
+            }
         };
         self.actions.extend(frame.map(AudioAction::Publish));
     }
@@ -187,8 +199,13 @@ impl Audio {
         let lasted = now.saturating_duration_since(process.started);
         self.due = Some(now + self.retries.pause(true, lasted));
         self.is_lost = true;
+        let codec = if self.treatment == Treatment::MakeOpus {
+            "Opus"
+        } else {
+            "AAC"
+        };
         let why = format!(
-            "the stream has no audio, because it cannot be converted to AAC: {}",
+            "the stream has no audio, because it cannot be converted to {codec}: {}",
             failure.message
         );
         let lost = AudioAction::Lost(Some(Failure::new(&failure.code, &why)));
@@ -212,7 +229,8 @@ impl Audio {
     /// Returns the frame if it needs no conversion.
     fn convert(&mut self, frame: Frame, now: Instant) -> Option<Frame> {
         if segment::track_id(&frame) != 0 {
-            return (frame.codec == AAC).then_some(frame);
+            return (frame.codec == AAC || self.treatment == Treatment::ReplaceOpus)
+                .then_some(frame);
         }
         let data = flv::content(Kind::Audio, &frame.payload)?.data;
         if frame.class == Class::Config && frame.slot.0 == 0 {
@@ -221,6 +239,8 @@ impl Audio {
         let config = self.config.as_ref();
         let config = config.filter(|it| it.0 == frame.codec).map(|it| &it.1);
         let passes = match &frame.codec.0 {
+            codec if self.treatment == Treatment::ReplaceOpus => codec != b"Opus",
+            _ if self.treatment == Treatment::MakeOpus => false,
             b"mp4a" => config.is_none_or(|it| has_standard_layout(it)),
             // Only FLV has these, and it is published as an RTMP source is.
             b"lpcm" | b"adpc" | b"nmos" | b"spex" => true,
@@ -266,11 +286,14 @@ impl Audio {
 
     /// Makes `onMetaData` name the audio that is published. The first playlist would wait for a track that was dropped.
     fn describe(&self, frame: Frame) -> Frame {
+        let opus = Value::from(f64::from(u32::from_be_bytes(*b"Opus")));
         let rewrite = || {
             let values = amf::amf0::read_all(&frame.payload).ok()?;
             let pairs = values.get(1)?.pairs()?.iter().filter_map(|(key, value)| {
                 let value = match (&**key, self.treatment) {
                     ("audiocodecid", Treatment::Convert) => Value::from(10.0),
+                    ("audiocodecid", Treatment::ReplaceOpus) if *value == opus => Value::from(10.0),
+                    (_, Treatment::ReplaceOpus) => value.clone(),
                     (key, _) if key.starts_with("audio") || key == "stereo" => return None,
                     _ => value.clone(),
                 };

@@ -16,11 +16,10 @@ impl Scheduler {
             .edges
             .get(edge)
             .is_some_and(|it| it.report.knows_fallbacks);
-        let rules = self
-            .catalog
-            .rules
-            .iter()
-            .filter(|it| knows_fallbacks || it.kind != Kind::Fallback);
+        let rules =
+            self.catalog.rules.iter().filter(|it| {
+                knows_fallbacks || !matches!(it.kind, Kind::Fallback | Kind::Conversion)
+            });
         Plan {
             rules: rules
                 .filter(|it| it.kind != Kind::Exchange)
@@ -71,6 +70,7 @@ impl Scheduler {
             ),
             unserved: self.catalog.unserved.clone(),
             failing: self.catalog.failing.clone(),
+            unconverted: self.catalog.unconverted.clone(),
             keeps_jobs: !self.is_heard(edge),
             offers: offers.collect(),
         }
@@ -110,7 +110,7 @@ impl Scheduler {
             .collect()
     }
 
-    fn is_of(&self, kind: Kind, id: &JobId) -> bool {
+    pub(super) fn is_of(&self, kind: Kind, id: &JobId) -> bool {
         self.about(&id.rule).is_some_and(|it| it.kind == kind)
     }
 }

@@ -18,12 +18,34 @@ pub struct Start {
     pub frame_rate: u64,
     /// Any frame of the main audio track.
     pub audio: Option<Bytes>,
+    /// The times of the timeline that are decoded, but not encoded.
+    pub past: Option<std::ops::Range<i64>>,
 }
 
 /// Segments that a new rendition makes up for. More would keep it behind for long.
 const CATCH_UP: u64 = 3;
 
 impl Start {
+    /// The newest boundary, for a rendition that begins at the live point.
+    #[must_use]
+    pub fn live(source: &Backlog) -> Option<Self> {
+        let cuts = frames(source).filter_map(|it| cut_of(&it.frame));
+        let newest = cuts.filter(Cut::is_start).last()?;
+        let before = newest
+            .number
+            .checked_sub(1)
+            .map(|number| Cut { number, ..newest });
+        let start = Self::find(source, before)?;
+        let mut timeline = segment::timeline::Reader::default();
+        let since = frames(source).filter(|it| it.at >= start.at);
+        let placed = since.map(|it| (timeline.place(&it.frame).0.cast_signed(), &it.frame));
+        let mut times =
+            placed.filter(|(_, it)| it.is_boundary() || it.kind == Kind::Video && is_media(it));
+        let first = times.next()?.0;
+        let past = Some(first..times.last().map_or(first, |it| it.0) - 1);
+        Some(Self { past, ..start })
+    }
+
     /// The boundary after `last`, the newest one that the renditions have, so that their numbers go on. If the source no
     /// longer has that, a recent one. `None` if it is still to come.
     #[must_use]
@@ -50,6 +72,7 @@ impl Start {
         }
         Some(Self {
             at: *at,
+            past: None,
             configs: configs.frames().to_vec(),
             frame_rate: frame_rate(source),
             audio: frames(source)

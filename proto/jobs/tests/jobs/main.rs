@@ -7,6 +7,7 @@
 mod audio;
 mod bounds;
 mod continuity;
+mod conversions;
 mod destinations;
 mod exchanges;
 mod fallback;

@@ -13,6 +13,7 @@ mod muxer;
 mod rtp;
 mod times;
 mod video;
+mod webrtc;
 
 use std::path::Path;
 

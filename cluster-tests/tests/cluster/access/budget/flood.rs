@@ -9,10 +9,12 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::raw::{Raw, dial};
 use selvage_cluster_tests::lab::{SOON, bridge};
+use webrtc::Role;
 
 use super::site::{FILMS, Site};
 use crate::access::matrix::routes::{Carrier, Route};
 use crate::srt::caller::Ringing;
+use crate::webrtc::caller::offer;
 
 /// Requests of an HTTP/2 connection: as many as the server allows.
 const STREAMS: usize = 64;
@@ -24,6 +26,8 @@ const PLAYS: u32 = 256;
 enum Ask {
     /// The path of the nth request.
     Http(&'static str, Box<dyn Fn(usize) -> String>),
+    /// The path of the nth offer, and the offer.
+    Offer(fn(usize) -> String, String),
     WebSocket,
     /// The stream ID of the nth call.
     Srt(fn(usize) -> String),
@@ -63,6 +67,11 @@ fn row(route: Route, site: &Site) -> Ask {
         Route::Objects(carrier) => Ask::Rtmp(carrier, Command::UseObject),
         Route::SrtPublish => Ask::Srt(|n| format!("live/invented{n}?key={n}")),
         Route::SrtPlay => Ask::Srt(|n| format!("read:live/{}", live(n))),
+        Route::Whip => Ask::Offer(
+            |n| format!("/live/invented{n}/whip?key={n}"),
+            offer(Role::Publisher),
+        ),
+        Route::Whep => Ask::Offer(|n| format!("/live/{}/whep", live(n)), offer(Role::Viewer)),
         Route::RtmpRecording => Ask::Rtmp(Carrier::Rtmp, Command::PlayRecorded),
         Route::HttpFlv => get(|n| format!("/live/{}.flv?tracks=all&n={n}", live(n))),
         Route::WebSocketFlv => Ask::WebSocket,
@@ -170,6 +179,11 @@ impl Flood {
                     let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                                    Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
                     self.http1(open()?, "GET", &|n| format!("/live/{}.flv", live(n)), upgrade)
+                }),
+                Ask::Offer(path, offer) => (0..32).try_for_each(|_| {
+                    let length = format!("Content-Length: {}\r\n", offer.len());
+                    self.http1(open()?, "POST", path, &length)?;
+                    self.sockets.last_mut().unwrap().write_all(offer.as_bytes())
                 }),
                 Ask::Srt(_) => Ok(()),
                 Ask::Rtmp(Carrier::Rtmp, command) => open().and_then(|socket| self.rtmp(socket, *command)),

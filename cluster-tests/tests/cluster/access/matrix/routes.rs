@@ -19,6 +19,7 @@ use tokio::runtime::Runtime;
 
 use crate::access::stage::{Edge, Stage, python};
 use crate::srt::caller::{Caller, Kept};
+use crate::webrtc::caller as webrtc;
 
 /// What carries RTMP messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub(crate) enum Route {
     Objects(Carrier),
     SrtPublish,
     SrtPlay,
+    Whip,
+    Whep,
     RtmpRecording,
     HttpFlv,
     WebSocketFlv,
@@ -74,6 +77,7 @@ pub(crate) enum Session {
     Response(TcpStream),
     WebSocket(WebSocket),
     Srt(Kept),
+    Webrtc(webrtc::Kept),
     /// It lasts as long as further requests succeed.
     Requests,
 }
@@ -97,6 +101,8 @@ impl Route {
         let others = [
             Self::SrtPublish,
             Self::SrtPlay,
+            Self::Whip,
+            Self::Whep,
             Self::RtmpRecording,
             Self::HttpFlv,
             Self::WebSocketFlv,
@@ -134,7 +140,9 @@ impl Route {
                 }
             }
             Self::SrtPublish | Self::SrtPlay | Self::RtmpRecording => &[],
-            Self::HttpFlv
+            Self::Whip
+            | Self::Whep
+            | Self::HttpFlv
             | Self::WebSocketFlv
             | Self::HlsPlaylist
             | Self::HlsSegment
@@ -174,6 +182,7 @@ impl Route {
                 return opened.map_err(|error| format!("{error}: {error:?}"));
             }
             Self::SrtPublish | Self::SrtPlay => return self.open_srt(edge, visitor),
+            Self::Whip | Self::Whep => self.open_webrtc(edge, visitor),
             Self::HttpFlv => dial(edge.node.addr).and_then(|socket| {
                 let (head, socket) = request("GET", "/live/a.flv").begin(socket, "1.1")?;
                 match head.status {
@@ -238,12 +247,27 @@ impl Route {
         Ok(Session::Srt(caller.keep()))
     }
 
+    fn open_webrtc(self, edge: &Edge, visitor: &Visitor) -> io::Result<Session> {
+        let path = match self == Self::Whip {
+            true => format!("/live/{}/whip", own_name()),
+            false => "/live/a/whep".to_owned(),
+        };
+        let mut caller =
+            webrtc::post(edge.node.addr, &visitor.at(&path), &visitor.headers())?.connect();
+        if self == Self::Whep {
+            caller.until_more(1, 0);
+        }
+        Ok(Session::Webrtc(caller.keep()))
+    }
+
     async fn open_rtmp(self, edge: &Edge, visitor: &Visitor) -> Result<Session, client::Error> {
         let own = own_name();
         let carrier = match self {
             Self::Publish(carrier) | Self::Play(carrier) | Self::Objects(carrier) => carrier,
             Self::SrtPublish
             | Self::SrtPlay
+            | Self::Whip
+            | Self::Whep
             | Self::RtmpRecording
             | Self::HttpFlv
             | Self::WebSocketFlv
@@ -362,6 +386,7 @@ impl Session {
                 }
             }
             Self::Srt(call) => until(&format!("{route:?} ends"), PLAYER, || call.is_closed()),
+            Self::Webrtc(call) => until(&format!("{route:?} ends"), PLAYER, || call.is_closed()),
             Self::Requests => until_costly(&format!("{route:?} is refused"), PLAYER, || {
                 is_refused().then_some(())
             }),

@@ -1,0 +1,71 @@
+//! Moves an allowance to the edge that takes a session over. The back end is asked once, and told of one end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::ask::Question;
+use model::StreamKey;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{Allowance, BackEnd, UNCLEAR};
+use crate::access::{Cause, Refusal};
+
+/// What the back end has allowed, without the question.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Permission {
+    pub(super) client: u64,
+    pub(super) epoch: u64,
+    pub(super) renamed: Option<String>,
+    pub(super) is_own: bool,
+    /// How much longer it lasts.
+    pub(super) lasts: Option<Duration>,
+}
+
+impl Allowance {
+    /// This edge then tells the back end nothing more.
+    pub(crate) fn hand_over(&mut self) -> Permission {
+        Permission {
+            client: self.question.client,
+            epoch: self.question.epoch,
+            renamed: self.question.renamed.clone(),
+            is_own: std::mem::take(&mut self.is_own),
+            lasts: (self.lasts).map(|it| it.saturating_sub(self.began.elapsed())),
+        }
+    }
+}
+
+impl BackEnd {
+    /// Ends [`Self::ask`] with an answer, which another edge may have got to the same question.
+    pub(crate) fn adopt(
+        &self,
+        key: StreamKey,
+        question: Question,
+        permission: Permission,
+    ) -> Result<(StreamKey, Allowance), Refusal> {
+        let question = Question {
+            client: permission.client,
+            epoch: permission.epoch,
+            path: key.path(),
+            renamed: permission.renamed,
+            ..question
+        };
+        let public = match &question.renamed {
+            Some(path) => StreamKey::at_path(key.at.vhost, path).map_err(|_| {
+                self.0
+                    .complain("it gives a stream a name that cannot be used");
+                Refusal::new(Cause::Unavailable, "webhook_invalid", UNCLEAR)
+            })?,
+            None => key,
+        };
+        let allowance = Allowance {
+            back_end: self.clone(),
+            question: Arc::new(question),
+            is_own: permission.is_own,
+            is_recorded: false,
+            began: Instant::now(),
+            lasts: permission.lasts,
+        };
+        Ok((public, allowance))
+    }
+}

@@ -1,0 +1,28 @@
+//! One WebRTC connection of a WHIP publisher or a WHEP viewer, without sockets. Only this crate uses `str0m`.
+//!
+//! ```text
+//!  SDP ─▶ Offer ─┐
+//!                ├─▶ Peer ─▶ Answer ─▶ SDP with candidates
+//!  Identity ─────┘    ▲ │
+//!          packets ───┘ └─▶ packets, a publisher's frames
+//! ```
+//!
+//! The server is an ICE-lite agent: it sends no checks, and learns the client's addresses from the client's checks.
+//! The same offer and [`Identity`] make an equal [`Peer`] in any process, so a session can move until its first check is answered.
+//!
+//! `str0m` reads the clock and draws random numbers, so this crate is not under `proto/`.
+
+mod answer;
+mod crypto;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+mod identity;
+mod offer;
+mod peer;
+pub mod stun;
+
+pub use self::answer::{Answer, Endpoint};
+pub use self::identity::Identity;
+pub use self::offer::{OFFER_BYTES_MAX, Offer, Refusal, Role, ice_user};
+pub use self::peer::{Call, Closed, Media, Output, Peer};

@@ -1,0 +1,366 @@
+//! One connection: ICE, DTLS and SRTP.
+
+mod call;
+mod negotiation;
+mod payloads;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use model::{FourCc, Kind};
+use str0m::bwe::{Bitrate, BweKind};
+use str0m::media::{Frequency, KeyframeRequestKind, MediaTime, Mid};
+use str0m::net::{Protocol, Receive};
+use str0m::rtp::RtpWrite;
+use str0m::{Event, Input, Rtc, RtcError};
+
+pub use self::call::Call;
+use self::negotiation::{Track, fourcc, negotiate};
+use crate::offer::index;
+use crate::{Answer, Endpoint, Identity, Offer, Refusal};
+
+/// `str0m` is told that every packet arrives here. Behind a NAT or a load balancer, the real address is not the announced one either.
+const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
+
+/// `str0m` asks for a timeout before each packet, and before it packetizes a frame. After so many without an output it waits for the clock.
+const IDLE_TIMEOUTS_MAX: usize = 8;
+
+/// Timeouts that are late by up to so much are handled at their own times. A probe for bandwidth sends one burst for each timeout, 2 ms
+/// apart, and would otherwise measure the exactness of the caller's timer.
+const CAUGHT_UP: Duration = Duration::from_millis(20);
+
+/// See the [crate]. Drain [`Self::poll`] after every other call. A panic of `str0m` closes only this connection.
+pub struct Peer {
+    /// `None` once the connection is closed.
+    rtc: Option<Box<Rtc>>,
+    tracks: [Option<Track>; 2],
+    /// For video and for audio, from their first frames on.
+    numberings: [Option<Numbering>; 2],
+    deadline: Instant,
+    /// The time that `str0m` was last told, and the real time then.
+    told: (Instant, Instant),
+    /// Not yet returned by [`Self::poll`].
+    closed: Option<Closed>,
+}
+
+/// Who makes and numbers the packets of a track. That cannot change, because `str0m` does not tell its sequence numbers.
+#[derive(Clone, Copy)]
+enum Numbering {
+    /// This crate, which can cut only H.264 and Opus. It has sent so many packets.
+    Own(u64),
+    Library,
+}
+
+const H264: FourCc = FourCc(*b"avc1");
+
+/// What a [`Peer`] puts out.
+#[derive(Debug)]
+pub enum Output {
+    /// A packet for the client.
+    Packet(Endpoint, Vec<u8>),
+    /// The handshake is complete.
+    Connected,
+    /// A frame of a publisher.
+    Media {
+        /// The frame.
+        media: Media<Arc<[u8]>>,
+        /// When its first packet arrived.
+        arrived: Instant,
+        /// Packets before it are lost for good.
+        follows_loss: bool,
+    },
+    /// A sender report of a publisher: a track had this RTP timestamp at this time of NTP.
+    Report(Kind, u32, u64),
+    /// The path to an [adaptive](Identity::is_adaptive) viewer carries so many bits per second.
+    Estimate(u64),
+    /// The connection is over. Packets that say so may follow.
+    Closed(Closed),
+}
+
+/// A frame. H.264 and HEVC have start codes.
+#[derive(Debug)]
+pub struct Media<D> {
+    /// Video or audio.
+    pub kind: Kind,
+    /// The codec.
+    pub codec: FourCc,
+    /// The RTP timestamp, without its wraps: 90,000 in a second of video, and 48,000 in a second of audio.
+    pub ticks: u64,
+    /// The codec's data.
+    pub data: D,
+}
+
+/// Why a connection is over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Closed {
+    /// The client has closed it.
+    ByClient,
+    /// It has failed for this reason.
+    Failed(String),
+}
+
+impl Peer {
+    /// For how long a viewer's packets are kept.
+    pub const KEPT_FOR: Duration = negotiation::KEPT_FOR;
+
+    /// Answers an offer.
+    ///
+    /// # Errors
+    /// What the client must change.
+    pub fn new(
+        offer: &Offer,
+        identity: &mut Identity,
+        now: Instant,
+    ) -> Result<(Self, Answer), Refusal> {
+        let negotiated = catch_unwind(AssertUnwindSafe(|| negotiate(offer, identity, now)));
+        let (rtc, tracks, answer) =
+            negotiated.map_err(|_| Refusal::Invalid("The offer cannot be read."))??;
+        Ok((Self::of(rtc, tracks, now), answer))
+    }
+
+    fn of(rtc: Rtc, tracks: [Option<Track>; 2], now: Instant) -> Self {
+        Self {
+            rtc: Some(Box::new(rtc)),
+            tracks,
+            numberings: [None; 2],
+            deadline: now,
+            told: (now, now),
+            closed: None,
+        }
+    }
+
+    /// The codecs of a track that both sides have. It is empty if the client has not offered the track.
+    #[must_use]
+    pub fn codecs(&self, kind: Kind) -> Vec<FourCc> {
+        let formats = self.tracks[index(kind)].iter().flat_map(|it| &it.formats);
+        let mut codecs: Vec<_> = formats.map(fourcc).collect();
+        codecs.dedup();
+        codecs
+    }
+
+    /// Takes a packet. Unless it is a check, the caller has had a [signed](Identity::has_signed) check from the same endpoint.
+    pub fn handle_packet(&mut self, from: Endpoint, packet: &[u8], now: Instant) {
+        let (protocol, source) = match from {
+            Endpoint::Udp(address) => (Protocol::Udp, address),
+            Endpoint::Tcp(address) => (Protocol::Tcp, address),
+        };
+        self.told = (now, now);
+        self.guard(|rtc| {
+            let Ok(received) = Receive::new(protocol, source, LOCAL, packet) else {
+                return Ok(());
+            };
+            let was_connected = rtc.is_connected();
+            // Anybody can forge the client's address, so an invalid packet must not end an open connection.
+            let handled = rtc.handle_input(Input::Receive(now, received));
+            handled.or_else(|error| if was_connected { Ok(()) } else { Err(error) })
+        });
+    }
+
+    /// Sends a frame to a viewer. Frames of both tracks with the same `clock` are played together. `profile` is the
+    /// `profile_idc` of H.264.
+    pub fn send(&mut self, media: Media<Vec<u8>>, profile: u8, clock: Instant) {
+        let Some(Track { mid, formats }) = &self.tracks[index(media.kind)] else {
+            return;
+        };
+        // Browsers also decode the profiles that they do not offer.
+        let format = formats.iter().filter(|it| fourcc(it) == media.codec);
+        let format = format.min_by_key(|it| {
+            it.spec().format.profile_level_id.map(|id| id >> 16) != Some(profile.into())
+        });
+        let (mid, Some(payload_type)) = (*mid, format.map(str0m::format::PayloadParams::pt)) else {
+            return;
+        };
+        let (is_audio, is_h264) = (media.kind == Kind::Audio, media.codec == H264);
+        let first = if is_audio || is_h264 {
+            Numbering::Own(0)
+        } else {
+            Numbering::Library
+        };
+        let Numbering::Own(sent) = self.numberings[index(media.kind)].get_or_insert(first) else {
+            let time = MediaTime::new(media.ticks, Frequency::NINETY_KHZ);
+            self.guard(|rtc| match rtc.writer(mid) {
+                Some(writer) => writer.write(payload_type, clock, time, media.data),
+                None => Ok(()),
+            });
+            return;
+        };
+        let (whole, cut);
+        let payloads = if is_audio {
+            whole = [Arc::from(media.data)];
+            &whole[..]
+        } else if is_h264 {
+            cut = payloads::of_h264(media.data);
+            &cut[..]
+        } else {
+            return;
+        };
+        let numbers = *sent..*sent + payloads.len() as u64;
+        *sent = numbers.end;
+        let stamp = model::MediaTime(media.ticks).wire();
+        self.guard(|rtc| {
+            let mut api = rtc.direct_api();
+            let Some(stream) = api.stream_tx_by_mid(mid, None) else {
+                return Ok(());
+            };
+            // The first sequence number is random, as the SSRC is (RFC 3550, 5.1).
+            let first = u64::from(*stream.ssrc() >> 17);
+            for (number, payload) in numbers.clone().zip(payloads) {
+                let is_last = number + 1 == numbers.end;
+                let packet = RtpWrite::new(
+                    payload_type,
+                    (first + number).into(),
+                    stamp,
+                    clock,
+                    payload.clone(),
+                );
+                stream.write_rtp(packet.marker(is_last && !is_audio).nackable(!is_audio));
+            }
+            Ok(())
+        });
+    }
+
+    /// Whether video has begun as H.264. It cannot change its codec then.
+    #[must_use]
+    pub const fn keeps_to_h264(&self) -> bool {
+        matches!(self.numberings[0], Some(Numbering::Own(_)))
+    }
+
+    /// Asks a publisher for a key frame, if its video has begun.
+    pub fn request_key_frame(&mut self) {
+        let Some(mid) = self.tracks[0].as_ref().map(|it| it.mid) else {
+            return;
+        };
+        self.guard(|rtc| {
+            if let Some(stream) = rtc.direct_api().stream_rx_by_mid(mid, None) {
+                stream.request_keyframe(KeyframeRequestKind::Pli);
+            }
+            Ok(())
+        });
+    }
+
+    /// Lets the estimator of an [adaptive](Identity::is_adaptive) viewer probe for so many bits per second.
+    pub fn probe_for(&mut self, bitrate: u64) {
+        self.guard(|rtc| {
+            rtc.bwe().set_bitrate(Bitrate::ZERO, Bitrate::bps(bitrate));
+            Ok(())
+        });
+    }
+
+    /// Starts the estimator again at this bit rate. After congestion it may take minutes to rise, but a new one probes at once.
+    pub fn estimate_anew(&mut self, bitrate: u64) {
+        self.guard(|rtc| {
+            rtc.bwe().reset(Bitrate::bps(bitrate));
+            Ok(())
+        });
+    }
+
+    /// Tells the client that the connection ends.
+    pub fn close(&mut self) {
+        self.guard(Rtc::close);
+    }
+
+    /// When [`Self::poll`] must be called again.
+    #[must_use]
+    pub const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// The next output. It also handles the timeouts that are due.
+    pub fn poll(&mut self, now: Instant) -> Option<Output> {
+        let mut idle = 0;
+        while let Some(output) = self.guard(Rtc::poll_output) {
+            match output {
+                str0m::Output::Transmit(packet) => {
+                    let to = match packet.proto == Protocol::Udp {
+                        true => Endpoint::Udp(packet.destination),
+                        false => Endpoint::Tcp(packet.destination),
+                    };
+                    return Some(Output::Packet(to, packet.contents.into()));
+                }
+                str0m::Output::Event(event) => {
+                    if let Some(output) = self.translate(event) {
+                        return Some(output);
+                    }
+                }
+                str0m::Output::Timeout(due) if due <= now && idle < IDLE_TIMEOUTS_MAX => {
+                    idle += 1;
+                    let time = match self.told {
+                        (told, _) if due > told && now - due <= CAUGHT_UP => due,
+                        (told, then) if due <= told && then == now => told,
+                        _ => now,
+                    };
+                    self.told = (time, now);
+                    self.guard(|rtc| rtc.handle_input(Input::Timeout(time)));
+                }
+                str0m::Output::Timeout(due) => {
+                    self.deadline = due.max(now + Duration::from_millis(1));
+                    return None;
+                }
+            }
+        }
+        self.closed.take().map(Output::Closed)
+    }
+
+    fn translate(&self, event: Event) -> Option<Output> {
+        if let Event::MediaData(frame) = event {
+            let media = Media {
+                kind: self.kind_of(frame.mid)?,
+                codec: fourcc(&frame.params),
+                ticks: frame.time.numer(),
+                data: frame.data,
+            };
+            Some(Output::Media {
+                media,
+                arrived: frame.network_time,
+                follows_loss: !frame.contiguous,
+            })
+        } else if let Event::SenderFeedback(report) = event {
+            let info = report.sender_info;
+            let stamp = u32::try_from(info.rtp_time.numer() & u64::from(u32::MAX)).ok()?;
+            let time = info.ntp_time.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+            let fraction = (u64::from(time.subsec_nanos()) << 32) / 1_000_000_000;
+            let ntp = time.as_secs() << 32 | fraction;
+            Some(Output::Report(self.kind_of(report.mid)?, stamp, ntp))
+        } else if let Event::EgressBitrateEstimate(BweKind::Twcc { estimate, .. }) = event {
+            Some(Output::Estimate(estimate.as_u64()))
+        } else if matches!(event, Event::Closed) {
+            Some(Output::Closed(Closed::ByClient))
+        } else {
+            matches!(event, Event::Connected).then_some(Output::Connected)
+        }
+    }
+
+    fn kind_of(&self, mid: Mid) -> Option<Kind> {
+        let is_its = |kind: &Kind| self.tracks[index(*kind)].as_ref().map(|it| it.mid) == Some(mid);
+        [Kind::Video, Kind::Audio].into_iter().find(is_its)
+    }
+
+    /// Calls `str0m`. After an error or a panic the connection is closed.
+    fn guard<T>(&mut self, call: impl FnOnce(&mut Rtc) -> Result<T, RtcError>) -> Option<T> {
+        let rtc = self.rtc.as_mut()?;
+        let why = match catch_unwind(AssertUnwindSafe(|| call(rtc))) {
+            Ok(Ok(result)) => return Some(result),
+            // Only one frame is damaged.
+            Ok(Err(RtcError::Packet(..))) => return None,
+            Ok(Err(error)) => describe(&error),
+            Err(_) => "the WebRTC library has panicked".to_owned(),
+        };
+        (self.rtc, self.closed) = (None, Some(Closed::Failed(why)));
+        None
+    }
+}
+
+fn describe(error: &RtcError) -> String {
+    let text = error.to_string();
+    match text.to_ascii_lowercase().contains("certificate") {
+        true => format!(
+            "{text} (the client's certificate must use ECDSA; GStreamer has that from 1.28 on)"
+        ),
+        false => text,
+    }
+}
+
+#[cfg(test)]
+mod tests;
