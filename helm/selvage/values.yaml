@@ -155,7 +155,7 @@ edge:
   # Ports of the pods. Services map the well-known ports to them, so edges need no privilege to bind
   # ports below 1024.
   ports:
-    # RTMP (TCP), and RTMFP and SRT (UDP).
+    # RTMP (TCP), and RTMFP, SRT and WebRTC (UDP).
     rtmp: 1935
     # RTMPS (TCP), if tls.enabled.
     rtmps: 1936
@@ -171,6 +171,13 @@ edge:
     # Whether SRT encoders and players reach the edges, at the UDP port of RTMFP. Default: as
     # rtmfp.enabled. Its other settings go into config: {srt: {latency: 500ms}}.
     enabled: null
+  webrtc:
+    # Whether edges serve WHIP and WHEP. Default: yes, by TCP, and by UDP if RTMFP or SRT is on. With
+    # true, UDP is always on.
+    enabled: null
+    # The addresses of the Services, as clients reach them: [udp://198.51.100.7:1935,
+    # tcp://tv.example.com:443]. Default: the host of the offer's URL, with the ports of the pods.
+    addresses: []
   # Whether the load balancer sends PROXY protocol v1 or v2 on TCP: true, or the networks of the
   # load balancer, such as [10.0.0.0/8]. With true, the header of any sender is trusted. Connections
   # without a header are refused, also those from inside the cluster.
@@ -231,11 +238,11 @@ edge:
     udp:
       # Type of the UDP Service, if split. Default: that of the TCP Service.
       type: ""
-      # External port for RTMFP and SRT.
+      # External port for RTMFP, SRT and WebRTC.
       port: 1935
       # Annotations.
       annotations: {}
-      # Node port for RTMFP and SRT; 0 lets Kubernetes choose.
+      # Node port for RTMFP, SRT and WebRTC; 0 lets Kubernetes choose.
       nodePort: 0
   autoscaling:
     # Whether the number of edges follows their load. Turning it on keeps the existing edges.

@@ -23,12 +23,15 @@ drain_grace: edge.drain.seconds
 listen.rtmp: edge.ports.rtmp
 listen.rtmfp: edge.ports.rtmp
 listen.srt: edge.ports.rtmp
+listen.webrtc: edge.ports.rtmp
 listen.rtmps: edge.ports.rtmps
 listen.http: edge.ports.http
 listen.proxy_protocol: edge.proxyProtocol
 tls: edge.tls
 rtmfp.enabled: edge.rtmfp.enabled
 srt.enabled: edge.srt.enabled
+webrtc.enabled: edge.webrtc.enabled
+webrtc.addresses: edge.webrtc.addresses
 {{- end }}
 
 {{- define "selvage.originKeys" -}}

@@ -167,6 +167,11 @@ metrics: {{ toJson (dict "streams" (int64 .)) }}
 {{- if ternary $enabled .rtmfp.enabled (kindIs "bool" $enabled) }}true{{ end -}}
 {{- end }}
 
+{{/* "true" if clients reach the edges by UDP. The argument is the values of an edge. */}}
+{{- define "selvage.hasUdp" -}}
+{{- if or .rtmfp.enabled (include "selvage.hasSrt" .) (dig "webrtc" "enabled" nil .) }}true{{ end -}}
+{{- end }}
+
 {{- define "selvage.edgeConfig" -}}
 {{- $values := .Values -}}
 {{- $listen := $values.listenAddress -}}
@@ -184,10 +189,15 @@ listen:
   {{- end }}
 rtmfp:
   enabled: {{ $values.edge.rtmfp.enabled }}
-{{- /* The images of 0.3.0 do not know this key, so it is only set on request. */}}
+{{- /* The images of 0.3.0 do not know these keys, so they are only set on request. */}}
 {{- if eq (toString (dig "srt" "enabled" nil $values.edge)) "false" }}
 srt:
   enabled: false
+{{- end }}
+{{- if eq (toString (dig "webrtc" "enabled" nil $values.edge)) "false" }}
+webrtc: {enabled: false}
+{{- else if dig "webrtc" "addresses" nil $values.edge }}
+webrtc: {addresses: {{ toJson $values.edge.webrtc.addresses }}}
 {{- end }}
 {{- if $values.edge.tls.enabled }}
 tls:

@@ -34,7 +34,7 @@ spec:
     {{- if .Values.edge.tls.enabled }}
     - {protocol: TCP, port: {{ .Values.edge.ports.rtmps }}}
     {{- end }}
-    {{- if or .Values.edge.rtmfp.enabled (include "selvage.hasSrt" .Values.edge) }}
+    {{- if include "selvage.hasUdp" .Values.edge }}
     - {protocol: UDP, port: {{ .Values.edge.ports.rtmp }}}
     {{- end }}
   {{- end }}

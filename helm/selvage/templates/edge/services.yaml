@@ -13,7 +13,7 @@ adjacent: otherwise Helm 3 refuses to change them.
 {{- $live := lookup "v1" "Service" .Release.Namespace $name -}}
 {{- $udp := dict "name" "rtmfp" "port" $service.udp.port "targetPort" $edge.ports.rtmp "protocol" "UDP" -}}
 {{- with $service.udp.nodePort }}{{ $_ := set $udp "nodePort" . }}{{ end -}}
-{{- $hasUdp := or $edge.rtmfp.enabled (eq (include "selvage.hasSrt" $edge) "true") -}}
+{{- $hasUdp := eq (include "selvage.hasUdp" $edge) "true" -}}
 {{- $tcp := list -}}
 {{- range $index, $port := $service.tcp.rtmpPorts -}}
 {{- $entry := dict "name" (ternary "rtmp" (printf "rtmp-%d" (int $port)) (eq $index 0)) "port" $port "targetPort" $edge.ports.rtmp "protocol" "TCP" -}}
@@ -29,7 +29,7 @@ adjacent: otherwise Helm 3 refuses to change them.
 {{- $services = append $services (dict "name" (printf "%s-udp" $name) "type" ($service.udp.type | default $service.type) "annotations" $service.udp.annotations "ports" (list $udp) "sticky" true) -}}
 {{- end -}}
 {{- else -}}
-{{- /* A Service created without UDP stays so while RTMFP and SRT are off. */ -}}
+{{- /* A Service created without UDP stays so while no protocol needs it. */ -}}
 {{- $withUdp := $hasUdp -}}
 {{- if not $withUdp -}}
 {{- $withUdp = true -}}
