@@ -32,10 +32,15 @@ VIEWER = """
 
 
 def test_whip_and_whep_pass_the_services_and_a_page_recovers_from_a_drain(release: Release, clients: Clients) -> None:
+    def settle() -> None:
+        release.settle()
+        # An old edge still answers offers for some seconds, with its old addresses.
+        until("the old edges have ended", lambda: not release.pods("edge", terminating=True))
+
     release.install(ONE_ORIGIN, {"edge": {"replicas": 2}})
     edge = release.address("edge")
     release.upgrade(edge={"webrtc": {"addresses": [f"udp://{release.address('edge-udp')}:1935"]}})
-    release.settle()
+    settle()
     sources = "-re -f lavfi -i testsrc=s=160x120:r=25 -re -f lavfi -i sine=r=48000"
     codecs = "-pix_fmt yuv420p -c:v libx264 -bf 0 -g 50 -c:a libopus -ac 2 -f whip -handshake_timeout 30000"
     url = f"http://{edge}:1935/live/a/whip?key={release.key()}"
@@ -49,8 +54,9 @@ def test_whip_and_whep_pass_the_services_and_a_page_recovers_from_a_drain(releas
     viewer.until_more(4)
 
     release.kubectl("rollout", "restart", f"deployment/{NAME}-edge")
-    until("the drain ends the publish", lambda: not encoder.is_running())
-    release.settle()
+    settle()
+    # FFmpeg does not notice that the drain has ended its session.
+    encoder.stop()
     encoder = clients.start("whip", *encode)
     until("the page plays by another connection", lambda: "2" in viewer.out.read_text().split())
     encoder.assert_running()
