@@ -53,7 +53,7 @@ pub(crate) enum Rejection {
     Invalid(Fault),
     /// Client and stream have nothing in common.
     Unplayable(Fault),
-    /// A publisher's name is held, or a viewer's stream has no publisher.
+    /// Another publisher has the stream's name, or a viewer asks for a stream that nobody publishes.
     Conflict(Fault),
     /// The client may try again.
     Unavailable(Fault),

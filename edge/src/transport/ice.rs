@@ -20,7 +20,7 @@ use super::udp::Claimant;
 /// No client sends longer packets, because they would not pass the Internet.
 const PACKET_MAX: usize = 2_000;
 
-/// Checks for unknown sessions that wait to be looked at.
+/// The length of the queue of STUN requests for sessions that another edge may have.
 const STRAYS_MAX: usize = 256;
 
 /// See the [module](self). Clones are the same.

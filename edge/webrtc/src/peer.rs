@@ -21,7 +21,7 @@ use self::negotiation::{Track, fourcc, negotiate};
 use crate::offer::index;
 use crate::{Answer, Endpoint, Identity, Offer, Refusal};
 
-/// `str0m` is told that every packet arrives here. Behind a NAT or a load balancer, the real address is not the announced one either.
+/// A placeholder for the local address of every packet. Behind NAT or a load balancer, the real one would not match a candidate.
 const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
 
 /// `str0m` asks for a timeout before each packet, and before it packetizes a frame. After so many without an output it waits for the clock.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{Allowance, BackEnd, UNCLEAR};
 use crate::access::{Cause, Refusal};
 
-/// What the back end has allowed, without the question.
+/// The webhook's answer for one session, in a form that can be sent to another edge.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Permission {
     pub(super) client: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Permission {
 }
 
 impl Allowance {
-    /// This edge then tells the back end nothing more.
+    /// Exports the webhook's answer. The edge that adopts it reports the end of the session, and this edge does not.
     pub(crate) fn hand_over(&mut self) -> Permission {
         Permission {
             client: self.question.client,

@@ -114,7 +114,7 @@ impl<'a> Destination<'a> {
                     opened.unwrap_or_else(|failure| self.job.report(failure));
                     continue;
                 }
-                // Its frames leave with the next frame of the stream.
+                // Converted audio is only queued here, and is written with the next frame of the stream.
                 () = self.audio.advance() => {
                     self.feed();
                     continue;

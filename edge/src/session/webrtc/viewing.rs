@@ -44,7 +44,7 @@ pub(super) struct Viewing {
     jobs: Directory,
     grant: Grant<Play>,
     source: Reader,
-    /// For video and for audio.
+    /// The conversions that the viewer reads, indexed by [`Conversion`].
     converted: [Option<Converted>; 2],
     ladder: Ladder,
     needs: Needs,
@@ -181,7 +181,7 @@ impl Viewing {
         Ok(())
     }
 
-    /// Reads the conversions that the viewer needs, and no others.
+    /// Opens a reader for each conversion that the viewer needs, and closes the other ones.
     fn adjust(&mut self) -> Result<(), Short> {
         for track in Conversion::ALL {
             let is_wanted = self.needs.lacks(track) && self.obstacle(track).is_none();
@@ -323,7 +323,7 @@ impl Viewing {
         }
     }
 
-    /// A track of a level of the ladder has a gap.
+    /// Handles a gap in a track of one quality level. A gap in video that the viewer does not get is ignored.
     fn restart(&mut self, level: usize, kind: Kind) {
         if kind == Kind::Audio || level == self.ladder.quality.current() {
             self.playout.restart(kind);

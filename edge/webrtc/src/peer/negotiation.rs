@@ -25,7 +25,7 @@ const KEPT_PACKETS: usize = 512;
 /// How long audio waits for a packet that is out of order. Audio is not sent again.
 const AUDIO_REORDER: Duration = Duration::from_millis(60);
 
-/// Packets are paced by the estimate, so a low one would delay the first picture.
+/// The initial bandwidth estimate is high, because `str0m` paces packets by it, and a low one would delay the first frame.
 const FIRST_ESTIMATE: Bitrate = Bitrate::mbps(8);
 
 /// Browsers play tracks in sync only if they belong to one media stream.

@@ -30,7 +30,7 @@ const BURST: Duration = Duration::from_millis(25);
 /// See the [module](self). `now` is the time since the session began.
 #[derive(Debug, Default)]
 pub struct Playout {
-    /// For video and for audio, the least difference between a frame's departure and its time.
+    /// The least delay that the frames of each track have had, video first: the send time minus the presentation time, in ms.
     delays: [Option<i64>; 2],
     config: Option<Frame>,
     /// Set from a key frame on. It has the parameter sets of H.264 and HEVC.

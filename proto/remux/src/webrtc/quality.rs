@@ -27,7 +27,7 @@ const AVOIDED_FOR: Duration = Duration::from_secs(10);
 /// The bit rate of the stream is measured over so much of its time, which has a key frame or two.
 const WINDOW_MS: u64 = 4_000;
 
-/// The key frame at which a reader begins may be seconds old. It is used only if the picture goes back by at most so much.
+/// The key frame at which a reader begins may be seconds old. It is used only if playback steps back by at most this many milliseconds.
 const BACK_MS_MAX: u64 = 300;
 
 /// See the [module](self). `now` is the time since the session began.
@@ -94,7 +94,7 @@ impl Quality {
         self.current
     }
 
-    /// Whether the driver must read a level.
+    /// Whether the driver must keep a reader open for this quality level.
     #[must_use]
     pub const fn is_read(&self, level: usize) -> bool {
         level == 0 || level == self.current || level == self.target
