@@ -1,9 +1,13 @@
-//! Frames from a WHIP publisher, and to a WHEP viewer. Packets, encryption and retransmission are the driver's.
+//! Frames from a WHIP publisher and to a WHEP viewer, and the timeouts of their sessions.
+//!
+//! Packets, encryption and retransmission are the driver's.
 
+mod contact;
 mod intake;
 mod playout;
 mod quality;
 
+pub use self::contact::{Contact, Lapse};
 pub use self::intake::Intake;
 pub use self::playout::{Playout, Sample};
 pub use self::quality::{Quality, Verdict};

@@ -10,7 +10,7 @@ use jobs::ladder::Renditions;
 use model::{Kind, StreamKey};
 use node::budget::Payer;
 use relay::publisher::Input;
-use remux::webrtc::Intake;
+use remux::webrtc::{Contact, Intake, Lapse};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 use webrtc::{Answer, Identity, Peer, Role};
@@ -32,15 +32,6 @@ use crate::session::neutral::{
 use crate::transport::Admitted;
 use crate::transport::ice::{Inbox, Link, Packet};
 use crate::transport::permits::Permit;
-
-/// How long a client may take from the answer to its first check, and twice that to the end of its handshake.
-const CHECKED_WITHIN: Duration = Duration::from_secs(10);
-
-/// A viewer who ends its session after so long without a check has tried in vain.
-const TRIED_FOR: Duration = Duration::from_secs(3);
-
-/// A client that sends nothing for this long is gone. Browsers report every few seconds.
-const SILENT_AFTER: Duration = Duration::from_secs(15);
 
 /// How often a session looks at its timeouts and its conversions, and at a socket that is full.
 const TICK: Duration = Duration::from_millis(500);
@@ -354,13 +345,14 @@ impl Session {
 
     fn inspect(&mut self, client: &Client, now: Instant) {
         let mut state = client.state.borrow_mut();
-        if !state.wire.is_reached() && now >= self.answered + CHECKED_WITHIN {
-            self.end_unreached(client, &mut state);
-        } else if !state.is_connected && now >= self.answered + 2 * CHECKED_WITHIN {
-            let why = "The client has not finished the DTLS handshake.";
-            state.end(Ending::Failed(Fault::new("timeout", why)));
-        } else if now >= self.heard + SILENT_AFTER {
-            state.end(Ending::Silent);
+        match self.contact(&state, now).lapse() {
+            Some(Lapse::Unreached) => self.end_unreached(client, &mut state),
+            Some(Lapse::Unconnected) => {
+                let why = "The client has not finished the DTLS handshake.";
+                state.end(Ending::Failed(Fault::new("timeout", why)));
+            }
+            Some(Lapse::Silent) => state.end(Ending::Silent),
+            None => {}
         }
         if let Some(viewing) = &mut self.viewing {
             viewing.report();
@@ -371,9 +363,13 @@ impl Session {
         }
     }
 
-    /// Whether a client that leaves without a check has failed, and not merely changed its mind. FFmpeg gives up at once.
-    fn has_tried(&self) -> bool {
-        self.viewing.is_none() || self.answered.elapsed() >= TRIED_FOR
+    fn contact(&self, state: &State, now: Instant) -> Contact {
+        Contact {
+            is_reached: state.wire.is_reached(),
+            is_connected: state.is_connected,
+            since_answer: now.saturating_duration_since(self.answered),
+            since_packet: now.saturating_duration_since(self.heard),
+        }
     }
 
     fn end_unreached(&self, client: &Client, state: &mut State) {
@@ -388,16 +384,15 @@ impl Session {
 
     fn obey(&mut self, client: &Client, command: Command) {
         let mut state = client.state.borrow_mut();
+        let contact = self.contact(&state, Instant::now());
         match command {
             Command::Announced(addresses) => self.announced = addresses,
-            Command::End if !state.wire.is_reached() && self.has_tried() => {
+            Command::End if contact.has_tried_in_vain(self.viewing.is_none()) => {
                 self.end_unreached(client, &mut state);
             }
             Command::End => state.end(Ending::ByClient),
             Command::HandOver { check, reply } => {
-                if !state.wire.is_reached()
-                    && self.identity.has_signed(&check)
-                    && !reply.is_closed()
+                if contact.may_hand_over() && self.identity.has_signed(&check) && !reply.is_closed()
                 {
                     let permission = state.watched.iter().find_map(|it| it.1.hand_over());
                     let _ = reply.send((self.identity.clone(), permission));
