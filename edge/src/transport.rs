@@ -19,6 +19,7 @@ mod shared;
 mod socket;
 pub(crate) mod tunnel;
 pub(crate) mod udp;
+pub(crate) mod web_socket;
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;

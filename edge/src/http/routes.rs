@@ -35,7 +35,7 @@ use super::visits::Wanted;
 use super::{FORMATS, Web, hls, page, recordings, rtmpt, tracks, watch, webrtc};
 use crate::egress::Reader;
 use crate::prices;
-use crate::transport::Charge;
+use crate::transport::{Charge, web_socket};
 
 /// A format of live streams.
 pub(super) struct Format {
@@ -289,7 +289,7 @@ impl Streams {
                         .read_buffer_size(SAID_MAX)
                         .max_frame_size(SAID_MAX)
                         .max_message_size(SAID_MAX);
-                    return Ok(upgrade.on_upgrade(|socket| send_all(body, socket)));
+                    return Ok(upgrade.on_upgrade(|socket| serve_socket(body, socket)));
                 }
                 Body::from_stream(body.map(Ok::<_, Infallible>))
             }
@@ -303,35 +303,34 @@ impl Streams {
     }
 }
 
-/// Sends a stream over a WebSocket, until one of them ends.
-async fn send_all(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket) {
+/// Serves a viewer over a WebSocket. The viewer has left its stream when the closing handshake begins.
+async fn serve_socket(body: impl Stream<Item = Bytes> + Send, mut socket: WebSocket) {
+    let frame = send_all(body, &mut socket).await;
+    web_socket::close(socket, frame).await;
+}
+
+/// Sends a stream over a WebSocket, until one of them ends. Returns the client's fault, if there is one.
+async fn send_all(
+    body: impl Stream<Item = Bytes> + Send,
+    socket: &mut WebSocket,
+) -> Option<CloseFrame> {
     // What is ready together leaves in one message.
     let mut parts = std::pin::pin!(body.ready_chunks(PARTS_MAX));
     loop {
         tokio::select! {
             parts = parts.next() => {
-                let Some(parts) = parts else { break };
-                let mut parts = VecDeque::from(parts);
+                let mut parts = VecDeque::from(parts?);
                 while let Some(message) = next_message(&mut parts) {
-                    if socket.send(Message::Binary(message)).await.is_err() {
-                        return;
-                    }
+                    socket.send(Message::Binary(message)).await.ok()?;
                 }
             }
             // Players send nothing, but the socket answers pings while it is read.
-            said = socket.recv() => match said {
-                Some(Ok(_)) => {}
-                Some(Err(_)) => {
-                    let reason = format!("a viewer's messages have at most {SAID_MAX} bytes").into();
-                    let close = CloseFrame { code: close_code::SIZE, reason };
-                    let _ = socket.send(Message::Close(Some(close))).await;
-                    return;
-                }
-                None => return,
+            said = socket.recv() => if said?.is_err() {
+                let reason = format!("a viewer's messages have at most {SAID_MAX} bytes").into();
+                return Some(CloseFrame { code: close_code::SIZE, reason });
             },
         }
     }
-    let _ = socket.send(Message::Close(None)).await;
 }
 
 /// Removes up to [`MESSAGE_MAX`] bytes from the front of `parts`, and returns them as one WebSocket message.

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::bridge::WebSocket;
 use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::raw::{dial, dial_from_elsewhere, until_closed};
 use selvage_cluster_tests::lab::weight::Streams;
@@ -99,6 +100,20 @@ fn wrong_upgrades_are_refused() {
         }
     }
     plays(edge);
+}
+
+#[test]
+fn an_edge_waits_for_the_answer_to_its_close_frame_but_not_for_ever() {
+    const EMPTY_TEXT: [u8; 6] = [0x81, 0x80, 0, 0, 0, 0];
+    const CLOSE_AS_UNSUPPORTED: [u8; 4] = [0x88, 2, 0x03, 0xeb];
+    let cluster = Cluster::start(1, 1);
+    let WebSocket(mut socket) = WebSocket::open(cluster.edges[0].addr, "/live", &[]).unwrap();
+    socket.set_read_timeout(Some(PLAYER)).unwrap();
+    let (began, mut received) = (Instant::now(), Vec::new());
+    socket.write_all(&EMPTY_TEXT).unwrap();
+    socket.read_to_end(&mut received).unwrap();
+    assert!(received.ends_with(&CLOSE_AS_UNSUPPORTED), "{received:?}");
+    assert!(began.elapsed().as_secs() >= 2, "{:?}", began.elapsed());
 }
 
 #[test]

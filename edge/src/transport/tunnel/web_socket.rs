@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::{End, Tunnels};
 use crate::limits::WRITE_STALL;
 use crate::observe::metrics::Protocol;
-use crate::transport::Charge;
+use crate::transport::{Charge, web_socket};
 
 /// Names of the protocol that clients may ask for.
 const PROTOCOLS: [&str; 2] = ["rtmp", "binary"];
@@ -97,8 +97,10 @@ async fn carry(socket: WebSocket, End { pipe, charge }: End) {
         code = up => code,
         code = down => code,
     };
-    let reason = "".into();
-    let _ = to_client
-        .send(Message::Close(Some(CloseFrame { code, reason })))
-        .await;
+    // The session ends with its pipe, and does not wait for the handshake.
+    drop((read, write));
+    if let Ok(socket) = to_client.reunite(from_client) {
+        let reason = "".into();
+        web_socket::close(socket, Some(CloseFrame { code, reason })).await;
+    }
 }
