@@ -15,6 +15,9 @@ import { dateText, lengthText, word } from "./words.js";
 /** Past broadcasts that are listed at first, and with each click. */
 const LISTED = 12;
 
+/** The mark "Live" is hidden when the video has stood still for this long. */
+const STALLED_MS = 2000;
+
 /**
  * The two lines that replace the video.
  * @param {Phase} phase
@@ -50,6 +53,8 @@ export class View {
   #listed = LISTED;
   /** Describes the list that is shown, so that an unchanged list keeps the focus. */
   #shown = "";
+  /** When the player last had media to play. */
+  #fedAt = -Infinity;
 
   /** @param {() => void} onChoice Called when the viewer chooses a past broadcast. */
   constructor(onChoice) {
@@ -78,6 +83,9 @@ export class View {
   show({ phase, isLive, title, caption, card, poster, note }) {
     const [status, advice] = noticeOf(phase, card?.off_air_text ?? "");
     const isStarving = phase === "showing" && (video.readyState === 0 || (!video.paused && (video.readyState < 3 || "silent" in video.dataset)));
+    if (phase === "showing" && !isStarving) {
+      this.#fedAt = performance.now();
+    }
     const isAudioOnly = video.readyState > 0 && video.videoWidth === 0;
     if (this.#poster.getAttribute("src") !== (poster || null)) {
       this.#poster.removeAttribute("src");
@@ -88,7 +96,7 @@ export class View {
     this.#player.classList.toggle("has-poster", Boolean(poster));
     this.#player.classList.toggle("has-notice", Boolean(status));
     element("#spinner").hidden = phase !== "opening" && !isStarving;
-    element("#live").hidden = !isLive;
+    element("#live").hidden = !isLive || performance.now() - this.#fedAt > STALLED_MS;
     element("#again").hidden = phase !== "refused";
     element("#about").hidden = isEmbedded || !title;
     const notice = element("#notice");

@@ -187,6 +187,35 @@ mod needs_system {
     }
 
     #[test]
+    fn the_page_is_not_marked_as_live_while_the_encoder_stalls() {
+        let site = site(1, 1, "");
+        let mut encoder = publish_by_rtmp(&like_obs(), site.public(0), "a");
+        let script = format!(
+            r##"const pages = [];
+            for (const protocol of ["flv", "hls", "webrtc"]) {{
+                pages.push(await browser.newPage());
+                await pages.at(-1).goto(`http://{}/live/a#${{protocol}}`);
+            }}
+            const allShow = (wanted) => Promise.all(pages.map((page) => page.waitForFunction((wanted) => {{
+                const shown = ["live", "spinner"].filter((id) => !document.getElementById(id).hidden);
+                return shown.join() === wanted;
+            }}, wanted, {{ polling: 100 }})));
+            await allShow("live");
+            console.log("all are live");
+            await allShow("spinner");
+            console.log("all stall");
+            await allShow("live");"##,
+            site.public(0)
+        );
+        let mut pages = browse(&script);
+        until_said(&mut pages, "all are live");
+        encoder.freeze();
+        until_said(&mut pages, "all stall");
+        encoder.thaw();
+        pages.wait(2 * PLAYER).well("the pages");
+    }
+
+    #[test]
     fn the_page_falls_back_if_ice_or_the_codec_fails() {
         let closed = selvage_cluster_tests::lab::ports::free(1)[0];
         channel_plays_by("flv", &format!("[webrtc]\naddresses = ['{closed}']\n"));
