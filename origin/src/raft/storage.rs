@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use member::disk::{Watch, Writes, can_be_replaced};
+use member::disk::{FAILING_FOR, Watch, Writes, can_be_replaced};
 use model::NodeId;
 use tonic::Status;
 
@@ -117,8 +117,12 @@ pub(super) async fn until_replaceable(raft: &RaftHandle) {
     loop {
         // The handle keeps the sender alive.
         let _ = fault.wait_for(is_due).await;
-        if others_can_go_on(raft).await && is_due(&fault.borrow()) {
-            return;
+        if others_can_go_on(raft).await {
+            // After an outage of all disks, the others may only have repeated their writes sooner than this origin.
+            tokio::time::sleep(FAILING_FOR).await;
+            if others_can_go_on(raft).await && is_due(&fault.borrow()) {
+                return;
+            }
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
