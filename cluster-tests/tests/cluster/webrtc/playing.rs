@@ -185,6 +185,8 @@ fn opus_with_six_channels_is_converted_and_a_killed_conversion_leaves_no_problem
 
 #[test]
 fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
+    // Encoding the file takes longer than a viewer may be silent.
+    let with_b_frames = like_obs();
     let site = site(
         1,
         1,
@@ -201,7 +203,7 @@ fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     let mut viewer = until_answered(site.public(0), "/live/a/whep").connect();
     viewer.until_more(25, 0);
     first.kill();
-    let _second = publish_by_rtmp(&like_obs(), site.public(0), "a");
+    let _second = publish_by_rtmp(&with_b_frames, site.public(0), "a");
     viewer.until("the session ends", |it| it.is_closed);
     site.edges[0].until("/problems", |it| {
         ["bframes=0", "to Opus"]
