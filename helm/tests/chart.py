@@ -101,7 +101,7 @@ def _rendered(values, options, path):
             rendered.notes = text
         elif text.strip():
             rendered.text += f"---\n# {file}\n{text}\n"
-            rendered.extend(each for each in yaml.safe_load_all(text) if each)
+            rendered.extend(each for each in yaml.load_all(text, yaml.CSafeLoader) if each)
     return rendered
 
 

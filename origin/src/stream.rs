@@ -314,11 +314,9 @@ impl Stream {
                 .filter(|_| request.resume.is_none())
                 .and_then(|live| live.backlog.head()),
         };
-        let replaced = self.subscribers.insert(by, subscriber);
-        debug_assert!(
-            replaced.is_none(),
-            "outputs number their subscriptions uniquely"
-        );
+        if self.subscribers.insert(by, subscriber).is_some() {
+            tracing::error!("an output has used the number of a subscription twice");
+        }
         self.keep_past();
         self.wake(by);
     }

@@ -13,7 +13,7 @@ fn the_rust_example_of_every_release_shares_a_score() {
     // Release 0.1.0 had no example program.
     for Release { version, .. } in Release::all().skip(1) {
         let name = format!("score-{}", version.replace('.', "-"));
-        let program = target_dir().join("releases/examples/debug").join(&name);
+        let program = target_dir().join("releases/examples").join(&name);
         assert!(
             program.is_file(),
             "{name} is missing: use cluster-tests/run"

@@ -191,7 +191,7 @@ impl State {
                 Output::Message(message) => self.transport.write_message(&message),
                 Output::Event(Event::Closed { reason }) => self.end(Ending::Session(reason)),
                 Output::Event(event) => {
-                    debug_assert!(false, "updates of objects cause no events: {event:?}");
+                    tracing::error!(?event, "an update of a shared object has caused an event");
                 }
             }
         }
