@@ -382,6 +382,7 @@ impl Replica {
                 Timer::Linger(key) => self.close_unused(*key, now),
                 Timer::Departed(session) => self.end_departed(session, now),
                 Timer::Operations => self.tick_operations(now),
+                Timer::Gathered => self.pump_operations(now),
                 Timer::Mark => self.renew_marks(now),
             }
         }

@@ -79,6 +79,12 @@ pub const ENTRY_APPENDS: usize = 16;
 /// How often operations that wait for a lock, or for the cluster to enable them, are tried again.
 pub const OPERATIONS_TICK: Duration = Duration::from_millis(50);
 
+/// The least time between two entries with operations on objects that have [`GATHER_FROM`] subscribers.
+pub const GATHER_FOR: Duration = Duration::from_millis(25);
+
+/// With this many subscribers at an edge, the answer to an operation waits longer for its batch than for [`GATHER_FOR`].
+pub const GATHER_FROM: usize = 1_000;
+
 /// How long a client that may reconnect stays present after its connection has ended.
 pub const PRESENCE_KEPT: Duration = Duration::from_secs(5);
 

@@ -1,7 +1,8 @@
 //! Increments, appends and presence of the edge's clients.
 //!
 //! One entry is under way at a time, and the next takes everything that has arrived meanwhile. So the number of entries
-//! does not grow with the number of clients.
+//! does not grow with the number of clients. Entries for crowded objects also keep a distance: otherwise a steady flow of
+//! operations would keep the origins writing small entries as fast as they can.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -25,6 +26,8 @@ pub(super) struct Operations {
     proposed: Vec<Waiting>,
     /// The object that the last entry ended with. The next entry begins after it, so that each object gets its turn.
     last: Option<ObjectKey>,
+    /// Operations on crowded objects gather until this time. `None` after a full entry.
+    gather_until: Option<Instant>,
     /// [`Action::Depart`] for clients that may still reconnect, in the order of their times.
     departures: VecDeque<(Instant, Waiting)>,
     /// Bytes of all of them.
@@ -206,13 +209,30 @@ impl Replica {
         if !is_ready || !self.operations.proposed.is_empty() {
             return;
         }
+        let gather_until = self.operations.gather_until.filter(|at| now < *at);
+        if let Some(at) = gather_until.filter(|_| self.do_only_crowds_wait()) {
+            return self.timers.set(Timer::Gathered, at);
+        }
         self.fill_entry();
         let proposed = self.operations.proposed.iter();
         let operations: Vec<_> = proposed.map(|it| it.operation.clone()).collect();
         if !operations.is_empty() {
+            let is_full = self.operations.last.is_some();
+            self.operations.gather_until = (!is_full).then(|| now + limits::GATHER_FOR);
             self.push_own(room::Request::Operate(operations).into(), Bytes::new());
             self.pump(self.own, now);
         }
+    }
+
+    /// Whether operations wait, and all of them are for crowded objects.
+    fn do_only_crowds_wait(&self) -> bool {
+        let queues = self.operations.queues.iter();
+        let mut waiting = queues.filter(|(_, it)| !it.waiting.is_empty()).peekable();
+        waiting.peek().is_some()
+            && waiting.all(|(key, _)| {
+                let object = self.objects.get(key);
+                object.is_some_and(|it| it.subscribers.len() >= limits::GATHER_FROM)
+            })
     }
 
     fn fill_entry(&mut self) {

@@ -24,6 +24,8 @@ pub(super) enum Timer {
     Departed(SessionId),
     /// Operations wait.
     Operations,
+    /// Operations on crowded objects have gathered for long enough.
+    Gathered,
     /// Sends the edge's position in the Raft log to the clients that follow an object's messages.
     Mark,
 }

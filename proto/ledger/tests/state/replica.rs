@@ -9,6 +9,7 @@
 
 mod asks;
 mod claims;
+mod crowds;
 mod durable;
 mod faults;
 mod lab;
