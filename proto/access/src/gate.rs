@@ -172,7 +172,9 @@ impl Gate {
                 kicks,
             }))
         };
-        streams.into_iter().filter_map(grant).collect()
+        // Rules and channels name only sources, so they cannot protect a rendition under its own name.
+        let sources = streams.into_iter().filter(|it| !it.is_rendition());
+        sources.filter_map(grant).collect()
     }
 
     // ----- what operators and the cluster decide

@@ -39,6 +39,16 @@ fn with_webhook() -> Policy {
 }
 
 #[test]
+fn no_rendition_is_listed_under_its_own_name() {
+    let mut gate = private(running(Policy::default()));
+    let sources = ["live/a", "live/open"].map(stream);
+    let renditions = sources.each_ref().map(|it| it.rendition("720p").unwrap());
+    let listed = gate.playable(&caller(FAR, ""), sources.iter().chain(&renditions), at(0));
+    let listed = Vec::from_iter(listed.iter().map(|it| it.resource().unwrap().path()));
+    assert_eq!(listed, ["live/open"]);
+}
+
+#[test]
 fn only_its_links_and_previews_open_a_private_channel() {
     let ruled = rules([from("0.0.0.0/0"), keyed(Verb::Play, "file")]);
     for policy in [Policy::default(), ruled, with_webhook()] {
