@@ -1,7 +1,7 @@
 // The browser of tools/bench-webrtc-delay: webrtc-delay.cjs EDGE EDGE MEDIAMTX SECONDS ROUNDS
 
 /**
- * Runs in the page. Each published picture shows its number as bars, and a delay ends when the viewer has decoded that picture.
+ * Runs in the page. Each published frame shows its number as bars, and a delay ends when the viewer has decoded that frame.
  * @param {{routes: Record<string, string[]>, name: string, seconds: number}} plan
  * @returns {Promise<string>}
  */
@@ -64,7 +64,7 @@ async function measure({ routes, name, seconds }) {
   kept.forEach((it) => it.connection.close());
   const show = (/** @type {typeof results[0]} */ { server, first, delays }) => {
     const median = [...delays].sort((a, b) => a - b)[delays.length >> 1];
-    return `${server} ${median?.toFixed(0)} ms (median of ${delays.length}), first picture after ${first.toFixed(0)} ms`;
+    return `${server} ${median?.toFixed(0)} ms (median of ${delays.length}), first frame after ${first.toFixed(0)} ms`;
   };
   return results.map(show).join("; ");
 }

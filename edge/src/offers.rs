@@ -53,7 +53,7 @@ pub(crate) enum Rejection {
     Invalid(Fault),
     /// Client and stream have nothing in common.
     Unplayable(Fault),
-    /// Another publisher has the stream's name, or a viewer asks for a stream that nobody publishes.
+    /// The offer conflicts with the stream's state: a publisher finds the name in use, or a viewer finds no publisher.
     Conflict(Fault),
     /// The client may try again.
     Unavailable(Fault),

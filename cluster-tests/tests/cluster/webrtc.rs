@@ -16,10 +16,10 @@ use selvage_cluster_tests::lab::peer::Ffmpeg;
 use crate::jobs::stage::{encoder, with_ffmpeg};
 use crate::product::site::Site;
 
-/// Each picture shows its number as 13 black or white bars, the lowest bit first.
+/// Each frame shows its number as 13 black or white bars, the lowest bit first.
 const NUMBERS: &str = "nullsrc=s=13x1:r=25,format=gray,geq=lum='255*mod(floor(N/pow(2,X)),2)',scale=208:64:flags=neighbor";
 
-/// Five minutes of numbered pictures and a tone of 1 kHz, as OBS encodes by default: B-frames, AAC, and 8.3 s between key frames.
+/// Five minutes of numbered frames and a tone of 1 kHz, as OBS encodes by default: B-frames, AAC, and 8.3 s between key frames.
 fn like_obs() -> PathBuf {
     let video =
         "-pix_fmt yuv420p -c:v libx264 -preset veryfast -bf 2 -b_strategy 0 -g 208 -sc_threshold 0";

@@ -43,7 +43,7 @@ pub(crate) struct Reader {
     found: VecDeque<Found>,
     /// It has read everything since the stream changed.
     is_current: bool,
-    /// It joins only after the past has arrived, since it would begin at an old key frame otherwise.
+    /// The reader joins only after the stream's backlog has arrived, since it would begin at an old key frame otherwise.
     awaits_past: bool,
     /// As in [`State`], of what was told.
     ends: u64,

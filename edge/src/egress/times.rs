@@ -20,7 +20,7 @@ pub(super) struct Times {
 
 enum Timeline {
     Continuous(Box<Continuous>),
-    /// The stamps of one publish.
+    /// The reader gets the times of each publish's own timeline. The epoch names the current publish.
     OfPublish(Option<Epoch>, timeline::Reader),
 }
 

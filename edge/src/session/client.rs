@@ -53,7 +53,7 @@ pub(crate) enum Newcomer {
     Client(Rc<Client>),
     /// A client that speaks HTTP.
     Visitor(Visitor),
-    /// A connection of a WebRTC session, with its client's address.
+    /// An ICE-TCP connection of a WebRTC client, and the client's address.
     Ice(tokio::net::TcpStream, SocketAddr, Admitted),
 }
 

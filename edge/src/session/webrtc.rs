@@ -41,7 +41,7 @@ struct Inner {
     waiting: Permits,
     viewers: Arc<Semaphore>,
     readers: Readers,
-    /// For the renditions that a viewer reads beside its stream. They do not count it again.
+    /// Opens the renditions that a viewer reads beside its stream, without counting that viewer twice.
     side_readers: Readers,
     convert: Convert,
     /// How long after a request to reconnect a draining edge closes a session.

@@ -12,7 +12,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// With room for so many bytes, as far as one batch can have them.
+    /// An empty batch with capacity for these bytes, up to the size limit of a batch.
     pub(crate) fn with_room(bytes: usize) -> Self {
         Self {
             bytes: Vec::with_capacity(bytes.min(BATCH)),

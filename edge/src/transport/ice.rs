@@ -50,7 +50,7 @@ pub(crate) struct Packet {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The way that a packet has come, and that packets go back.
+/// The UDP path or TCP connection on which a packet has arrived, and on which replies leave.
 #[derive(Clone)]
 pub(crate) enum Link {
     Udp(Path),

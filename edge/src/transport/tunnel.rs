@@ -79,7 +79,7 @@ impl Tunnels {
         self.0.passage.clone()
     }
 
-    /// Exchanges requests with other edges, through the origins at these addresses. `webrtc` answers those about its sessions.
+    /// Exchanges requests with other edges, through the origins at these addresses. `webrtc` answers the requests about WebRTC sessions.
     pub(crate) fn run(
         &self,
         link: LinkSetup,

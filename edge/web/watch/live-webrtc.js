@@ -10,7 +10,7 @@ const LOOK_EVERY_MS = 500;
 /** After so many looks without a packet, the page shows that it waits. */
 const SILENT_AFTER = 6;
 
-/** After so many looks with packets but without a picture, or without audio, WebRTC is given up. A conversion starts sooner. */
+/** After so many looks with packets but without a decoded frame, or without audio, WebRTC is given up. A conversion starts sooner. */
 const LACKING_AFTER = 20;
 
 /**
@@ -67,7 +67,7 @@ async function observe(connection, tracks, signal) {
     const packets = [ofVideo?.packetsReceived ?? 0, ofAudio?.packetsReceived ?? 0];
     const [hasVideo, hasAudio] = packets.map((count, index) => count > before[index]);
     before = packets;
-    // A video element plays nothing until its video track has had a picture.
+    // A video element plays nothing until its video track has had a frame.
     if (isAudioOnly !== (packets[0] === 0 && packets[1] > 0)) {
       isAudioOnly = !isAudioOnly;
       video.srcObject = new MediaStream(tracks.slice(Number(isAudioOnly)));

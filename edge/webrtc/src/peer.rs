@@ -45,7 +45,7 @@ pub struct Peer {
     closed: Option<Closed>,
 }
 
-/// Who makes and numbers the packets of a track. That cannot change, because `str0m` does not tell its sequence numbers.
+/// Whether this crate or `str0m` makes and numbers the packets of a track. That cannot change, because `str0m` does not tell its sequence numbers.
 #[derive(Clone, Copy)]
 enum Numbering {
     /// This crate, which can cut only H.264 and Opus. It has sent so many packets.
@@ -55,7 +55,7 @@ enum Numbering {
 
 const H264: FourCc = FourCc(*b"avc1");
 
-/// What a [`Peer`] puts out.
+/// An output of [`Peer::poll`].
 #[derive(Debug)]
 pub enum Output {
     /// A packet for the client.

@@ -10,7 +10,7 @@ from release import NAME, ONE_ORIGIN, Release
 
 PEERS = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parents[3] / "target"), "peers").resolve()
 
-# Prints a line for every 25 pictures, with the number of the connection that has shown them.
+# Prints a line for every 25 frames, with the number of the connection that has shown them.
 VIEWER = """
 (async () => {
   const { chromium } = require("playwright-core");

@@ -27,7 +27,7 @@ pub enum Conversion {
 pub struct Needs {
     /// The codecs that the viewer has offered for video and for audio. A list is empty if the viewer does not want the track.
     offered: [Vec<FourCc>; 2],
-    /// The stream's codecs.
+    /// The codecs of the stream's video and audio, once a frame has shown them.
     codecs: [Option<FourCc>; 2],
     video_config: Bytes,
     /// The presentation time of the last video frame.

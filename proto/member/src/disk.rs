@@ -12,7 +12,7 @@ use ledger::{Command, Request, object};
 pub const HANGING_AFTER: Duration = Duration::from_secs(3);
 
 /// How long an origin repeats a failed write before it may leave. Origins whose disks fail at the same entry learn of each
-/// other's failure meanwhile. It waits as long again after it has found the others healthy.
+/// other's failure meanwhile. An origin that finds the others healthy waits as long again, and checks once more.
 pub const FAILING_FOR: Duration = Duration::from_secs(1);
 
 /// The longest time that counts between two checks. There is a check at every tick.

@@ -39,7 +39,7 @@ impl Page {
         })
     }
 
-    /// Waits for the tone, and for two more seconds of pictures with this height.
+    /// Waits for the tone, and for two more seconds of frames with this height.
     #[track_caller]
     fn sees(&mut self, height: u32) -> Value {
         let seen = self.ask("see", &json!({"pictures": 50, "height": height}));
@@ -47,7 +47,7 @@ impl Page {
         seen
     }
 
-    /// As [`Self::sees`], and all pictures of the session have come in order.
+    /// As [`Self::sees`], and checks that all frames of the session have arrived in order.
     #[track_caller]
     fn sees_in_order(&mut self) -> Value {
         let seen = self.sees(64);

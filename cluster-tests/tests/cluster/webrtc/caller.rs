@@ -127,7 +127,7 @@ impl Caller {
     #[track_caller]
     pub(crate) fn until_more(&mut self, video: usize, audio: usize) {
         self.received.clear();
-        let what = format!("{video} pictures and {audio} packets of audio arrive");
+        let what = format!("{video} video frames and {audio} packets of audio arrive");
         self.until(&what, |it| {
             it.count(Kind::Video) >= video && it.count(Kind::Audio) >= audio
         });

@@ -3,7 +3,7 @@
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 let viewer = null;
 
-/** The number that a picture shows as 13 bars. */
+/** The number that a frame shows as 13 bars. */
 function numberOf(frame, canvas) {
   canvas.drawImage(frame, 0, 0, 13 * 8, 8);
   const { data } = canvas.getImageData(0, 4, 13 * 8, 1);
@@ -48,7 +48,7 @@ globalThis.commands = {
     return location;
   },
 
-  /** Waits for so many further pictures, the last one with this height, and for the tone of 1 kHz. */
+  /** Waits for so many further frames, the last one with this height, and for the tone of 1 kHz. */
   async see({ pictures, height }) {
     const [wanted, levels] = [viewer.numbers.length + pictures, new Float32Array(512)];
     const hasTone = () => {

@@ -34,7 +34,7 @@ fn viewers_at_two_edges_share_one_conversion_of_each_track_and_count_once() {
     let _encoder = publish_by_rtmp(&like_obs(), site.public(0), "a");
     let mut viewers = [0, 1].map(|it| until_answered(site.public(it), "/live/a/whep").connect());
     for viewer in &mut viewers {
-        viewer.until("a picture arrives", |it| it.count(Kind::Video) > 0);
+        viewer.until("a video frame arrives", |it| it.count(Kind::Video) > 0);
         let first = viewer.received.iter().find(|it| it.kind == Kind::Video);
         // A parameter set of the Baseline profile, which has no B-frames.
         assert!(

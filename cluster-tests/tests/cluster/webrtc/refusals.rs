@@ -1,4 +1,4 @@
-//! What a client is told about an offer that gets no answer.
+//! The status and the message with which an edge refuses an offer.
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::http::Request;

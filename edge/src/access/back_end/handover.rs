@@ -1,4 +1,5 @@
-//! Moves an allowance to the edge that takes a session over. The back end is asked once, and told of one end.
+//! Passes the authorization webhook's answer to the edge that takes a session over. So the webhook gets one request for the
+//! session, and one notification of its end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ pub(crate) struct Permission {
     pub(super) epoch: u64,
     pub(super) renamed: Option<String>,
     pub(super) is_own: bool,
-    /// How much longer it lasts.
+    /// How much longer the webhook's answer is valid.
     pub(super) lasts: Option<Duration>,
 }
 

@@ -98,7 +98,7 @@ impl Readers {
     /// Begins to read a stream for a viewer.
     ///
     /// # Errors
-    /// The process cannot afford another stream.
+    /// The memory budget has no room for another stream.
     pub(crate) fn watch(&self, grant: &Grant<Play>) -> Result<Reader, Short> {
         self.join_with(grant, || {
             self.streams.charge(grant.stream(), grant.account())

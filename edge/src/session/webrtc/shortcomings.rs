@@ -52,7 +52,7 @@ impl Shortcomings {
         this
     }
 
-    /// A viewer lacks a track of a stream for this cause, or has it.
+    /// Records why viewers lack a track of a stream, or with `None` that they have it.
     pub(super) fn set_lacking(&self, stream: String, track: Conversion, cause: Option<String>) {
         let lacked = &mut self.state().lacked;
         lacked.remove(&(stream.clone(), track));
@@ -61,7 +61,7 @@ impl Shortcomings {
         }
     }
 
-    /// No check of a client has arrived, or one has.
+    /// Records why a client has not reached the server, or with `None` that one has.
     pub(super) fn set_unreached(&self, cause: Option<String>) {
         self.state().unreached = cause.map(|cause| (Instant::now(), cause));
     }

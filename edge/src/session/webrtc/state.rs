@@ -39,7 +39,7 @@ pub(super) struct State {
     charged: u64,
 }
 
-/// The way from a publisher's frames to the ingest.
+/// Passes a WHIP publisher's frames to the ingest.
 pub(super) struct Inflow {
     pub(super) publication: Publication,
     pub(super) intake: Intake,
@@ -80,7 +80,7 @@ impl State {
         }
     }
 
-    /// The first reason counts.
+    /// Ends the session. If it has already ended, the earlier reason stays.
     pub(super) fn end(&mut self, ending: Ending) {
         self.ending.get_or_insert(ending);
     }

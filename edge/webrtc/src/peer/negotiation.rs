@@ -35,7 +35,7 @@ const UNREADABLE: Refusal = Refusal::Invalid(
     "The offer cannot be read, or lacks the ICE password or the fingerprint of a certificate.",
 );
 
-/// A negotiated track.
+/// The video or audio track on which offer and answer agree.
 #[derive(Debug)]
 pub(super) struct Track {
     pub(super) mid: Mid,

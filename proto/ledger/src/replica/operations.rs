@@ -1,7 +1,7 @@
 //! Increments, appends and presence of the edge's clients.
 //!
 //! One entry is under way at a time, and the next takes everything that has arrived meanwhile. So the number of entries
-//! does not grow with the number of clients. Entries for crowded objects also keep a distance: otherwise a steady flow of
+//! does not grow with the number of clients. Entries for crowded objects also have a minimum interval: otherwise a steady flow of
 //! operations would keep the origins writing small entries as fast as they can.
 
 use std::collections::{BTreeMap, VecDeque};

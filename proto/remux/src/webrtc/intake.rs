@@ -9,7 +9,7 @@ use crate::rtp::{Audio, Format, Packet, Reader, Video};
 /// A request for a key frame is repeated after this time. OBS and FFmpeg ignore all of them.
 const ASK_AGAIN_MS: i64 = 500;
 
-/// See the [module](self). Times are milliseconds of a monotonic clock.
+/// The media of one WHIP publisher. In all methods, times are milliseconds of a monotonic clock.
 #[derive(Debug)]
 pub struct Intake {
     reader: Reader,
@@ -17,7 +17,7 @@ pub struct Intake {
     first: [Option<u32>; 2],
     /// Sender reports that have come before the first frame of their track.
     early_reports: [Option<(u32, u64)>; 2],
-    /// When a key frame is asked for. Browsers make one only then.
+    /// When the publisher must next be asked for a key frame. Browsers send key frames only on request.
     ask_at: Option<i64>,
     asked: Option<i64>,
 }

@@ -27,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(5);
 /// The frames of this much sending time leave at once.
 const BURST: Duration = Duration::from_millis(25);
 
-/// See the [module](self). `now` is the time since the session began.
+/// The timestamps and the pacing of one WHEP viewer. In all methods, `now` is the time since the session began.
 #[derive(Debug, Default)]
 pub struct Playout {
     /// The least delay that the frames of each track have had, video first: the send time minus the presentation time, in ms.
@@ -46,7 +46,7 @@ pub struct Playout {
 pub struct Sample {
     /// The RTP timestamp, without its wraps.
     pub ticks: u64,
-    /// How long ago the frame belongs, on the clock that both tracks share.
+    /// How long ago the frame was due, on the clock that both tracks share.
     pub age: Duration,
     /// H.264 and HEVC have start codes, and parameter sets before each key frame.
     pub data: Vec<u8>,

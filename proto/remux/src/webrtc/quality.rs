@@ -13,7 +13,7 @@ const OVERHEAD: u64 = 200_000;
 /// A better level needs this many percent of its bit rate, so that the choice does not swing.
 const RESERVE_PERCENT: u64 = 120;
 
-/// How long the estimate must call for a worse level, and for a better one.
+/// How long the bandwidth estimate must stay too low before the quality steps down, and high enough before it steps up.
 const DOWN_AFTER: Duration = Duration::from_secs(1);
 const UP_AFTER: Duration = Duration::from_secs(5);
 
@@ -30,7 +30,7 @@ const WINDOW_MS: u64 = 4_000;
 /// The key frame at which a reader begins may be seconds old. It is used only if playback steps back by at most this many milliseconds.
 const BACK_MS_MAX: u64 = 300;
 
-/// See the [module](self). `now` is the time since the session began.
+/// The choice of quality for one WHEP viewer. In all methods, `now` is the time since the session began.
 #[derive(Debug)]
 pub struct Quality {
     levels: Vec<Level>,
@@ -53,7 +53,7 @@ struct Level {
     bitrate: u64,
     config: Option<Frame>,
     has_had_key: bool,
-    /// When it last had a frame, or became the target.
+    /// When the level last had a frame, or became the target.
     heard: Duration,
     avoided_until: Duration,
 }
