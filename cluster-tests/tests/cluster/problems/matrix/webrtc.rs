@@ -1,5 +1,6 @@
 //! WHEP viewers that lack a track, and a client that cannot reach the announced address.
 
+use selvage_cluster_tests::lab::PLAYER;
 use selvage_cluster_tests::lab::peer::Ffmpeg;
 
 use crate::jobs::stage::encoder;
@@ -26,7 +27,9 @@ pub(super) fn clients(timeouts: Timeouts) {
     let cause = format!("announced udp://{}", edge.ip());
     scene.begins("webrtc_unreachable node edge-0", &cause);
 
+    // The name is refused for as long as the first encoder sends.
     first.terminate();
+    first.wait(PLAYER);
     let _second = encode("libopus");
     until_answered(edge, "/live/a/whep")
         .connect()
