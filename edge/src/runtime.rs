@@ -5,3 +5,4 @@ pub(crate) mod mailbox;
 pub(crate) mod random;
 pub(crate) mod rates;
 pub(crate) mod timer;
+pub(crate) mod turn;

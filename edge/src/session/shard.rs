@@ -35,6 +35,7 @@ use crate::limits::INBOX_BATCH;
 use crate::observe::metrics::{EdgeMetrics, Handshakes};
 use crate::observe::trace::DeliverySpan;
 use crate::runtime::timer::sleep_until;
+use crate::runtime::turn;
 use crate::session::client::{self, Client, ClientsReport, Newcomer, Visitor};
 use crate::session::context::{self, Context};
 use crate::session::neutral::{Host, Served};
@@ -192,13 +193,13 @@ impl Shard {
                 () = sleep_until(viewers.flush_at()) => {}
                 () = self.until_empty(), if self.context.is_closing.get() => return,
             }
+            let began = Instant::now();
             for event in ready.drain(..) {
                 self.handle(event);
             }
             self.flush_updated();
             viewers.flush();
-            // The clients' own tasks get their turn.
-            tokio::task::yield_now().await;
+            turn::pass(began.elapsed()).await;
         }
     }
 
