@@ -79,10 +79,14 @@ pub const ENTRY_APPENDS: usize = 16;
 /// How often operations that wait for a lock, or for the cluster to enable them, are tried again.
 pub const OPERATIONS_TICK: Duration = Duration::from_millis(50);
 
-/// The least time between two entries with operations on objects that have [`GATHER_FROM`] subscribers.
-pub const GATHER_FOR: Duration = Duration::from_millis(25);
+/// The least time between two entries with operations on crowded objects, for each subscriber at this edge. That is about half
+/// of the time for which the answers wait in the [pacer](super::Pacer) anyway.
+pub const GATHER_PER_SUBSCRIBER: Duration = Duration::from_micros(20);
 
-/// With this many subscribers at an edge, the answer to an operation waits longer for its batch than for [`GATHER_FOR`].
+/// The limit of that time.
+pub const GATHER_MAX: Duration = Duration::from_millis(100);
+
+/// Operations on an object with fewer subscribers at this edge do not wait.
 pub const GATHER_FROM: usize = 1_000;
 
 /// How long a client that may reconnect stays present after its connection has ended.

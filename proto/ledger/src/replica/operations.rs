@@ -26,8 +26,8 @@ pub(super) struct Operations {
     proposed: Vec<Waiting>,
     /// The object that the last entry ended with. The next entry begins after it, so that each object gets its turn.
     last: Option<ObjectKey>,
-    /// Operations on crowded objects gather until this time. `None` after a full entry.
-    gather_until: Option<Instant>,
+    /// When the last entry was proposed. `None` after a full entry, which the next one follows at once.
+    gathering_since: Option<Instant>,
     /// [`Action::Depart`] for clients that may still reconnect, in the order of their times.
     departures: VecDeque<(Instant, Waiting)>,
     /// Bytes of all of them.
@@ -209,8 +209,7 @@ impl Replica {
         if !is_ready || !self.operations.proposed.is_empty() {
             return;
         }
-        let gather_until = self.operations.gather_until.filter(|at| now < *at);
-        if let Some(at) = gather_until.filter(|_| self.do_only_crowds_wait()) {
+        if let Some(at) = self.gather_until().filter(|at| now < *at) {
             return self.timers.set(Timer::Gathered, at);
         }
         self.fill_entry();
@@ -218,21 +217,23 @@ impl Replica {
         let operations: Vec<_> = proposed.map(|it| it.operation.clone()).collect();
         if !operations.is_empty() {
             let is_full = self.operations.last.is_some();
-            self.operations.gather_until = (!is_full).then(|| now + limits::GATHER_FOR);
+            self.operations.gathering_since = (!is_full).then_some(now);
             self.push_own(room::Request::Operate(operations).into(), Bytes::new());
             self.pump(self.own, now);
         }
     }
 
-    /// Whether operations wait, and all of them are for crowded objects.
-    fn do_only_crowds_wait(&self) -> bool {
+    /// When the waiting operations are due, if all of them are for crowded objects. The smallest crowd decides.
+    fn gather_until(&self) -> Option<Instant> {
+        let since = self.operations.gathering_since?;
         let queues = self.operations.queues.iter();
-        let mut waiting = queues.filter(|(_, it)| !it.waiting.is_empty()).peekable();
-        waiting.peek().is_some()
-            && waiting.all(|(key, _)| {
-                let object = self.objects.get(key);
-                object.is_some_and(|it| it.subscribers.len() >= limits::GATHER_FROM)
-            })
+        let waiting = queues.filter(|(_, it)| !it.waiting.is_empty());
+        let crowds =
+            waiting.map(|(key, _)| self.objects.get(key).map_or(0, |it| it.subscribers.len()));
+        let smallest = crowds.min().filter(|it| *it >= limits::GATHER_FROM)?;
+        let time =
+            limits::GATHER_PER_SUBSCRIBER.saturating_mul(smallest.try_into().unwrap_or(u32::MAX));
+        Some(since + time.min(limits::GATHER_MAX))
     }
 
     fn fill_entry(&mut self) {

@@ -35,7 +35,7 @@ fn entries_for_increments(subscribers: usize) -> usize {
         replica.handle_operation(who.subscriber(), CallId(1), operation, now);
         lab.pass(Duration::from_millis(1));
     }
-    lab.pass(limits::GATHER_FOR);
+    lab.pass(limits::GATHER_MAX);
     let results = lab.rest(0).into_iter().filter_map(|it| match it {
         Output::Operated { result, .. } => Some(result),
         _ => None,
@@ -48,5 +48,6 @@ fn entries_for_increments(subscribers: usize) -> usize {
 #[test]
 fn only_the_operations_of_a_crowd_wait_for_each_other() {
     assert_eq!(entries_for_increments(limits::GATHER_FROM - 1), 100);
-    assert_eq!(entries_for_increments(limits::GATHER_FROM), 5);
+    assert_eq!(entries_for_increments(limits::GATHER_FROM), 6);
+    assert_eq!(entries_for_increments(3 * limits::GATHER_FROM), 3);
 }
