@@ -221,24 +221,23 @@ fn note(
 }
 
 /// Walks through the events of a message of type 19. `None` if it is truncated.
+///
+/// The object has only one slot and one handler, so their names are skipped.
 fn scan(body: &[u8], note: &mut impl FnMut(Seen)) -> Option<()> {
-    // The number after a name, which has a length of two bytes. An AMF0 number has a marker.
-    let number_after = |name: &str, data: &[u8]| {
-        let number = data.get(2..)?.strip_prefix(name.as_bytes())?.get(1..9)?;
-        Some(f64::from_be_bytes(number.try_into().ok()?))
-    };
+    // A name has a length of two bytes, and an AMF0 value has a marker.
+    const COUNT_AT: usize = 5 + 2 + SLOT.len() + 1;
+    const MESSAGE_AT: usize = 5 + 1 + 2 + HANDLER.len() + 1;
     // The header has the name, the version and the flags.
-    let mut rest = body.get(2 + OBJECT.len() + 12..)?;
-    while let Some(([kind, length @ ..], after)) = rest.split_first_chunk::<5>() {
-        let (data, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-        let seen = match kind {
-            4 => number_after(SLOT, data).map(Seen::Count),
-            6 => number_after(HANDLER, data.get(1..)?).map(Seen::Message),
-            11 => Some(Seen::Subscribed),
-            _ => None,
-        };
-        seen.into_iter().for_each(&mut *note);
-        rest = after;
+    let mut at = 2 + OBJECT.len() + 12;
+    let number = |at: usize| Some(f64::from_be_bytes(*body.get(at..)?.first_chunk()?));
+    while let [kind, l0, l1, l2, l3, ..] = *body.get(at..)? {
+        match kind {
+            4 => note(Seen::Count(number(at + COUNT_AT)?)),
+            6 => note(Seen::Message(number(at + MESSAGE_AT)?)),
+            11 => note(Seen::Subscribed),
+            _ => {}
+        }
+        at += 5 + u32::from_be_bytes([l0, l1, l2, l3]) as usize;
     }
     Some(())
 }
