@@ -63,9 +63,9 @@ pub fn packets(input: &[u8]) -> Option<usize> {
                 kind: Kind::Video,
                 codec: FourCc(*b"avc1"),
                 ticks,
-                data: [&[0, 0, 1], packet].concat(),
+                data: [&[0, 0, 1], packet].concat().into(),
             };
-            client.send(frame, 0, now);
+            client.send(frame, <[u8]>::to_vec, 0, now);
         }
         let mut from_server = outputs(&mut server, now);
         if pause & 1 == 1 {

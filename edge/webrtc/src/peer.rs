@@ -3,21 +3,25 @@
 mod call;
 mod negotiation;
 mod payloads;
+mod unwritten;
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use bytes::Bytes;
 use model::{FourCc, Kind};
 use str0m::bwe::{Bitrate, BweKind};
 use str0m::media::{Frequency, KeyframeRequestKind, MediaTime, Mid};
 use str0m::net::{Protocol, Receive};
-use str0m::rtp::RtpWrite;
 use str0m::{Event, Input, Rtc, RtcError};
 
 pub use self::call::Call;
 use self::negotiation::{Track, fourcc, negotiate};
+use self::payloads::Payloads;
+use self::unwritten::Unwritten;
 use crate::offer::index;
 use crate::{Answer, Endpoint, Identity, Offer, Refusal};
 
@@ -38,6 +42,7 @@ pub struct Peer {
     tracks: [Option<Track>; 2],
     /// For video and for audio, from their first frames on.
     numberings: [Option<Numbering>; 2],
+    unwritten: VecDeque<Unwritten>,
     deadline: Instant,
     /// The time that `str0m` was last told, and the real time then.
     told: (Instant, Instant),
@@ -79,7 +84,7 @@ pub enum Output {
     Closed(Closed),
 }
 
-/// A frame. H.264 and HEVC have start codes.
+/// A frame. Received H.264 and HEVC have start codes.
 #[derive(Debug)]
 pub struct Media<D> {
     /// Video or audio.
@@ -125,6 +130,7 @@ impl Peer {
             rtc: Some(Box::new(rtc)),
             tracks,
             numberings: [None; 2],
+            unwritten: VecDeque::new(),
             deadline: now,
             told: (now, now),
             closed: None,
@@ -160,7 +166,16 @@ impl Peer {
 
     /// Sends a frame to a viewer. Frames of both tracks with the same `clock` are played together. `profile` is the
     /// `profile_idc` of H.264.
-    pub fn send(&mut self, media: Media<Vec<u8>>, profile: u8, clock: Instant) {
+    ///
+    /// `for_rtp` gives video its start codes, if the codec has any. Its result must depend only on the frame, because viewers that get
+    /// the same memory share one result.
+    pub fn send(
+        &mut self,
+        media: Media<Bytes>,
+        for_rtp: impl FnOnce(&[u8]) -> Vec<u8>,
+        profile: u8,
+        clock: Instant,
+    ) {
         let Some(Track { mid, formats }) = &self.tracks[index(media.kind)] else {
             return;
         };
@@ -181,44 +196,30 @@ impl Peer {
         let Numbering::Own(sent) = self.numberings[index(media.kind)].get_or_insert(first) else {
             let time = MediaTime::new(media.ticks, Frequency::NINETY_KHZ);
             self.guard(|rtc| match rtc.writer(mid) {
-                Some(writer) => writer.write(payload_type, clock, time, media.data),
+                Some(writer) => writer.write(payload_type, clock, time, for_rtp(&media.data)),
                 None => Ok(()),
             });
             return;
         };
-        let (whole, cut);
         let payloads = if is_audio {
-            whole = [Arc::from(media.data)];
-            &whole[..]
+            Payloads::from([Arc::from(&media.data[..])])
         } else if is_h264 {
-            cut = payloads::of_h264(media.data);
-            &cut[..]
+            payloads::of_h264(media.data, for_rtp)
         } else {
             return;
         };
         let numbers = *sent..*sent + payloads.len() as u64;
         *sent = numbers.end;
-        let stamp = model::MediaTime(media.ticks).wire();
-        self.guard(|rtc| {
-            let mut api = rtc.direct_api();
-            let Some(stream) = api.stream_tx_by_mid(mid, None) else {
-                return Ok(());
-            };
-            // The first sequence number is random, as the SSRC is (RFC 3550, 5.1).
-            let first = u64::from(*stream.ssrc() >> 17);
-            for (number, payload) in numbers.clone().zip(payloads) {
-                let is_last = number + 1 == numbers.end;
-                let packet = RtpWrite::new(
-                    payload_type,
-                    (first + number).into(),
-                    stamp,
-                    clock,
-                    payload.clone(),
-                );
-                stream.write_rtp(packet.marker(is_last && !is_audio).nackable(!is_audio));
-            }
-            Ok(())
-        });
+        let frame = Unwritten {
+            mid,
+            payload_type,
+            is_audio,
+            stamp: model::MediaTime(media.ticks).wire(),
+            clock,
+            payloads,
+            numbers,
+        };
+        self.unwritten.extend(self.rtc.is_some().then_some(frame));
     }
 
     /// Whether video has begun as H.264. It cannot change its codec then.
@@ -295,8 +296,14 @@ impl Peer {
                     self.guard(|rtc| rtc.handle_input(Input::Timeout(time)));
                 }
                 str0m::Output::Timeout(due) => {
-                    self.deadline = due.max(now + Duration::from_millis(1));
-                    return None;
+                    let Some(mut frame) = self.unwritten.pop_front() else {
+                        self.deadline = due.max(now + Duration::from_millis(1));
+                        return None;
+                    };
+                    if self.guard(|rtc| Ok(frame.write_some(rtc))) == Some(true) {
+                        self.unwritten.push_front(frame);
+                    }
+                    idle = 0;
                 }
             }
         }

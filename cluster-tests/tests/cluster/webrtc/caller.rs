@@ -139,9 +139,9 @@ impl Caller {
             kind: Kind::Video,
             codec: FourCc(*b"avc1"),
             ticks,
-            data,
+            data: data.into(),
         };
-        self.peer.send(frame, 0, Instant::now());
+        self.peer.send(frame, <[u8]>::to_vec, 0, Instant::now());
         self.drain();
     }
 

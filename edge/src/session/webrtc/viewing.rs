@@ -11,7 +11,7 @@ use remux::webrtc::{Playout, Verdict};
 use segment::inventory::Inventory;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
-use webrtc::{Media, Peer};
+use webrtc::Media;
 
 use super::Shared;
 use super::ladder::Ladder;
@@ -295,7 +295,7 @@ impl Viewing {
                         }
                     }
                     if self.is_chosen(from, &frame, time, since_begin) {
-                        self.send_frame(&frame, time, &mut state.peer, (since_begin, now));
+                        self.send_frame(&frame, time, state, now);
                     }
                 }
                 (Input::Conversion(track), Next::Skipped | Next::Unpublished) => {
@@ -350,13 +350,8 @@ impl Viewing {
         verdict != Verdict::Drop
     }
 
-    fn send_frame(
-        &mut self,
-        frame: &Frame,
-        time: MediaTime,
-        peer: &mut Peer,
-        (since_begin, now): (Duration, Instant),
-    ) {
+    fn send_frame(&mut self, frame: &Frame, time: MediaTime, state: &mut State, now: Instant) {
+        let (since_begin, peer) = (now.saturating_duration_since(state.began), &mut state.peer);
         let Some(sample) = self.playout.push(frame, time, since_begin) else {
             return;
         };
@@ -372,6 +367,7 @@ impl Viewing {
         };
         peer.send(
             media,
+            |data| self.playout.for_rtp(frame, data),
             self.playout.profile(),
             now.checked_sub(sample.age).unwrap_or(now),
         );

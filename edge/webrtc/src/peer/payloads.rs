@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use str0m::unversioned::{H264Packetizer, Packetizer as _};
 
 /// With its headers and its tag, a packet then has at most the 1,150 bytes that pass every VPN.
@@ -14,20 +14,22 @@ const PAYLOAD_MAX: usize = 1_104;
 const FRAMES_MAX: usize = 32;
 const BYTES_MAX: usize = 1 << 20;
 
-type Payloads = Rc<[Arc<[u8]>]>;
+/// The payloads of the packets of one frame.
+pub(super) type Payloads = Arc<[Arc<[u8]>]>;
 
 thread_local! {
-    /// Frames with their payloads, the newest first.
-    static RECENT: RefCell<VecDeque<(Vec<u8>, Payloads)>> = RefCell::default();
+    /// Frames with their payloads, the newest first. A frame is known by its address, which stays its own while it is held here.
+    static RECENT: RefCell<VecDeque<(Bytes, Payloads)>> = RefCell::default();
 }
 
-/// The payloads of a frame with start codes.
-pub(super) fn of_h264(frame: Vec<u8>) -> Payloads {
+/// The payloads of a frame. `for_rtp` gives it start codes, and is called only for the first viewer.
+pub(super) fn of_h264(frame: Bytes, for_rtp: impl FnOnce(&[u8]) -> Vec<u8>) -> Payloads {
     RECENT.with_borrow_mut(|recent| {
-        if let Some((_, payloads)) = recent.iter().find(|it| it.0 == frame) {
+        let is_same = |known: &Bytes| known.as_ptr_range() == frame.as_ptr_range();
+        if let Some((_, payloads)) = recent.iter().find(|it| is_same(&it.0)) {
             return payloads.clone();
         }
-        let cut = H264Packetizer::default().packetize(PAYLOAD_MAX, &frame);
+        let cut = H264Packetizer::default().packetize(PAYLOAD_MAX, &for_rtp(&frame));
         let payloads: Payloads = cut.into_iter().flatten().map(Arc::from).collect();
         let mut bytes = frame.len();
         let fitting = recent.iter().take(FRAMES_MAX - 1).take_while(|it| {
@@ -45,13 +47,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_frames_share_their_payloads_until_others_have_displaced_them() {
-        let frame = |byte, len| [&[0, 0, 1, 0x41], &vec![byte; len][..]].concat();
-        let first = of_h264(frame(2, 3_000));
+    fn viewers_of_one_frame_share_its_payloads_until_other_frames_have_displaced_them() {
+        let frame = |len| Bytes::from([&[0, 0, 1, 0x41], &vec![2; len][..]].concat());
+        let cut = |frame: &Bytes| of_h264(frame.clone(), <[u8]>::to_vec);
+        let own = frame(3_000);
+        let first = cut(&own);
         assert_eq!(first.len(), 3);
-        assert!(!Rc::ptr_eq(&first, &of_h264(frame(3, 3_000))));
-        assert!(Rc::ptr_eq(&first, &of_h264(frame(2, 3_000))));
-        of_h264(frame(4, BYTES_MAX));
-        assert!(!Rc::ptr_eq(&first, &of_h264(frame(2, 3_000))));
+        // Another stream may have the same bytes, and other parameter sets.
+        assert!(!Arc::ptr_eq(&first, &cut(&frame(3_000))));
+        let again = of_h264(own.clone(), |_| unreachable!("the frame is known"));
+        assert!(Arc::ptr_eq(&first, &again));
+        cut(&frame(BYTES_MAX));
+        assert!(!Arc::ptr_eq(&first, &cut(&own)));
     }
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use model::{Class, FourCc, Frame, Kind, MediaTime};
 use segment::{elementary, transport};
 
@@ -48,8 +49,8 @@ pub struct Sample {
     pub ticks: u64,
     /// How long ago the frame was due, on the clock that both tracks share.
     pub age: Duration,
-    /// H.264 and HEVC have start codes, and parameter sets before each key frame.
-    pub data: Vec<u8>,
+    /// The codec's data, in the memory of the stream. [`Playout::for_rtp`] gives it the form that RTP needs.
+    pub data: Bytes,
 }
 
 impl Playout {
@@ -62,10 +63,10 @@ impl Playout {
             return None;
         }
         let content = elementary::sample(frame)?;
-        let data = match frame.kind {
-            Kind::Video => self.access_unit(frame, &content.data)?,
-            Kind::Audio | Kind::Data => content.data.to_vec(),
-        };
+        if frame.kind == Kind::Video && !self.is_decodable(frame) {
+            return None;
+        }
+        let data = content.data;
         let now_ms = i64::try_from(now.as_millis()).ok()?;
         let shown = time.0.cast_signed() + i64::from(content.composition_ms);
         let index = usize::from(frame.kind == Kind::Audio);
@@ -115,19 +116,27 @@ impl Playout {
         record.and_then(|it| it.data.get(1).copied()).unwrap_or(0)
     }
 
-    fn access_unit(&mut self, frame: &Frame, sample: &[u8]) -> Option<Vec<u8>> {
-        let is_key = frame.class == Class::Key;
-        let has_units = [FourCc(*b"avc1"), FourCc(*b"hvc1")].contains(&frame.codec);
-        if is_key {
+    /// The data of the sample that [`Self::push`] has last returned, for this frame. H.264 and HEVC get start codes, and parameter
+    /// sets before each key frame.
+    #[must_use]
+    pub fn for_rtp(&self, frame: &Frame, data: &[u8]) -> Vec<u8> {
+        match &self.video {
+            Some(Some(video)) if has_units(frame) => {
+                video.access_unit(data, frame.class == Class::Key)
+            }
+            Some(_) | None => data.to_vec(),
+        }
+    }
+
+    /// Whether the viewer has had a key frame, and the parameter sets that the codec needs.
+    fn is_decodable(&mut self, frame: &Frame) -> bool {
+        if frame.class == Class::Key {
             let config = self.config.as_ref().filter(|it| it.codec == frame.codec);
             let described = transport::Video::new(config.cloned().as_slice(), frame);
             // Without a configuration, only some key frames may have the parameter sets.
             self.video = Some(described.or(self.video.take().flatten()));
         }
-        match self.video.as_ref()? {
-            _ if !has_units => Some(sample.to_vec()),
-            video => Some(video.as_ref()?.access_unit(sample, is_key)),
-        }
+        (self.video.as_ref()).is_some_and(|it| it.is_some() || !has_units(frame))
     }
 
     /// `None` if the frame is dropped, because audio cannot be played faster. `gained` is how much the frame has lowered the delay.
@@ -142,4 +151,9 @@ impl Playout {
         self.next_audio_ticks = ticks + len;
         Some(ticks)
     }
+}
+
+/// Whether the codec has NAL units.
+fn has_units(frame: &Frame) -> bool {
+    [FourCc(*b"avc1"), FourCc(*b"hvc1")].contains(&frame.codec)
 }

@@ -48,9 +48,9 @@ impl Path {
                     kind: Kind::Video,
                     codec: FourCc(*b"avc1"),
                     ticks: 90 * self.ms,
-                    data: [&[0, 0, 1], &unit[..]].concat(),
+                    data: [&[0, 0, 1], &unit[..]].concat().into(),
                 };
-                self.server.send(frame, 0, now);
+                self.server.send(frame, <[u8]>::to_vec, 0, now);
                 self.server.probe_for(2_100_000);
             }
             while let Some((_, packet)) = self.flying[0].pop_front_if(|it| it.0 <= now) {

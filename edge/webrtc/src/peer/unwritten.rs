@@ -1,0 +1,55 @@
+//! Gives `str0m` the packets of a frame a few at a time.
+//!
+//! Its queue takes 440 bytes for each packet and never shrinks, so every viewer would keep the room for the largest key frame.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use str0m::Rtc;
+use str0m::media::{Mid, Pt};
+use str0m::rtp::RtpWrite;
+
+use super::payloads::Payloads;
+
+const PACKETS_AT_ONCE: usize = 16;
+
+/// A frame whose packets are not all written.
+pub(super) struct Unwritten {
+    pub(super) mid: Mid,
+    pub(super) payload_type: Pt,
+    pub(super) is_audio: bool,
+    pub(super) stamp: u32,
+    pub(super) clock: Instant,
+    pub(super) payloads: Payloads,
+    /// The numbers of the remaining packets, counted from the first packet of the track.
+    pub(super) numbers: Range<u64>,
+}
+
+impl Unwritten {
+    /// Writes the next packets. Returns whether more remain.
+    pub(super) fn write_some(&mut self, rtc: &mut Rtc) -> bool {
+        let mut api = rtc.direct_api();
+        let Some(stream) = api.stream_tx_by_mid(self.mid, None) else {
+            return false;
+        };
+        // The first sequence number is random, as the SSRC is (RFC 3550, 5.1).
+        let first = u64::from(*stream.ssrc() >> 17);
+        let (written, end) = (
+            self.payloads.len() - self.numbers.size_hint().0,
+            self.numbers.end,
+        );
+        let next = self.payloads[written..].iter().take(PACKETS_AT_ONCE);
+        for (payload, number) in next.zip(&mut self.numbers) {
+            let packet = RtpWrite::new(
+                self.payload_type,
+                (first + number).into(),
+                self.stamp,
+                self.clock,
+                payload.clone(),
+            );
+            let packet = packet.marker(number + 1 == end && !self.is_audio);
+            stream.write_rtp(packet.nackable(!self.is_audio));
+        }
+        !self.numbers.is_empty()
+    }
+}
