@@ -1,4 +1,5 @@
 mod estimate;
+mod frames;
 
 use model::Secret;
 use proptest::prelude::*;
