@@ -1,6 +1,5 @@
 //! WHEP viewers that lack a track, and a client that cannot reach the announced address.
 
-use selvage_cluster_tests::lab::PLAYER;
 use selvage_cluster_tests::lab::peer::Ffmpeg;
 
 use crate::jobs::stage::encoder;
@@ -29,8 +28,9 @@ pub(super) fn clients(timeouts: Timeouts) {
 
     // The name is refused for as long as the first encoder sends.
     first.terminate();
-    first.wait(PLAYER);
+    scene.site.edges[0].until("/overview", |it| it["streams"] == 0);
     let _second = encode("libopus");
+    scene.site.edges[0].until("/overview", |it| it["streams"] == 1);
     until_answered(edge, "/live/a/whep")
         .connect()
         .until_more(25, 50);
