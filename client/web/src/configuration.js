@@ -1,6 +1,7 @@
 // What decoders must know before the first frame, as messages have it.
 
 import { Writer } from "./amf.js";
+import { repairedAvcC } from "./avcc.js";
 import { av1 } from "./sizes.js";
 
 /** What Opus delays, in samples at 48 kHz: the usual of its encoder. */
@@ -22,6 +23,9 @@ export function configuration(config, first) {
     return { codec: name, data: av01(numbers, first) };
   }
   const given = description && bytes(description);
+  if (name === "avc1" && given) {
+    return { codec: name, data: repairedAvcC(given) };
+  }
   return name === "opus"
     ? { codec: "Opus", data: given ?? opus(config.numberOfChannels ?? 2, config.sampleRate ?? 48000) }
     : { codec: name, data: given ?? new Uint8Array(0) };

@@ -14,6 +14,7 @@ macro_rules! modules {
 /// All of them: each loads some of the others.
 pub(super) const MODULES: &[(&str, &str, &str)] = modules![
     "amf.js"
+    "avcc.js"
     "bits.js"
     "buffer.js"
     "call.js"
