@@ -229,9 +229,14 @@ export class NetConnection extends Emitter {
   #limit(attempt, wait) {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
-      const description = this.#socket ? `${this._host} does not answer` : "getToken has not returned a token";
-      this.#end(attempt, new StatusError({ code: "NetConnection.Connect.Failed", description }));
+      this.#end(attempt, this._lateError());
     }, wait);
+  }
+
+  /** The error of a `connect` that is given up now. It names what the attempt waits for. */
+  _lateError() {
+    const description = this.#socket ? `${this._host} does not answer` : "getToken has not returned a token";
+    return new StatusError({ code: "NetConnection.Connect.Failed", description });
   }
 
   /** Closes the connection. */

@@ -51,9 +51,10 @@ export class Edge {
   /** Connects. An existing connection stays until the new one replaces it. @returns {Promise<void>} */
   async dial() {
     const connection = new NetConnection();
-    let isLate = false;
+    /** @type {Error | undefined} */
+    let lateError;
     const late = setTimeout(() => {
-      isLate = true;
+      lateError = connection._lateError();
       connection.close();
     }, DIAL);
     this.#dialling = connection;
@@ -65,9 +66,8 @@ export class Edge {
     } catch (error) {
       // A server that has refused the client may leave the socket open.
       connection.close();
-      const failed = { code: "NetConnection.Connect.Failed", description: `${hostOf(this.uri)} does not answer` };
       this.#dialling = null;
-      this.error = isLate ? new StatusError(failed) : /** @type {Error} */ (error);
+      this.error = lateError ?? /** @type {Error} */ (error);
       this.#again();
       this.#changed();
       throw this.error;

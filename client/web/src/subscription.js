@@ -27,6 +27,9 @@ import { BAD_PERSISTENCE, CALL_FAILED, CLOSED, FAILED, MISSED, NO_READ_ACCESS, S
  * @property {() => void} refresh The data, the presence or the readiness may have changed.
  */
 
+/** How often a refused subscription is tried with fresh tokens. The pauses between dials double, so that takes 15 s or more. */
+const REFRESHES_MAX = 6;
+
 /** Statuses with a position or a number in place of the level. */
 const [FOLLOW, PASSED, POSITION, SENT] = ["Follow", "Passed", "Position", "Sent"].map((name) => `SharedObject.${name}`);
 
@@ -48,8 +51,8 @@ export class Subscription {
   #members = new Set();
   /** An earlier edge of this connection has sent the slots. */
   #isContinued = false;
-  /** Fresh tokens were fetched since an edge last accepted the subscription. */
-  #hasRefreshed = false;
+  /** How often fresh tokens were fetched since an edge last accepted the subscription. */
+  #refreshes = 0;
   /** Locks and unlocks without an answer. */
   #locks = 0;
   /** When a request last got its outcome. */
@@ -282,8 +285,8 @@ export class Subscription {
       this.#handleMessages(events);
     }
     // The token of a standby edge may have expired.
-    if (code === NO_READ_ACCESS && this.#isContinued && !this.#hasRefreshed) {
-      this.#hasRefreshed = true;
+    if (code === NO_READ_ACCESS && this.#isContinued && this.#refreshes < REFRESHES_MAX) {
+      this.#refreshes++;
       if (this.link.refreshTokens()) {
         return;
       }
@@ -305,7 +308,7 @@ export class Subscription {
     const before = new Map(this.slots.values);
     const hasGap = this.#isContinued && !(this.link.isFollowing && position.text);
     [this.isOpening, this.isReady, this.#isContinued, this.version] = [false, true, true, version];
-    [this.hasSlots, this.#hasRefreshed] = [true, false];
+    [this.hasSlots, this.#refreshes] = [true, 0];
     position.text = this.link.isFollowing ? position.text : "";
     this.slots.apply(events, false);
     this.slots.keepEqual(before);

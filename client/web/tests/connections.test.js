@@ -93,16 +93,34 @@ test("a connection is replaced when its token expires, and stays while no token 
   assert.equal(clock.timers, 0);
 });
 
-test("an edge that refuses an object after a switch is dialled with a fresh token, once", async (t) => {
+test("an edge that refuses an object after a switch is dialled with fresh tokens, for a limited time", async (t) => {
   const { edges, clock } = serve(t);
   const connection = new MultiConnection({ getToken: () => "opaque" });
   await connection.connect(URLS);
   const sent = watch((await open(connection, edges[0])).emit("a"));
   await edges[0].lose();
   await edges[1].update(events.status("NoReadAccess"));
-  await clock.pass(1000);
-  assert.equal(sent.outcome, "pending");
-  await edges.findLast(({ resumes }) => resumes.length > 0).update(events.status("NoReadAccess"));
+  const pauses = [500, 1000, 2000, 4000, 8000, 8000];
+  for (const pause of pauses) {
+    await clock.pass(pause);
+    await edges.findLast(({ resumes }) => resumes.length > 0).update(events.status("NoReadAccess"));
+  }
   await clock.pass(20_000);
-  assert.deepEqual([sent.outcome, edges.length], ["SharedObject.Undecided", 4]);
+  assert.deepEqual([sent.outcome, edges.length], ["SharedObject.Undecided", 2 + 2 * pauses.length]);
+});
+
+test("an object continues after its edge has refused several tokens", async (t) => {
+  const { edges, clock } = serve(t);
+  const connection = new MultiConnection({ getToken: () => "opaque" });
+  await connection.connect(URLS[0]);
+  const room = await open(connection, edges[0]);
+  await edges[0].lose();
+  for (const pause of [250, 500, 1000, 2000]) {
+    await clock.pass(pause);
+    await edges.at(-1).update(events.status("NoReadAccess"));
+  }
+  await clock.pass(4000);
+  await edges.at(-1).update(events.useSuccess());
+  assert.equal(room.ready, true);
+  connection.close();
 });

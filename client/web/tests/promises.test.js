@@ -102,6 +102,7 @@ for (const Connection of [NetConnection, MultiConnection]) {
     await clock.pass(20_000);
     assert.match(failed.message, /not logged in/);
     assert.match(late.outcome, /Failed/);
+    assert.match(late.message, /getToken/);
   });
 }
 

@@ -218,6 +218,12 @@ impl Grant<Connect> {
         lock(&self.0.granted).caller().clone()
     }
 
+    /// See [`gate::Caller::invalid_token`].
+    pub(crate) fn invalid_token(&self, gate: &Gate) -> Option<&'static str> {
+        let now = gate.now().unix;
+        lock(&self.0.granted).caller().invalid_token(now)
+    }
+
     /// See [`gate::Grant::folders`].
     pub(crate) fn folders(&self, verb: Verb, unruled: &[String]) -> Vec<String> {
         lock(&self.0.granted).folders(verb, unruled)

@@ -303,6 +303,21 @@ fn signed_token(column: &Column) {
     column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
 }
 
+#[test]
+fn the_log_says_why_a_token_opens_no_shared_object() {
+    let stage = Stage::start("");
+    let edge = stage.edge(
+        1,
+        "[access.tokens]\nabout = ['read']\nkey_file = 'FOLDER/tokens.key'",
+    );
+    let expired = token(r#"{"may":["read"],"on":["live"],"exp":1000}"#);
+    for (token, why) in [(&*expired, "has expired"), ("page", "is no JSON Web Token")] {
+        let visitor = Visitor::with(format!("token={token}"));
+        refuse(Route::Objects(Carrier::Rtmp), &stage, &edge, &visitor);
+        until(why, PLAYER, || edge.node.process.stderr().contains(why));
+    }
+}
+
 fn network(column: &Column) {
     let (stage, from) = (Stage::with_channels(""), |network| {
         rule(&format!("{ALL}\nfrom = ['{network}']"))

@@ -408,7 +408,8 @@ impl State {
             .read()
             .all(|name| grant.may_go_on_reading(name))
         {
-            let why = "The key or token does not allow to read this shared object any more.";
+            let why =
+                "No rule, key or token allows this client to read this shared object any more.";
             self.expel(own, Fault::new("not_allowed", why), now);
         } else if !self.may_stay_present(own, &grant) {
             let why = "The key or token of this client's presence is not valid any more.";

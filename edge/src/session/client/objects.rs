@@ -41,7 +41,7 @@ pub(super) struct Objects {
     wants_positions: bool,
     /// Its application lets no client use shared objects.
     pub(super) is_forbidden: bool,
-    /// Whether it was told why it cannot write.
+    /// Whether the client was told why it lacks access to an object.
     is_told: bool,
     /// The replica knows the client.
     is_known: bool,
@@ -240,23 +240,39 @@ impl State {
         }
     }
 
-    /// Says once why the client cannot write, if it needs a key by default: its users may not know that.
-    fn explain_write_access(&mut self, own: &Client, request: &ObjectRequest) {
+    /// Says once why the client lacks access, if its token is invalid, or if writing needs a key by default.
+    fn explain_access(&mut self, own: &Client, request: &ObjectRequest) {
         let is_write = |ask: &ObjectAsk| matches!(ask, ObjectAsk::Write(_) | ObjectAsk::Send(_));
+        let is_use = |ask: &ObjectAsk| matches!(ask, ObjectAsk::Use);
         // A value past the limits is refused like a write without access.
         let access = self.objects.uses.get(&request.name);
         let may_write = request.access.write || access.is_some_and(|it| it.write);
-        if may_write || self.objects.is_told || !request.asks.iter().any(is_write) {
+        let lacks_read = !request.access.read && request.asks.iter().any(is_use);
+        let lacks_write = !may_write && request.asks.iter().any(is_write);
+        if self.objects.is_told || !(lacks_read || lacks_write) {
             return;
         }
-        let Some(hint) = own.context.settings.gate.hint(Verb::Write) else {
-            return;
+        let gate = &own.context.settings.gate;
+        let fault = (self.grants.connection()).and_then(|it| it.invalid_token(gate));
+        let hint = gate.hint(Verb::Write).filter(|_| lacks_write);
+        let (status, why) = match (fault, &hint) {
+            (None, None) => return,
+            (None, Some(_)) => (
+                ObjectStatus::NoWriteAccess,
+                "a key is needed to write here: add ?key=KEY to the address".to_owned(),
+            ),
+            (Some(fault), _) => (
+                if lacks_read {
+                    ObjectStatus::NoReadAccess
+                } else {
+                    ObjectStatus::NoWriteAccess
+                },
+                format!("the token allows nothing: {fault}"),
+            ),
         };
         self.objects.is_told = true;
-        info!(client = own.number, peer = %own.peer, hint, "access to shared objects refused");
-        let why = "a key is needed to write here: add ?key=KEY to the address";
-        self.session
-            .explain_object(&request.name, ObjectStatus::NoWriteAccess, why);
+        info!(client = own.number, peer = %own.peer, why, hint, "access to shared objects refused");
+        self.session.explain_object(&request.name, status, &why);
     }
 
     pub(super) fn request_object(
@@ -281,7 +297,7 @@ impl State {
             return;
         }
         request.follow = request.follow.filter(|_| self.objects.wants_positions);
-        self.explain_write_access(own, &request);
+        self.explain_access(own, &request);
         for ask in &request.asks {
             let mut begin = |broadcast| {
                 let since = now;

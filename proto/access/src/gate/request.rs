@@ -7,6 +7,7 @@ use model::{AppInstance, StreamKey, url};
 use sha2::{Digest as _, Sha256};
 
 use super::ScriptAccess;
+use crate::token::TokenFault;
 use crate::{Key, Peer, Token, Verb};
 
 /// The action of connecting to an application. Its grant opens shared objects.
@@ -203,6 +204,16 @@ impl Caller {
     /// Verifies the signatures of the tokens. Until then they allow nothing.
     pub fn verify_tokens(&mut self, verify: impl FnMut(&str) -> Option<Token>) {
         self.verified = self.tokens().filter_map(verify).collect();
+    }
+
+    /// What is wrong with the client's token. `None` if it presents none, or one that is valid for something.
+    #[must_use]
+    pub fn invalid_token(&self, now: std::time::Duration) -> Option<&'static str> {
+        let faults = self.verified.iter().map(|token| {
+            let has_expired = token.until.is_some_and(|until| until <= now);
+            token.fault.or(has_expired.then_some(TokenFault::Expired))
+        });
+        Some(faults.min()??.text())
     }
 
     /// Whom a valid token for this path was made for.
