@@ -228,11 +228,23 @@ impl Needs {
         }
     }
 
+    /// Whether the viewer has neither the stream's video codec nor H.264. No usual setting of the encoder or the server helps then.
+    #[must_use]
+    pub fn is_viewers_fault(&self, track: Conversion) -> bool {
+        let is_unknown = |codec| !self.offered[0].contains(&codec);
+        track == Conversion::Video
+            && !self.takes_h264()
+            && self.codec(track).is_some_and(is_unknown)
+    }
+
     /// Why a track is [lacking](Self::lacks), and the setting of the encoder that avoids it.
     #[must_use]
     pub fn explain(&self, track: Conversion) -> String {
         let codec = flv::codec_name(self.codec(track).unwrap_or(FourCc::NONE));
         match track {
+            Conversion::Video if self.is_viewers_fault(track) => {
+                format!("The video is {codec}, and the viewer has no H.264 for WebRTC. Use another protocol.")
+            }
             Conversion::Video if self.is_reordered => {
                 "The video has B-frames, which WebRTC cannot play. Turn them off; in OBS, add the x264 option bframes=0.".to_owned()
             }

@@ -226,7 +226,10 @@ impl Viewing {
     /// Tells the operator which tracks the viewer lacks.
     pub(super) fn report(&mut self) {
         for track in Conversion::ALL {
-            let cause = self.why_lacking(track).map(|why| {
+            let why = self
+                .why_lacking(track)
+                .filter(|_| !self.needs.is_viewers_fault(track));
+            let cause = why.map(|why| {
                 let explained = self.needs.explain(track);
                 format!("{explained} The track is not converted for WebRTC viewers: {why}.")
             });

@@ -13,6 +13,23 @@ use selvage_jobs::wire::{JobId, Report};
 use selvage_jobs::{Definition, Kind, Rule, Scheduler};
 
 #[test]
+fn a_viewer_without_h264_is_not_blamed_on_the_encoder() {
+    let config = |payload: &'static [u8]| flv::frame(Medium::Video, MediaTime(0), payload.into());
+    let cases: [(&[u8; 4], &[u8], bool); 2] = [
+        (b"vp09", b"\x17\0\0\0\0\x01a", true),
+        (b"avc1", b"\x90hvc1\x01a", false),
+    ];
+    for (offered, payload, is_viewers_fault) in cases {
+        let mut needs = Needs::new(vec![FourCc(*offered)], Vec::new());
+        needs.note(&config(payload).unwrap().unwrap(), MediaTime(0));
+        assert!(needs.lacks(Conversion::Video));
+        assert_eq!(needs.is_viewers_fault(Conversion::Video), is_viewers_fault);
+        let why = needs.explain(Conversion::Video);
+        assert_eq!(why.contains("Set the encoder"), !is_viewers_fault, "{why}");
+    }
+}
+
+#[test]
 fn video_is_converted_from_its_first_b_frame_until_the_encoder_changes() {
     let mut needs = Needs::new(vec![FourCc(*b"avc1")], vec![FourCc(*b"Opus")]);
     let mut note = |kind, time, payload: &'static [u8]| {
