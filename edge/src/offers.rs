@@ -18,7 +18,14 @@ pub(crate) struct Arrival {
     /// The session drops this when it ends.
     pub(crate) commands: mpsc::Receiver<Command>,
     /// Gets the answer once access and claim are decided. The session ends if nobody waits for it.
-    pub(crate) answer: oneshot::Sender<Result<Answer, Rejection>>,
+    pub(crate) answer: oneshot::Sender<Result<Accepted, Rejection>>,
+}
+
+/// The reply to an offer that has begun a session.
+pub(crate) struct Accepted {
+    pub(crate) answer: Answer,
+    /// The stream of a publisher. A key or a webhook may have replaced the name in the URL.
+    pub(crate) published: Option<StreamKey>,
 }
 
 /// The request of an offer, for the gate.

@@ -89,9 +89,15 @@ form.addEventListener("submit", async (event) => {
   say("Connecting.");
   const [app, ...rest] = names;
   const key = fields.get("key") ? `?${new URLSearchParams({ key: fields.get("key") })}` : "";
-  const refusal = await publishByWhip(media, `${link.href}/whip${key}`, current.whip.signal, (isLive) => {
-    say(isLive ? "You are live." : "The connection was lost. Connecting again.");
-    watch.hidden &&= !isLive;
+  const unsure = document.getElementById("unsure");
+  unsure.hidden = !key;
+  const refusal = await publishByWhip(media, `${link.href}/whip${key}`, current.whip.signal, (path) => {
+    say(path === null ? "The connection was lost. Connecting again." : "You are live.");
+    watch.hidden &&= path === null;
+    // A key may have replaced the name that was entered.
+    if (path) {
+      [link.textContent, link.href, unsure.hidden] = [decodeURIComponent(path), root + path, true];
+    }
   });
   if (current === live && refusal !== null) {
     end(`Refused: ${refusal}`);

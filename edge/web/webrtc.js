@@ -4,11 +4,18 @@
 const CONNECTED_WITHIN_MS = 6000;
 
 /**
+ * @typedef {object} Outcome
+ * @property {number} status 201 if the connection is open, 0 if the request has failed, and -1 if WebRTC has.
+ * @property {string} text The reason of a failure.
+ * @property {Headers} [headers] Those of the answer, if the connection is open.
+ */
+
+/**
  * Sends the offer, and waits until the connection is open. The session ends when `signal` aborts, or when this fails.
  * @param {RTCPeerConnection} connection It has its tracks.
  * @param {string} url
  * @param {AbortSignal} signal
- * @returns {Promise<{status: number, text: string}>} 201 if it is open, 0 if the request has failed, and -1 if WebRTC has.
+ * @returns {Promise<Outcome>}
  */
 export async function connect(connection, url, signal) {
   /** @type {string | null} */
@@ -24,6 +31,7 @@ export async function connect(connection, url, signal) {
   };
   signal.addEventListener("abort", end);
   addEventListener("pagehide", end);
+  /** @type {Outcome} */
   let outcome = { status: -1, text: "" };
   try {
     const offer = await connection.createOffer();
@@ -35,7 +43,7 @@ export async function connect(connection, url, signal) {
     session = answer?.headers.get("Location") ?? null;
     if (answer?.status === 201) {
       await connection.setRemoteDescription({ type: "answer", sdp: text });
-      outcome.status = (await isOpened(connection)) ? 201 : -1;
+      outcome = (await isOpened(connection)) ? { status: 201, text: "", headers: answer.headers } : outcome;
     } else {
       outcome = { status: answer?.status ?? 0, text: text.trim() };
     }

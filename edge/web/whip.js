@@ -12,7 +12,7 @@ const REFUSALS = [401, 403, 409, 429];
  * @param {MediaStream} media
  * @param {string} url
  * @param {AbortSignal} signal
- * @param {(isLive: boolean) => void} onChange
+ * @param {(stream: string | null) => void} onChange Gets the URL path of the stream when it is live, such as `live/a`, and `null` when it is lost.
  * @returns {Promise<string | null>} The reason of a refusal. `null` if WebRTC does not work here, or after `signal`.
  */
 export async function publishByWhip(media, url, signal, onChange) {
@@ -26,17 +26,19 @@ export async function publishByWhip(media, url, signal, onChange) {
       track.contentHint = track.kind === "video" ? "detail" : "";
       connection.addTransceiver(track, { direction: "sendonly", streams: [media] });
     }
-    const { status, text } = await connect(connection, url + query, attempt.signal);
+    const { status, text, headers } = await connect(connection, url + query, attempt.signal);
     if (status === 201 && !signal.aborted) {
       hasWorked = true;
-      onChange(true);
+      onChange(headers?.get("Selvage-Stream") ?? "");
       await Promise.race([untilOver(connection), new Promise((resolve) => attempt.signal.addEventListener("abort", resolve))]);
     }
     attempt.abort();
-    if (signal.aborted || REFUSALS.includes(status) || (!hasWorked && status !== 0 && status !== 503)) {
+    // While the edge restarts, a proxy may answer with any error.
+    const isUnusable = status === -1 || (!hasWorked && ![0, 503].includes(status));
+    if (signal.aborted || REFUSALS.includes(status) || isUnusable) {
       return REFUSALS.includes(status) ? text : null;
     }
-    onChange(false);
+    onChange(null);
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
   return null;

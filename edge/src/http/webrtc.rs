@@ -22,6 +22,9 @@ use crate::offers::{Rejection, Wish};
 
 const SESSIONS: &str = "/selvage/webrtc/";
 
+/// The header that tells a publisher the path of its stream.
+const STREAM: &str = "selvage-stream";
+
 /// How long a client may take to send an offer.
 const BODY_WITHIN: Duration = Duration::from_secs(5);
 
@@ -30,7 +33,7 @@ const FOR_ALL_PAGES: [(HeaderName, &str); 3] = [
     (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     (
         header::ACCESS_CONTROL_EXPOSE_HEADERS,
-        "Location, ETag, Link",
+        "Location, ETag, Link, Selvage-Stream",
     ),
     (header::CACHE_CONTROL, "no-store"),
 ];
@@ -108,7 +111,7 @@ pub(super) async fn post(sessions: Option<&Sessions>, sender: &Sender, body: Bod
             sender: sender.save(),
             offer: Secret::new(offer),
         };
-        let answer = sessions.begin(sender, request, (identity, None)).await?;
+        let accepted = sessions.begin(sender, request, (identity, None)).await?;
         let candidates = sessions.0.candidates.of(sender.host()).await;
         sessions.note_announced(&id, &candidates);
         let headers = [
@@ -119,8 +122,17 @@ pub(super) async fn post(sessions: Option<&Sessions>, sender: &Sender, body: Bod
             ),
             (header::ETAG, tag),
         ];
-        let answer = answer.with_candidates(&candidates);
-        Ok((StatusCode::CREATED, FOR_ALL_PAGES, headers, answer).into_response())
+        let published = (accepted.published)
+            .map(|it| [(STREAM, model::url::encode_path(&it.path()).into_owned())]);
+        let answer = accepted.answer.with_candidates(&candidates);
+        Ok((
+            StatusCode::CREATED,
+            FOR_ALL_PAGES,
+            headers,
+            published,
+            answer,
+        )
+            .into_response())
     };
     answered.await.unwrap_or_else(|why| reject(&why, role))
 }

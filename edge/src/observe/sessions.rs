@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use access::channel::Role;
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
-use model::{Epoch, Frame, StreamKey};
+use model::{Epoch, Frame, Kind, StreamKey};
 use node::clock::now_ms;
 use problems::encoder::{Format, Progress};
 use problems::losses::Losses;
@@ -349,6 +349,13 @@ impl Session {
 
     pub(super) fn link(&self) -> Option<v1::LinkFigures> {
         self.link.get().map(|figures| *lock(figures))
+    }
+
+    /// See [`Progress::announce`].
+    pub(crate) fn announce(&self, kind: Kind) {
+        if let Some(measured) = &self.measured {
+            lock(measured).progress.announce(kind);
+        }
     }
 
     /// Counts a frame of a publish.

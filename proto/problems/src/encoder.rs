@@ -23,8 +23,9 @@ pub struct Progress {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Track {
-    /// The encoder has sent a codec configuration.
+    /// The encoder has offered the track, or has sent its codec configuration.
     is_announced: bool,
+    has_config: bool,
     frames: u64,
     /// The sum of all forward steps of the timestamps.
     played_ms: u64,
@@ -121,6 +122,15 @@ impl Progress {
         }
     }
 
+    /// The encoder has offered a track before any frame, as an SDP does.
+    pub const fn announce(&mut self, kind: Kind) {
+        match kind {
+            Kind::Video => self.video.is_announced = true,
+            Kind::Audio => self.audio.is_announced = true,
+            Kind::Data => {}
+        }
+    }
+
     /// Counts a frame.
     pub fn note(&mut self, frame: &Frame) {
         let track = match frame.kind {
@@ -138,7 +148,7 @@ impl Progress {
                     && matches!(frame.payload[..], [_, 0xff, second, ..] if second & 0xe6 == 0xe4);
                 track.note(frame.time.0);
             }
-            Class::Config => track.is_announced = true,
+            Class::Config => (track.is_announced, track.has_config) = (true, true),
             // The encoder has ended the track on purpose.
             Class::Clear => *track = Track::default(),
             Class::Data | Class::Cut => {}
@@ -180,7 +190,7 @@ impl Track {
     fn lacks(&self) -> Option<&'static str> {
         if self.played_ms < UNDECODABLE_MS {
             None
-        } else if self.needs_config && !self.is_announced {
+        } else if self.needs_config && !self.has_config {
             Some("sequence header")
         } else {
             (!self.has_key_frame).then_some("key frame")

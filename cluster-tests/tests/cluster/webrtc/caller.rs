@@ -145,6 +145,18 @@ impl Caller {
         self.drain();
     }
 
+    /// Sends 20 ms of Opus with this time.
+    pub(crate) fn send_audio(&mut self, time: Duration) {
+        let frame = Media {
+            kind: Kind::Audio,
+            codec: FourCc(*b"Opus"),
+            ticks: 48 * u64::try_from(time.as_millis()).unwrap(),
+            data: vec![0xfc, 0].into(),
+        };
+        self.peer.send(frame, <[u8]>::to_vec, 0, Instant::now());
+        self.drain();
+    }
+
     pub(crate) fn keep(mut self) -> Kept {
         let is_closed = Arc::new(AtomicBool::new(false));
         let kept = Kept(is_closed.clone());

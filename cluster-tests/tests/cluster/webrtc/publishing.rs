@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Instant;
 
 use selvage_cluster_tests::lab::fixture::cached;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
@@ -157,6 +158,25 @@ fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_back
     for edge in &site.cluster.edges {
         assert!(!edge.process.stderr().contains(key));
     }
+}
+
+#[test]
+fn a_publisher_is_told_the_name_that_its_key_gives_and_a_track_that_it_only_offers_is_a_problem() {
+    let site = site(1, 1, "[problems]\nstall = '2s'\n");
+    let channel = site.edges[0].must(r#"POST /channels {"name":"main"}"#);
+    let path = format!("/live/other/whip?key={}", channel["key"].as_str().unwrap());
+    let answered = until_answered(site.public(0), &path);
+    assert_eq!(
+        answered.response.header("selvage-stream"),
+        Some("live/main")
+    );
+    let (mut publisher, began) = (answered.connect(), Instant::now());
+    until("the missing video is a problem", PLAYER, || {
+        publisher.step();
+        publisher.send_audio(began.elapsed());
+        let problems = site.edges[0].must("GET /problems").to_string();
+        problems.contains("has announced video, but sends none")
+    });
 }
 
 mod timed {

@@ -15,13 +15,13 @@ use model::Secret;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
-use webrtc::{Answer, Identity, Offer};
+use webrtc::{Identity, Offer};
 
 use super::super::sender::{Saved, Sender, Senders};
 use super::{Candidates, wish};
 use crate::access::Permission;
 use crate::observe::trace::Fault;
-use crate::offers::{Arrival, Command, Rejection};
+use crate::offers::{Accepted, Arrival, Command, Rejection};
 use crate::transport::ice::Stray;
 use crate::transport::tunnel::{EDGE_NAME, Passage, Serve};
 
@@ -109,7 +109,7 @@ impl Sessions {
         sender: &Sender,
         request: Request,
         (identity, permission): (Identity, Option<Permission>),
-    ) -> Result<Answer, Rejection> {
+    ) -> Result<Accepted, Rejection> {
         let closing =
             || Rejection::Unavailable(Fault::new("drained", "The edge is shutting down."));
         let (role, mut wish) = wish(sender)?;

@@ -23,7 +23,7 @@ use crate::access::{Caller, Grant, Request};
 use crate::ingest::Options;
 use crate::observe::metrics::{Protocol, Refused};
 use crate::observe::trace::{Fault, RequestTrace};
-use crate::offers::{Arrival, Command, Rejection, Wish};
+use crate::offers::{Accepted, Arrival, Command, Rejection, Wish};
 use crate::prices;
 use crate::session::context::Context;
 use crate::session::neutral::{
@@ -174,7 +174,9 @@ async fn run(client: Rc<Client>, arrival: Arrival, answer: Answer, waiting: Perm
                 announced: "no address".to_owned(),
                 heard: now,
             };
-            if reply.send(Ok(answer)).is_ok() {
+            let published = (client.state.borrow().inflow.as_ref())
+                .map(|it| it.publication.ingest.stream().clone());
+            if reply.send(Ok(Accepted { answer, published })).is_ok() {
                 session.drive(&client).await;
             }
             Some(session)
@@ -237,6 +239,13 @@ async fn publish(client: &Rc<Client>, wish: Wish, identity: &Identity) -> Result
     let (publication, (decided, decision)) = (publication.map_err(reject)?, oneshot::channel());
     client.update(|state, _| {
         let video = state.peer.codecs(Kind::Video).first().copied();
+        for kind in [Kind::Video, Kind::Audio] {
+            if let Some(session) = state.trace.session()
+                && !state.peer.codecs(kind).is_empty()
+            {
+                session.announce(kind);
+            }
+        }
         state.inflow = Some(Box::new(Inflow {
             publication,
             intake: Intake::new(video, !state.peer.codecs(Kind::Audio).is_empty()),
