@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{PLAYER, until_costly};
+use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 
 use self::routes::{Carrier, Route, Session, Visitor};
 use super::stage::{Edge, Stage, secret, token, webhook};
