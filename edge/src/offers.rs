@@ -21,7 +21,7 @@ pub(crate) struct Arrival {
     pub(crate) answer: oneshot::Sender<Result<Accepted, Rejection>>,
 }
 
-/// The reply to an offer that has begun a session.
+/// The reply to an accepted SDP offer.
 pub(crate) struct Accepted {
     pub(crate) answer: Answer,
     /// The stream of a publisher. A key or a webhook may have replaced the name in the URL.

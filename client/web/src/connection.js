@@ -233,7 +233,7 @@ export class NetConnection extends Emitter {
     }, wait);
   }
 
-  /** The error of a `connect` that is given up now. It names what the attempt waits for. */
+  /** The error for a `connect` that times out now. Its description says whether the token or the server is late. */
   _lateError() {
     const description = this.#socket ? `${this._host} does not answer` : "getToken has not returned a token";
     return new StatusError({ code: "NetConnection.Connect.Failed", description });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// After shorter work, one yield gives the tasks enough time.
+/// If the caller has worked for less than this, one yield gives the tasks enough time.
 const LONG: Duration = Duration::from_millis(1);
 
 /// Lets the tasks run that are ready, for at most as long as the caller has `worked`.

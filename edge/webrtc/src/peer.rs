@@ -50,7 +50,8 @@ pub struct Peer {
     closed: Option<Closed>,
 }
 
-/// Whether this crate or `str0m` makes and numbers the packets of a track. That cannot change, because `str0m` does not tell its sequence numbers.
+/// Who packetizes a track and assigns its RTP sequence numbers. The track's first frame decides this for the whole session,
+/// because `str0m` does not expose its sequence numbers, so this crate could not continue them.
 #[derive(Clone, Copy)]
 enum Numbering {
     /// This crate, which can cut only H.264 and Opus. It has sent so many packets.
@@ -60,7 +61,7 @@ enum Numbering {
 
 const H264: FourCc = FourCc(*b"avc1");
 
-/// An output of [`Peer::poll`].
+/// A packet to send or an event of the connection, as [`Peer::poll`] returns it.
 #[derive(Debug)]
 pub enum Output {
     /// A packet for the client.
@@ -167,8 +168,8 @@ impl Peer {
     /// Sends a frame to a viewer. Frames of both tracks with the same `clock` are played together. `profile` is the
     /// `profile_idc` of H.264.
     ///
-    /// `for_rtp` gives video its start codes, if the codec has any. Its result must depend only on the frame, because viewers that get
-    /// the same memory share one result.
+    /// `for_rtp` gives video its start codes, if the codec has any. Its result must depend only on the frame, because all viewers
+    /// of one frame buffer share that result.
     pub fn send(
         &mut self,
         media: Media<Bytes>,

@@ -23,7 +23,7 @@ pub struct Progress {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Track {
-    /// The encoder has offered the track, or has sent its codec configuration.
+    /// Whether frames are expected: the encoder's SDP lists this track, or the encoder has sent its codec configuration.
     is_announced: bool,
     has_config: bool,
     frames: u64,
@@ -122,7 +122,7 @@ impl Progress {
         }
     }
 
-    /// The encoder has offered a track before any frame, as an SDP does.
+    /// Records that the encoder's SDP lists a track, so that missing frames of that track become a problem.
     pub const fn announce(&mut self, kind: Kind) {
         match kind {
             Kind::Video => self.video.is_announced = true,

@@ -34,7 +34,7 @@ impl Ladder {
         Ok(())
     }
 
-    /// The next frame or event of any open rendition, and that rendition's quality level. Cancel safe.
+    /// Waits until an open rendition has a frame or an event, and returns it with the rendition's quality level. Cancel safe.
     pub(super) async fn next(&mut self) -> (usize, Next) {
         let read = (1..).zip(&mut self.levels);
         let mut read = read.filter_map(|(level, it)| Some((level, it.1.as_mut()?)));

@@ -19,7 +19,8 @@ use crate::{Answer, Identity, Offer, Refusal, Role};
 /// A viewer can ask again for the packets of this time. Older ones would come too late.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(1);
 
-/// The packets of a second at 3.5 Mbit/s. `str0m` needs 480 bytes for each, and keeps the room that a new viewer's burst has taken.
+/// The size of the retransmission cache: one second at 3.5 Mbit/s. Each entry takes 480 bytes, and a new viewer's first burst
+/// grows the cache to this size for good.
 const KEPT_PACKETS: usize = 400;
 
 /// How long audio waits for a packet that is out of order. Audio is not sent again.

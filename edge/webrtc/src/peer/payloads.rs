@@ -18,11 +18,11 @@ const BYTES_MAX: usize = 1 << 20;
 pub(super) type Payloads = Arc<[Arc<[u8]>]>;
 
 thread_local! {
-    /// Frames with their payloads, the newest first. A frame is known by its address, which stays its own while it is held here.
+    /// Frames with their payloads, the newest first. The key is a frame's address, which cannot be reused while the cache holds the frame.
     static RECENT: RefCell<VecDeque<(Bytes, Payloads)>> = RefCell::default();
 }
 
-/// The payloads of a frame. `for_rtp` gives it start codes, and is called only for the first viewer.
+/// Returns the RTP payloads of a frame. `for_rtp` adds start codes to the frame, and is called only if the frame is not cached.
 pub(super) fn of_h264(frame: Bytes, for_rtp: impl FnOnce(&[u8]) -> Vec<u8>) -> Payloads {
     RECENT.with_borrow_mut(|recent| {
         let is_same = |known: &Bytes| known.as_ptr_range() == frame.as_ptr_range();
@@ -53,7 +53,7 @@ mod tests {
         let own = frame(3_000);
         let first = cut(&own);
         assert_eq!(first.len(), 3);
-        // Another stream may have the same bytes, and other parameter sets.
+        // An equal frame in another buffer is not shared, because its stream may have other parameter sets.
         assert!(!Arc::ptr_eq(&first, &cut(&frame(3_000))));
         let again = of_h264(own.clone(), |_| unreachable!("the frame is known"));
         assert!(Arc::ptr_eq(&first, &again));

@@ -1,6 +1,6 @@
 //! Gives `str0m` the packets of a frame a few at a time.
 //!
-//! Its queue takes 440 bytes for each packet and never shrinks, so every viewer would keep the room for the largest key frame.
+//! The send queue of `str0m` takes 440 bytes for each packet and never shrinks, so every viewer would keep the room for the largest key frame.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use super::payloads::Payloads;
 
 const PACKETS_AT_ONCE: usize = 16;
 
-/// A frame whose packets are not all written.
+/// A frame with RTP packets that have not been passed to `str0m` yet.
 pub(super) struct Unwritten {
     pub(super) mid: Mid,
     pub(super) payload_type: Pt,
@@ -26,7 +26,7 @@ pub(super) struct Unwritten {
 }
 
 impl Unwritten {
-    /// Writes the next packets. Returns whether more remain.
+    /// Passes the frame's next packets to `str0m`. Returns whether more packets remain.
     pub(super) fn write_some(&mut self, rtc: &mut Rtc) -> bool {
         let mut api = rtc.direct_api();
         let Some(stream) = api.stream_tx_by_mid(self.mid, None) else {

@@ -83,7 +83,7 @@ pub const OPERATIONS_TICK: Duration = Duration::from_millis(50);
 /// of the time for which the answers wait in the [pacer](super::Pacer) anyway.
 pub const GATHER_PER_SUBSCRIBER: Duration = Duration::from_micros(20);
 
-/// The limit of that time.
+/// The longest time for which [`GATHER_PER_SUBSCRIBER`] delays an entry.
 pub const GATHER_MAX: Duration = Duration::from_millis(100);
 
 /// Operations on an object with fewer subscribers at this edge do not wait.

@@ -223,7 +223,8 @@ impl Replica {
         }
     }
 
-    /// When the waiting operations are due, if all of them are for crowded objects. The smallest crowd decides.
+    /// The earliest time for the next entry, if all waiting operations are for objects with many subscribers. The object with the
+    /// fewest subscribers sets the delay.
     fn gather_until(&self) -> Option<Instant> {
         let since = self.operations.gathering_since?;
         let queues = self.operations.queues.iter();

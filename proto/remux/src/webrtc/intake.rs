@@ -9,7 +9,7 @@ use crate::rtp::{Audio, Format, Packet, Reader, Video};
 /// A request for a key frame is repeated after this time. OBS and FFmpeg ignore all of them.
 const ASK_AGAIN_MS: i64 = 500;
 
-/// The media of one WHIP publisher. In all methods, times are milliseconds of a monotonic clock.
+/// Turns one WHIP publisher's media into frames. In all methods, times are milliseconds of a monotonic clock.
 #[derive(Debug)]
 pub struct Intake {
     reader: Reader,

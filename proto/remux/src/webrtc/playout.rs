@@ -116,8 +116,8 @@ impl Playout {
         record.and_then(|it| it.data.get(1).copied()).unwrap_or(0)
     }
 
-    /// The data of the sample that [`Self::push`] has last returned, for this frame. H.264 and HEVC get start codes, and parameter
-    /// sets before each key frame.
+    /// Converts the data that [`Self::push`] has just returned for `frame` to the form of RTP. H.264 and HEVC get start codes, and
+    /// parameter sets before each key frame.
     #[must_use]
     pub fn for_rtp(&self, frame: &Frame, data: &[u8]) -> Vec<u8> {
         match &self.video {
