@@ -194,7 +194,8 @@ impl MultiConnection {
 
     /// Calls `token` before each attempt to connect to a server, and presents the result as `token=` in place of the one in the
     /// URL. An error, or no result within [`Options::patience`], fails that attempt; the next one calls `token` again. A
-    /// connection is replaced when its token expires.
+    /// connection is replaced when its token expires. If a server refuses an open object with its new token, six further tokens are
+    /// tried before the object gets `SharedObject.NoReadAccess`.
     ///
     /// # Errors
     /// The facade has ended.
@@ -206,7 +207,7 @@ impl MultiConnection {
         F: Future<Output = Result<String, String>> + Send + 'static,
     {
         self.with_driver(move |driver| {
-            driver.token = Some(TokenSource::new(token));
+            driver.use_tokens(TokenSource::new(token));
             Ok(())
         })
         .await

@@ -43,7 +43,7 @@ pub(super) type Primary = Option<(usize, NetConnection)>;
 pub(super) struct Driver {
     options: Arc<MultiOptions>,
     session: watch::Sender<SessionId>,
-    pub(super) token: Option<TokenSource>,
+    token: Option<TokenSource>,
     /// Counts the connections of all setups, so that a late report of an earlier setup is recognised.
     attempts: u64,
     machine: Option<Machine>,
@@ -166,7 +166,17 @@ impl Driver {
         let mut machine = Machine::new(self.servers.len(), self.options.need, now);
         machine.publishes(self.publishes, now);
         machine.await_outcomes(self.outcome_wait);
+        if self.token.is_some() {
+            machine.use_tokens();
+        }
         self.machine = Some(machine);
+    }
+
+    pub(super) fn use_tokens(&mut self, source: TokenSource) {
+        self.token = Some(source);
+        if let Some(machine) = &mut self.machine {
+            machine.use_tokens();
+        }
     }
 
     /// Fails a setup that is under way, so that a program which waits for its result gets one.

@@ -45,6 +45,9 @@ pub(super) const SETUP_GRACE: Duration = Duration::from_millis(500);
 /// The pause before a server that could not open an object is asked again.
 pub(super) const REOPEN_PAUSE: Duration = Duration::from_secs(2);
 
+/// How often a server that refuses an open object is dialled with a fresh token. The pauses double, so that takes 15 s or more.
+pub(super) const REFRESHES_MAX: u32 = 6;
+
 /// Silence after which a server is pinged.
 pub(super) const PING_AFTER: Duration = Duration::from_secs(1);
 

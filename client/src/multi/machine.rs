@@ -26,6 +26,7 @@ mod server;
 mod setup;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -56,6 +57,8 @@ pub(super) struct Machine {
     primary: Option<usize>,
     /// The program publishes, through the primary.
     publishes: bool,
+    /// Each dial gets a fresh token.
+    has_tokens: bool,
     objects: BTreeMap<ObjectName, History>,
     /// The copies of the last primary, for the next one.
     last: BTreeMap<ObjectName, Mirror>,
@@ -95,6 +98,7 @@ impl Machine {
             servers: Vec::new(),
             primary: None,
             publishes: false,
+            has_tokens: false,
             objects: BTreeMap::new(),
             last: BTreeMap::new(),
             last_heard: None,
@@ -110,6 +114,7 @@ impl Machine {
                 has_rooms: false,
                 cluster: None,
                 mirrors: BTreeMap::new(),
+                refreshes: BTreeMap::new(),
             });
             machine.output.push_back(Output::Dial(server));
         }

@@ -59,6 +59,7 @@ impl Machine {
         for (object, history) in closed {
             self.last.remove(&object);
             for (server, this) in self.servers.iter_mut().enumerate() {
+                this.refreshes.remove(&object);
                 if this.mirrors.remove(&object).is_some() {
                     self.output.push_back(Output::Ask {
                         server,
@@ -187,6 +188,9 @@ impl Machine {
         positions: &[Position],
         now: Instant,
     ) {
+        if self.redial_if_refused(server, update, now) {
+            return;
+        }
         let is_primary = self.primary == Some(server);
         let own = if is_primary {
             self.requests.open_write(&update.name)

@@ -20,6 +20,8 @@ pub(super) struct Server {
     /// The ID of the server's cluster, from the last connection that the server accepted.
     pub(super) cluster: Option<String>,
     pub(super) mirrors: BTreeMap<ObjectName, Mirror>,
+    /// For each object, how often the server was dialled with a fresh token since it last accepted that object.
+    pub(super) refreshes: BTreeMap<ObjectName, u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use session::client::operations::Operation;
 use session::object::Position;
 
 use super::*;
-use crate::multi::limits::{REOPEN_PAUSE, SETUP_GRACE};
+use crate::multi::limits::{REFRESHES_MAX, REOPEN_PAUSE, SETUP_GRACE};
 use crate::multi::messages::Progress;
 
 const fn at(index: u64) -> Position {
@@ -235,4 +235,60 @@ fn a_message_that_arrives_without_its_confirmation_starts_a_new_session() {
     assert_eq!(lab.of_rooms, [Output::Renew]);
     lab.up(0);
     assert_eq!(lab.edges[0].next, 1);
+}
+
+impl Lab {
+    /// Connects the first edge again, and lets it refuse the object.
+    fn refuse_after_redial(&mut self) {
+        self.greet(0, "a");
+        let refusal = update(0, vec![ObjectEvent::Status(ObjectStatus::NoReadAccess)]);
+        self.machine.update(0, &refusal, &[], self.now);
+        self.drain();
+    }
+
+    fn refusals(&self) -> usize {
+        let is_refusal = |it: &&Notice| matches!(it, Notice::Status { .. });
+        self.reported.iter().filter(is_refusal).count()
+    }
+
+    /// Both edges are lost while the object is open.
+    fn cut_off_with_tokens() -> Self {
+        let mut lab = Self::following();
+        lab.machine.use_tokens();
+        (0..2).for_each(|server| lab.lose(server));
+        lab
+    }
+}
+
+#[test]
+fn an_open_object_outlasts_bad_tokens_also_a_second_time() {
+    let mut lab = Lab::cut_off_with_tokens();
+    let ticket = lab.set("a", "x");
+    for _ in 0..2 {
+        (0..REFRESHES_MAX).for_each(|_| lab.refuse_after_redial());
+        lab.greet(0, "a");
+        lab.accept(0);
+        assert!(lab.machine.subscribed_since(&object()).is_some());
+        lab.lose(0);
+    }
+    assert_eq!((lab.refusals(), lab.settled.get(&ticket)), (0, None));
+    assert_eq!(lab.hung_up.len(), 2 * REFRESHES_MAX as usize);
+}
+
+#[test]
+fn a_refusal_is_final_after_the_last_token_without_tokens_and_for_a_new_object() {
+    let mut exhausted = Lab::cut_off_with_tokens();
+    (0..REFRESHES_MAX).for_each(|_| exhausted.refuse_after_redial());
+    let mut plain = Lab::following();
+    (0..2).for_each(|server| plain.lose(server));
+    let mut new = Lab::new(1);
+    new.machine.use_tokens();
+    new.machine
+        .object(&object(), model::ObjectKind::Temporary, new.now);
+    for mut lab in [exhausted, plain, new] {
+        lab.refuse_after_redial();
+        let ticket = lab.set("a", "x");
+        let refused = Settled::Refused(ObjectStatus::NoReadAccess);
+        assert_eq!((lab.refusals(), &lab.settled[&ticket]), (1, &refused));
+    }
 }
