@@ -27,6 +27,7 @@ import { CALL_FAILED, StatusError } from "./status.js";
  * @property {unknown[]} args
  * @property {{uri: string, id: string} | null} cluster The cluster in use, and the edge that has named it.
  * @property {Map<string, string>} named The cluster that each URL has last named.
+ * @property {Set<string>} unverified The URLs that have caused the warning that they name no cluster.
  * @property {boolean} mayChoose Enough edges of one cluster have accepted the client.
  * @property {((reason: Partial<Info>) => void) | null} failSetup Until the setup has ended.
  */
@@ -143,7 +144,7 @@ export class MultiConnection extends Emitter {
       (method, values) => call(this.client, method, values),
     );
     /** @type {Run} */
-    const run = { edges: [], calls, args, cluster: null, named: new Map(), mayChoose: false, failSetup: null };
+    const run = { edges: [], calls, args, cluster: null, named: new Map(), unverified: new Set(), mayChoose: false, failSetup: null };
     const open = (/** @type {NetConnection} */ connection, /** @type {string} */ uri) => this.#open(run, connection, uri);
     run.edges = list.map((uri, index) => new Edge(uri, open, () => this.#run === run && this.#changed(run.edges[index])));
     this.#run = run;
@@ -274,8 +275,16 @@ export class MultiConnection extends Emitter {
       }
       throw error;
     });
-    if (info?.selvageCluster && this.#run === run) {
+    if (this.#run !== run) {
+      return;
+    }
+    if (info?.selvageCluster) {
       this.#checkCluster(run, uri, info.selvageCluster);
+    } else if (!connection._hasRooms && run.edges.length > 1 && !run.unverified.has(uri)) {
+      run.unverified.add(uri);
+      const advice = "writes go to one server only, so all must be edges of one cluster";
+      const description = `${hostOf(uri)} does not name its cluster, as Selvage does from 0.4.0 on; ${advice}`;
+      this.#tell({ code: "NetConnection.Setup.Unverified", level: "warning", description });
     }
   }
 
