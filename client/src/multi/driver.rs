@@ -556,6 +556,11 @@ impl Driver {
                 server,
                 code: session::room::MISSED.to_owned(),
             }),
+            Notice::Stalled {
+                object,
+                server,
+                is_stalled,
+            } => self.notify(MultiEvent::stall(server, &object, is_stalled)),
             Notice::Send { object, payload } => {
                 let Ok(values) = amf::amf0::read_all(&payload) else {
                     return;

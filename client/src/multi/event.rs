@@ -1,8 +1,10 @@
 //! What a facade reports: events, the result of its setup, and results of writes.
 
 use amf::Value;
+use model::ObjectName;
 use session::RequestId;
 use session::client::Status;
+use session::room::{CONTINUED, STALLED};
 
 use super::ServerState;
 use crate::sync::SyncEvent;
@@ -75,9 +77,25 @@ pub enum MultiEvent {
 impl MultiEvent {
     /// A warning of the facade itself.
     pub(super) fn warning(server: usize, code: &str, description: &str) -> Self {
+        Self::own(server, "warning", code, description)
+    }
+
+    /// The beginning or the end of a stall. It is no [`Self::SoStatus`], because programs take those for refusals.
+    pub(super) fn stall(server: usize, object: &ObjectName, is_stalled: bool) -> Self {
+        if is_stalled {
+            let why =
+                format!("the edge has lost its cluster, so the object {object} may be out of date");
+            Self::warning(server, STALLED, &why)
+        } else {
+            let why = format!("the object {object} gets changes again");
+            Self::own(server, "status", CONTINUED, &why)
+        }
+    }
+
+    fn own(server: usize, level: &str, code: &str, description: &str) -> Self {
         let status = Box::new(Status {
             code: code.to_owned(),
-            level: "warning".to_owned(),
+            level: level.to_owned(),
             description: description.to_owned(),
             info: Value::Undefined,
         });

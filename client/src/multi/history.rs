@@ -22,6 +22,8 @@ pub(super) struct History {
     pub(super) version: Version,
     /// The first sync event was reported.
     pub(super) begun: bool,
+    /// A stall was reported, and its end was not.
+    pub(super) is_stalled: bool,
     /// The primary's copy is older than what was reported: nothing is reported until it catches up.
     pub(super) behind: bool,
     /// Results that arrived meanwhile.
@@ -85,6 +87,7 @@ impl History {
             reported: BTreeMap::new(),
             version: Version(0),
             begun: false,
+            is_stalled: false,
             behind: true,
             held: Vec::new(),
             messages: Messages::default(),

@@ -9,36 +9,13 @@ mod align;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use session::object::{ObjectMessage, Position, WireEvent};
-use session::room;
+use session::object::Position;
 
 use super::limits::{SENDS_KEPT_BYTES, SENDS_KEPT_MAX};
 use super::mirror::{self, Delivery, Mirror};
 
 /// Raft logs whose last positions are remembered. After a cluster was founded anew, some edges still deliver the old log.
 const LOGS_MAX: usize = 4;
-
-/// An edge's progress report to a client that follows an object's messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
-    /// The edge has delivered every message up to this position.
-    Passed(Position),
-    /// The edge may have skipped messages.
-    Missed,
-}
-
-impl Progress {
-    pub(super) fn of(message: &ObjectMessage) -> Option<Self> {
-        let [WireEvent::Status { code, level }] = message.events.as_slice() else {
-            return None;
-        };
-        match code.as_ref() {
-            room::PASSED => Position::parse(level).map(Self::Passed),
-            room::MISSED => Some(Self::Missed),
-            _ => None,
-        }
-    }
-}
 
 /// The messages of one object. Methods return the messages that are to be reported, in order.
 #[derive(Debug, Default)]

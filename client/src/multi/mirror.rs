@@ -21,6 +21,8 @@ pub(super) struct Mirror {
     pub(super) has_failed: bool,
     /// When to subscribe again after that failure.
     pub(super) reopen_at: Option<Instant>,
+    /// The server gets no changes from its cluster.
+    pub(super) is_stalled: bool,
     /// The version went back: the object was lost and created again.
     pub(super) reborn: bool,
     /// The latest messages to all subscribers, oldest first.

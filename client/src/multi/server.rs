@@ -12,11 +12,10 @@ use model::{ObjectKind, ObjectName, SlotOp, Version};
 use session::RequestId;
 use session::client::Status;
 use session::client::calls::Request;
-use session::object::{ObjectMessage, Position, WireEvent, from_message};
+use session::object::{ObjectMessage, Position, Progress, WireEvent, from_message};
 use session::room;
 use tokio::sync::{mpsc, oneshot};
 
-use super::messages::Progress;
 use super::token::TokenSource;
 use crate::limits::EVENTS_MAX;
 use crate::net::{NetConnection, NetEvent, NetEvents, Response};

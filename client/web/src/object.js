@@ -140,9 +140,9 @@ export class SharedObject extends Emitter {
     this.#client = client;
   }
 
-  /** Whether the server has sent the slots. It is `false` while a `MultiConnection` changes edges. */
+  /** Whether the server has sent the slots. It is `false` while a `MultiConnection` changes edges, or its edge has lost the cluster. */
   get ready() {
-    return this.#member.isSynced;
+    return this.#member.isSynced && !this.#source()?.isStalled;
   }
 
   /** The version of the object: each change at the server increases it, for all clients alike. */

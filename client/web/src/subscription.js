@@ -30,6 +30,9 @@ import { BAD_PERSISTENCE, CALL_FAILED, CLOSED, FAILED, MISSED, NO_READ_ACCESS, S
 /** How often a refused subscription is tried with fresh tokens. The pauses between dials double, so that takes 15 s or more. */
 const REFRESHES_MAX = 6;
 
+/** Statuses with which an edge says that it has lost the cluster, and that it has the cluster again. */
+const [STALLED, CONTINUED] = ["SharedObject.Stalled", "SharedObject.Continued"];
+
 /** Statuses with a position or a number in place of the level. */
 const [FOLLOW, PASSED, POSITION, SENT] = ["Follow", "Passed", "Position", "Sent"].map((name) => `SharedObject.${name}`);
 
@@ -40,6 +43,8 @@ export class Subscription {
   isOpening = false;
   /** The edge in use has sent the slots. */
   isReady = false;
+  /** The edge in use gets no changes from the cluster. */
+  isStalled = false;
   /** Any edge has sent the slots. */
   hasSlots = false;
   version = 0;
@@ -308,7 +313,7 @@ export class Subscription {
     const before = new Map(this.slots.values);
     const hasGap = this.#isContinued && !(this.link.isFollowing && position.text);
     [this.isOpening, this.isReady, this.#isContinued, this.version] = [false, true, true, version];
-    [this.hasSlots, this.#refreshes] = [true, 0];
+    [this.hasSlots, this.isStalled, this.#refreshes] = [true, false, 0];
     position.text = this.link.isFollowing ? position.text : "";
     this.slots.apply(events, false);
     this.slots.keepEqual(before);
@@ -333,6 +338,8 @@ export class Subscription {
         this.messages.confirm(Number(level));
       } else if (name === PASSED) {
         this.messages.position.advance(level);
+      } else if (name === STALLED || name === CONTINUED) {
+        this.isStalled = name === STALLED;
       } else if (name === MISSED) {
         this.tell({ code: MISSED, level, description: "Messages may be missing: the cluster no longer has them." });
       } else if (name !== POSITION && level !== "error") {

@@ -140,3 +140,17 @@ test("a subscriber is called at once, and then only if something has changed", a
   await edges[1].update(change("a", 2));
   assert.deepEqual(seen, [[{}, true], [{ a: [1] }, true], [{ a: [1] }, false], [{ a: [1] }, true]]);
 });
+
+test("an object is not ready while its edge has lost the cluster, and that is no refusal", async (t) => {
+  const { edges, board } = await connect(t, { greet: ROOMS });
+  const [seen, refusals] = [[], []];
+  board.subscribe(() => seen.push(board.ready));
+  board.addEventListener("netStatus", ({ info }) => refusals.push(info.code));
+  await edges[0].update(events.status("Passed", "1.1.0"));
+  await edges[0].update(events.status("Stalled", "warning"));
+  await edges[0].update(events.status("Continued", "status"));
+  await edges[0].update(events.status("Stalled", "warning"));
+  await edges[0].lose();
+  await edges[1].update(events.useSuccess());
+  assert.deepEqual([seen, refusals], [[true, false, true, false, true], []]);
+});

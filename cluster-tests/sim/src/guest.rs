@@ -333,6 +333,7 @@ impl Guest {
                 view.has_notice = false;
                 Ok(())
             }
+            Mark::Stalled | Mark::Continued => Ok(()),
         }
     }
 

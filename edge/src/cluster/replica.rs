@@ -30,7 +30,7 @@ use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace, is_traced};
 use relay::PublicationId;
 use relay::placement::ToLog;
-use session::object::{Follow, ObjectRequest, Position};
+use session::object::{Follow, ObjectRequest, Position, Progress};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -166,7 +166,7 @@ pub(crate) enum ClientEvent {
         /// Counts the clients, if the change is traced.
         span: Option<Arc<DeliverySpan>>,
     },
-    /// Reports to the followers of an object's messages which position they have reached.
+    /// A progress report for the followers of an object's messages.
     Marked {
         /// Clients of all shards.
         to: Arc<[SubscriberId]>,
@@ -174,8 +174,8 @@ pub(crate) enum ClientEvent {
         name: ObjectName,
         /// Its kind.
         kind: ObjectKind,
-        /// The position up to which they have all messages; `None` if some may be missing.
-        passed: Option<Position>,
+        /// The report.
+        progress: Progress,
     },
     /// The response to [`Request::Operation`].
     Operated {

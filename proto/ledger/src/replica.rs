@@ -147,6 +147,8 @@ pub struct Replica {
     support: compat::Support,
     operations: operations::Operations,
     recalls: following::Recalls,
+    /// The followers have been sent [`Mark::Stalled`].
+    is_stalled: bool,
 }
 
 /// How the edge is attached.
@@ -212,6 +214,7 @@ impl Replica {
             support: compat::Support::default(),
             operations: operations::Operations::default(),
             recalls: following::Recalls::default(),
+            is_stalled: false,
             uses_waiting: 0,
             uses_asked: 0,
             barriers: Barriers::default(),
@@ -279,11 +282,12 @@ impl Replica {
     }
 
     /// The link to the origin has ended.
-    pub fn handle_detached(&mut self, _now: Instant) {
+    pub fn handle_detached(&mut self, now: Instant) {
         self.link = Link::Detached;
         self.leader = None;
         self.forget_attachment();
         self.timers.cancel(&Timer::Reattach);
+        self.watch_stall(now);
     }
 
     /// Forgets the attachment. Pending requests to the origin get no answers any more.
@@ -384,6 +388,7 @@ impl Replica {
                 Timer::Operations => self.tick_operations(now),
                 Timer::Gathered => self.pump_operations(now),
                 Timer::Mark => self.renew_marks(now),
+                Timer::Stall => self.set_stalled(true),
             }
         }
     }

@@ -16,6 +16,7 @@ pub(crate) mod access;
 pub(crate) mod ask;
 pub mod collapse;
 mod position;
+mod progress;
 pub mod second;
 pub mod status;
 mod update;
@@ -27,7 +28,8 @@ use model::{ObjectKind, ObjectName, Version};
 
 pub use collapse::{Collapse, Pressure};
 pub use position::{Follow, Position};
-pub use update::{body, body_with_positions, from_message, is_positioned, mark_body};
+pub use progress::Progress;
+pub use update::{body, body_with_positions, from_message, is_positioned};
 pub(crate) use value::is_readable;
 pub use value::{decode as decode_value, encode as encode_value};
 pub use wire::{Bounds, ObjectMessage, WireEvent};

@@ -9,6 +9,7 @@
 //! | status [`FOLLOW`] before `Use` | client | it wants every message after the [position](crate::object::Position) in place of the level, or from now on |
 //! | status [`PASSED`] | edge | no message up to the position in place of the level is missing |
 //! | status [`MISSED`] | edge | some messages may be missing for good |
+//! | statuses [`STALLED`], [`CONTINUED`] | edge | it has lost the cluster, so the follower's copy may be out of date; it has the cluster again |
 //!
 //! `number` counts a client's operations, and `first` is the lowest number that it may still repeat. The Raft log applies each
 //! number of a `MultiConnection` once. A refused operation has a result with a [`Code`] as `code`, and a `description`.
@@ -19,7 +20,7 @@ use model::{ObjectName, SlotName, SlotValue};
 pub use crate::connect::ROOMS as FEATURE;
 use crate::numbered::whole;
 use crate::object::encode_value;
-pub use crate::object::status::{FOLLOW, MISSED, PASSED};
+pub use crate::object::status::{CONTINUED, FOLLOW, MISSED, PASSED, STALLED};
 
 /// The call that adds to a number.
 pub const INCREMENT: &str = "selvage.increment";

@@ -3,9 +3,9 @@
 //! Servers on standby follow, too. If the next primary's messages do not reach back to the last reported one, it is asked again.
 
 use model::ObjectName;
+use session::object::Progress;
 
 use super::{Machine, Notice};
-use crate::multi::messages::Progress;
 use crate::multi::mirror::Folded;
 
 impl Machine {
@@ -28,6 +28,10 @@ impl Machine {
                 self.notify(Notice::Missed { object, server });
             }
             Progress::Missed => mirror.from = None,
+            Progress::Stalled | Progress::Continued => {
+                mirror.is_stalled = progress == Progress::Stalled;
+                self.report_stall(object);
+            }
             // The position belongs to an earlier subscription.
             Progress::Passed(_) if !mirror.live => {}
             Progress::Passed(position) => {
@@ -38,6 +42,26 @@ impl Machine {
                     }
                 }
             }
+        }
+    }
+
+    /// Tells the program when the primary's copy of an object begins or ceases to be stalled.
+    pub(super) fn report_stall(&mut self, object: &ObjectName) {
+        let Some(server) = self.primary else {
+            return;
+        };
+        let mirror = self.servers.get(server);
+        let mirror = mirror.and_then(|it| it.mirrors.get(object));
+        if let (Some(mirror), Some(history)) = (mirror, self.objects.get_mut(object))
+            && mirror.live
+            && std::mem::replace(&mut history.is_stalled, mirror.is_stalled) != mirror.is_stalled
+        {
+            let (object, is_stalled) = (object.clone(), mirror.is_stalled);
+            self.notify(Notice::Stalled {
+                object,
+                server,
+                is_stalled,
+            });
         }
     }
 

@@ -231,6 +231,7 @@ impl Machine {
                 self.sent(&update.name, *receipt);
             }
             self.subscribe_again(server, &update.name);
+            self.report_stall(&update.name);
             self.fill_gap(server, &update.name);
             self.flush(now);
         } else if let Some(history) = self.objects.get_mut(&update.name) {
@@ -305,6 +306,7 @@ impl Machine {
         }
         self.follow(object, None, now);
         self.subscribe_again(server, object);
+        self.report_stall(object);
         self.fill_gap(server, object);
     }
 

@@ -87,6 +87,12 @@ pub(in crate::multi) enum Notice {
         object: ObjectName,
         server: usize,
     },
+    /// The primary has lost its cluster, or a primary has one again.
+    Stalled {
+        object: ObjectName,
+        server: usize,
+        is_stalled: bool,
+    },
 }
 
 impl Notice {
@@ -97,6 +103,7 @@ impl Notice {
             Self::Sync { object, .. }
             | Self::Send { object, .. }
             | Self::Status { object, .. }
+            | Self::Stalled { object, .. }
             | Self::Missed { object, .. } => Some(object),
         }
     }

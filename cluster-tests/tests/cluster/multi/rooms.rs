@@ -155,6 +155,20 @@ async fn messages_operations_and_presence_outlast_a_silent_edge_and_a_gap_is_rep
 }
 
 #[tokio::test]
+async fn a_client_is_told_while_its_edge_has_no_origin() {
+    let mut cluster = Cluster::start(1, 1);
+    let amy = Facade::open("amy", &[cluster.url(0, "app", "a")]).await;
+    let is_told = |code: &'static str| move |it: &client::MultiEvent| matches!(it, client::MultiEvent::NetStatus { status, .. } if status.code == code);
+    cluster.origins[0].process.kill();
+    amy.until("the stall", is_told("SharedObject.Stalled"))
+        .await;
+    assert!(!amy.events().iter().any(is_told("SharedObject.Continued")));
+    cluster.origins[0].start_again();
+    amy.until("its end", is_told("SharedObject.Continued"))
+        .await;
+}
+
+#[tokio::test]
 async fn each_connection_presents_a_fresh_token() {
     let stage = Stage::start(&["a"]);
     let valve = Valve::before(stage.cluster.edges[0].addr);

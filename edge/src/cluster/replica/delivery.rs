@@ -7,7 +7,7 @@ use ledger::replica::{self, Mark, Output, Paced, Recipients, SubscriberId};
 use model::LogIndex;
 use model::object::{ObjectStatus, ObjectUpdate};
 use relay::PublicationId;
-use session::object::{Position, is_positioned};
+use session::object::{Position, Progress, is_positioned};
 use tracing::debug;
 
 use super::{ClientEvent, StreamEvent, Task};
@@ -58,9 +58,11 @@ impl Task {
                 kind,
                 mark,
             } => {
-                let passed = match mark {
-                    Mark::Passed(position) => Some(for_client(position)),
-                    Mark::Missed => None,
+                let progress = match mark {
+                    Mark::Passed(position) => Progress::Passed(for_client(position)),
+                    Mark::Missed => Progress::Missed,
+                    Mark::Stalled => Progress::Stalled,
+                    Mark::Continued => Progress::Continued,
                 };
                 for shard in shards_of(&to) {
                     let (to, name) = (to.clone(), key.name.clone());
@@ -68,7 +70,7 @@ impl Task {
                         to,
                         name,
                         kind,
-                        passed,
+                        progress,
                     };
                     self.receivers.clients.send(shard, marked);
                 }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use ledger::replica::{Access, CallId, Subscriber, SubscriberId};
 use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SessionId, Version};
-use session::object::{Collapse, ObjectAccess, ObjectRequest, Position, Pressure};
+use session::object::{Collapse, ObjectAccess, ObjectRequest, Position, Pressure, Progress};
 use session::{Connect, Reply, RequestId};
 use tracing::info;
 
@@ -451,7 +451,7 @@ impl State {
                 self.write_messages();
             }
             if let Some((kind, position)) = self.objects.passed.remove(&name) {
-                self.send_mark(&name, kind, Some(position));
+                self.send_mark(&name, kind, Progress::Passed(position));
             }
         }
         self.flush_results();

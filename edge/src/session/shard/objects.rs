@@ -27,10 +27,10 @@ impl Shard {
                 to,
                 name,
                 kind,
-                passed,
+                progress,
             } => {
                 for client in self.own_of(&to).filter_map(|one| self.client(one.0)) {
-                    client.handle_mark(&name, kind, passed);
+                    client.handle_mark(&name, kind, progress);
                     flush_later(client, &self.updated);
                 }
             }

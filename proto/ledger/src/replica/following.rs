@@ -46,6 +46,11 @@ impl Replica {
         since: Option<Position>,
         now: Instant,
     ) {
+        if self.is_stalled {
+            self.mark(key, [who].into(), Mark::Stalled);
+        } else if !self.is_connected() {
+            self.timers.start(Timer::Stall, now + limits::STALL_AFTER);
+        }
         let Some(object) = self.objects.get_mut(key) else {
             return;
         };
@@ -241,12 +246,43 @@ impl Replica {
         self.mark(&key, served.into_keys().collect(), self.passed());
     }
 
+    // ----- stalls
+
+    /// Call this when the edge has lost its origin, or that origin has gained or lost a leader.
+    pub(super) fn watch_stall(&mut self, now: Instant) {
+        if self.is_connected() {
+            self.timers.cancel(&Timer::Stall);
+            self.set_stalled(false);
+        } else if !self.is_stalled && !self.timers.is_set(&Timer::Stall) && self.has_followers() {
+            self.timers.set(Timer::Stall, now + limits::STALL_AFTER);
+        }
+    }
+
+    pub(super) fn set_stalled(&mut self, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_stalled, is_stalled) == is_stalled {
+            return;
+        }
+        let mark = match is_stalled {
+            true => Mark::Stalled,
+            false => Mark::Continued,
+        };
+        let followers = |(key, object): (&ObjectKey, &Object)| {
+            (key.clone(), object.followers.iter().copied().collect())
+        };
+        for (key, to) in Vec::from_iter(self.objects.iter().map(followers)) {
+            self.mark(&key, to, mark);
+        }
+    }
+
+    fn has_followers(&self) -> bool {
+        self.objects.values().any(|it| !it.followers.is_empty())
+    }
+
     // ----- positions of quiet objects
 
     /// Keeps the followers' positions recent. The origin cannot rule out a gap after a position that is older than the messages it keeps.
     pub(super) fn renew_marks(&mut self, now: Instant) {
-        let is_followed = |object: &Object| !object.followers.is_empty();
-        if self.objects.values().any(is_followed) {
+        if self.has_followers() {
             self.timers.set(Timer::Mark, now + limits::MARK_EVERY);
             self.recalls.is_mark_due = true;
             self.probe();

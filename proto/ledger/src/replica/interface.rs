@@ -209,6 +209,10 @@ pub enum Mark {
     Passed(Position),
     /// Some messages may be missing for good.
     Missed,
+    /// The edge has had no origin with a leader for [`STALL_AFTER`](super::limits::STALL_AFTER), so the follower's copy may be out of date.
+    Stalled,
+    /// The stall is over.
+    Continued,
 }
 
 /// The result of an operation.

@@ -205,6 +205,7 @@ impl Replica {
     /// The leader, as far as the origin knows.
     pub(super) fn leader_is(&mut self, leader: Option<NodeId>, now: Instant) {
         let before = std::mem::replace(&mut self.leader, leader);
+        self.watch_stall(now);
         if leader.is_none() {
             if !self.timers.is_set(&Timer::Reattach) {
                 self.timers

@@ -92,5 +92,8 @@ pub const GATHER_FROM: usize = 1_000;
 /// How long a client that may reconnect stays present after its connection has ended.
 pub const PRESENCE_KEPT: Duration = Duration::from_secs(5);
 
+/// How long the edge may lack an origin with a leader before its followers are told. An election or a change of origins takes less time.
+pub const STALL_AFTER: Duration = Duration::from_secs(5);
+
 /// How often the edge's position is sent to followers.
 pub const MARK_EVERY: Duration = Duration::from_secs(10);

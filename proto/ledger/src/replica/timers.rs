@@ -28,6 +28,8 @@ pub(super) enum Timer {
     Gathered,
     /// Sends the edge's position in the Raft log to the clients that follow an object's messages.
     Mark,
+    /// The edge has followers, and no origin with a leader.
+    Stall,
 }
 
 /// Timers, each at most once.

@@ -18,6 +18,12 @@ pub const PASSED: &str = "SharedObject.Passed";
 /// The status that reports a gap to a follower.
 pub const MISSED: &str = "SharedObject.Missed";
 
+/// The status that tells a follower that its edge gets no changes from the cluster.
+pub const STALLED: &str = "SharedObject.Stalled";
+
+/// The status that ends a stall.
+pub const CONTINUED: &str = "SharedObject.Continued";
+
 /// All status codes that a server sends.
 pub const ALL: [ObjectStatus; 6] = [
     ObjectStatus::BadPersistence,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::object::{ObjectEvent, ObjectUpdate};
-use model::{ObjectKind, ObjectName, Version};
+use model::{ObjectName, Version};
 
 use super::wire::{self, ObjectMessage, WireEvent, Writer};
 use super::{Position, position, status, value};
@@ -53,27 +53,6 @@ pub fn body_with_positions(
             ObjectEvent::Sent { seq } => out.status(status::SENT, &seq.to_string()),
             ObjectEvent::Status(what) => out.status(status::code(*what), status::LEVEL),
         }
-    }
-    out.finish()
-}
-
-/// Encodes a follower's position in the object's messages. Without `passed`, the body says that messages may have been missed.
-#[must_use]
-pub fn mark_body(
-    name: &ObjectName,
-    kind: ObjectKind,
-    passed: Option<Position>,
-    encoding: ObjectEncoding,
-) -> Bytes {
-    let mut out = Writer::new(
-        encoding,
-        super::second::public_name(name),
-        0,
-        wire::flags(kind),
-    );
-    match passed {
-        Some(position) => out.status(status::PASSED, &position.to_string()),
-        None => out.status(status::MISSED, "warning"),
     }
     out.finish()
 }

@@ -516,6 +516,7 @@ impl Lab {
                 | Notice::Server { .. }
                 | Notice::Sync { .. }
                 | Notice::Missed { .. }
+                | Notice::Stalled { .. }
                 | Notice::Status { .. } => None,
             })
             .collect();

@@ -1,11 +1,10 @@
 //! Edges that name their cluster, have operations, and deliver messages from a position on.
 
 use session::client::operations::Operation;
-use session::object::Position;
+use session::object::{Position, Progress};
 
 use super::*;
 use crate::multi::limits::{REFRESHES_MAX, REOPEN_PAUSE, SETUP_GRACE};
-use crate::multi::messages::Progress;
 
 const fn at(index: u64) -> Position {
     Position {
@@ -68,6 +67,7 @@ impl Lab {
             Notice::Setup { .. }
             | Notice::Server { .. }
             | Notice::Sync { .. }
+            | Notice::Stalled { .. }
             | Notice::Status { .. } => None,
         });
         heard.collect()
@@ -291,4 +291,28 @@ fn a_refusal_is_final_after_the_last_token_without_tokens_and_for_a_new_object()
         let refused = Settled::Refused(ObjectStatus::NoReadAccess);
         assert_eq!((lab.refusals(), &lab.settled[&ticket]), (1, &refused));
     }
+}
+
+#[test]
+fn only_the_stall_of_the_primary_is_reported_and_a_switch_can_end_it() {
+    let stalls = |lab: &Lab| {
+        let stall = |notice: &Notice| {
+            let Notice::Stalled { is_stalled, .. } = notice else {
+                return None;
+            };
+            Some(*is_stalled)
+        };
+        Vec::from_iter(lab.reported.iter().filter_map(stall))
+    };
+    let mut lab = Lab::following();
+    lab.accept(1);
+    lab.tell(1, Progress::Stalled);
+    lab.tell(1, Progress::Continued);
+    assert!(stalls(&lab).is_empty());
+    for progress in [Progress::Stalled, Progress::Continued, Progress::Stalled] {
+        lab.tell(0, progress);
+    }
+    assert_eq!(stalls(&lab), [true, false, true]);
+    lab.lose(0);
+    assert_eq!(stalls(&lab), [true, false, true, false]);
 }

@@ -11,7 +11,7 @@ use ledger::replica::{CallId, CallResult};
 use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
 use model::{ObjectKind, ObjectName};
 use session::event::ObjectEncoding;
-use session::object::{Collapse, Position};
+use session::object::{Collapse, Position, Progress};
 use session::{Reply, RequestId};
 
 use super::NO_RESPONSE;
@@ -78,18 +78,15 @@ impl Client {
     }
 
     /// Sends a follower the position that it has `passed`. With `None`, sends the status that it may have missed messages.
-    pub(crate) fn handle_mark(
-        &self,
-        name: &ObjectName,
-        kind: ObjectKind,
-        passed: Option<Position>,
-    ) {
+    pub(crate) fn handle_mark(&self, name: &ObjectName, kind: ObjectKind, progress: Progress) {
         let mut state = self.state.borrow_mut();
-        match passed {
-            Some(position) if state.objects.behind.contains_key(name) => {
+        match progress {
+            Progress::Passed(position) if state.objects.behind.contains_key(name) => {
                 state.objects.passed.insert(name.clone(), (kind, position));
             }
-            Some(_) | None => state.send_mark(name, kind, passed),
+            Progress::Passed(_) | Progress::Missed | Progress::Stalled | Progress::Continued => {
+                state.send_mark(name, kind, progress);
+            }
         }
     }
 
@@ -170,14 +167,9 @@ impl State {
         self.write_messages();
     }
 
-    pub(super) fn send_mark(
-        &mut self,
-        name: &ObjectName,
-        kind: ObjectKind,
-        passed: Option<Position>,
-    ) {
+    pub(super) fn send_mark(&mut self, name: &ObjectName, kind: ObjectKind, progress: Progress) {
         let encoding = self.session.object_encoding();
-        let body = session::object::mark_body(name, kind, passed, encoding);
+        let body = progress.body(name, kind, encoding);
         self.session
             .handle_object_body(body, encoding, Instant::now());
         self.write_messages();
