@@ -1,6 +1,7 @@
 //! What HTTP clients get from an edge: live streams as HTTP-FLV and HLS, recordings, and pages.
 
 mod admin;
+mod air;
 mod channels;
 mod charge;
 mod client;

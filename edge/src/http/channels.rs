@@ -18,7 +18,7 @@ use super::Web;
 use super::refusal::refuse;
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
-use super::visits::{Visits, Wanted};
+use super::visits::Visits;
 use crate::access::{Gate, Grant, Play};
 use crate::cluster::cards::Cards;
 
@@ -74,15 +74,8 @@ impl ChannelPages {
         if self.gate.channel(&stream) == Channel::Absent {
             return None;
         }
-        self.card(&self.granted_at_once(sender, &stream)?)
-            .await
-            .ok()
-    }
-
-    fn granted_at_once(&self, sender: &Sender, stream: &StreamKey) -> Option<Grant<Play>> {
-        self.gate
-            .playable(sender.caller(sender.query()), [stream])
-            .pop()
+        let mut grants = self.gate.playable(sender.caller(sender.query()), [&stream]);
+        self.card(&grants.pop()?).await.ok()
     }
 
     async fn card(&self, grant: &Grant<Play>) -> Result<Card, Box<Response>> {
@@ -126,16 +119,7 @@ impl ChannelPages {
         if self.gate.channel(&stream) == Channel::Absent {
             return Err(no_channel());
         }
-        // The page makes this request while its player runs, and the player may hold the only quota slot.
-        let grant = match self.granted_at_once(sender, &stream) {
-            Some(grant) => grant,
-            None => {
-                visits
-                    .admit(sender, stream, Wanted::Playlist("channel"))
-                    .await?
-                    .grant
-            }
-        };
+        let grant = visits.admit_page(sender, stream, "channel").await?;
         let card = self.card(&grant).await?;
         let response = match part {
             Part::Texts => texts(&card),

@@ -41,6 +41,7 @@ const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
     "remote.js"
     "root.js"
     "trials.js"
+    "watch/air.js"
     "watch/archive.js"
     "watch/channel.js"
     "watch/controls.js"

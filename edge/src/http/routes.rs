@@ -154,6 +154,7 @@ fn routes_of(formats: &'static [Format], web: &Web, responses_max: usize) -> Rou
     let router = page::routes(web)
         .merge(rtmpt::routes(&web.tunnels))
         .merge(recordings::routes(web))
+        .merge(super::air::routes(web))
         .merge(super::channels::routes(web))
         .route("/{*path}", methods.options(options))
         .route_layer(from_fn_with_state(web.senders.clone(), charge))

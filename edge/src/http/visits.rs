@@ -176,6 +176,25 @@ impl Visits {
         audience.into_iter().collect()
     }
 
+    /// Admits a request that the viewers' page makes beside its player. The player may hold the only quota slot, so this takes none
+    /// if the rules alone decide.
+    ///
+    /// # Errors
+    /// The response for a client that may not play.
+    pub(super) async fn admit_page(
+        &self,
+        sender: &Sender,
+        stream: StreamKey,
+        name: &str,
+    ) -> Result<Grant<Play>, Box<Response>> {
+        let caller = sender.caller(sender.query());
+        if let Some(grant) = self.0.gate.playable(caller, [&stream]).pop() {
+            return Ok(grant);
+        }
+        let guest = self.admit(sender, stream, Wanted::Playlist(name)).await?;
+        Ok(guest.grant)
+    }
+
     /// Finds the visit of a request, or begins one at the gate.
     ///
     /// # Errors

@@ -246,7 +246,7 @@ mod tests {
         for (text, why) in [
             (r#"{"live": "Direkt"}"#, "expected {\"LANGUAGE\""),
             (r#"{"pt_BR": {}}"#, "not a language tag"),
-            (r#"{"sv": {"lve": "a"}}"#, "it has live, soundOn, "),
+            (r#"{"sv": {"lve": "a"}}"#, "it has live, notLive, "),
             (&long, "more than 65536 bytes"),
         ] {
             let refusal = check_words(text).unwrap_err();

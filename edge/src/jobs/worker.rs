@@ -347,6 +347,7 @@ impl Worker {
             unserved,
             failing,
             unconverted,
+            on_fallback,
             offers,
             served,
             ..
@@ -359,6 +360,7 @@ impl Worker {
             unserved,
             failing,
             unconverted,
+            on_fallback,
             served,
         });
         let is_taken = |rule: &Rule| match rule.about.kind {

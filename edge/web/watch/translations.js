@@ -2,6 +2,7 @@
 
 const en = {
   live: "Live",
+  notLive: "Not live",
   soundOn: "Turn on sound",
   waiting: "Waiting for the broadcast to begin.",
   startsByItself: "It starts here by itself.",
@@ -48,6 +49,7 @@ const en = {
 /** @type {typeof en} */
 const de = {
   live: "Live",
+  notLive: "Nicht live",
   soundOn: "Ton einschalten",
   waiting: "Die Übertragung hat noch nicht begonnen.",
   startsByItself: "Sie startet hier von selbst.",
@@ -94,6 +96,7 @@ const de = {
 /** @type {typeof en} */
 const es = {
   live: "En directo",
+  notLive: "No en directo",
   soundOn: "Activar el sonido",
   waiting: "La transmisión aún no ha empezado.",
   startsByItself: "Empezará aquí automáticamente.",
@@ -140,6 +143,7 @@ const es = {
 /** @type {typeof en} */
 const fr = {
   live: "En direct",
+  notLive: "Pas en direct",
   soundOn: "Activer le son",
   waiting: "La diffusion n’a pas encore commencé.",
   startsByItself: "Elle démarrera ici automatiquement.",
@@ -186,6 +190,7 @@ const fr = {
 /** @type {typeof en} */
 const it = {
   live: "In diretta",
+  notLive: "Non in diretta",
   soundOn: "Attiva l’audio",
   waiting: "La diretta non è ancora iniziata.",
   startsByItself: "Partirà qui automaticamente.",
@@ -232,6 +237,7 @@ const it = {
 /** @type {typeof en} */
 const nl = {
   live: "Live",
+  notLive: "Niet live",
   soundOn: "Geluid aanzetten",
   waiting: "De uitzending is nog niet begonnen.",
   startsByItself: "Ze start hier vanzelf.",
@@ -278,6 +284,7 @@ const nl = {
 /** @type {typeof en} */
 const pt = {
   live: "Ao vivo",
+  notLive: "Fora do ar",
   soundOn: "Ativar o som",
   waiting: "A transmissão ainda não começou.",
   startsByItself: "Vai começar aqui automaticamente.",

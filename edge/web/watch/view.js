@@ -73,14 +73,14 @@ export class View {
   /**
    * @param {object} state
    * @param {Phase} state.phase
-   * @param {boolean} state.isLive The video is the live stream.
+   * @param {"live" | "notLive" | null} state.mark Whether the live stream has an encoder or its fallback; `null` for a recording or no video.
    * @param {string} state.title
    * @param {string} state.caption The title of the past broadcast that is played.
    * @param {import("./channel.js").Card | null | undefined} state.card
    * @param {string} state.poster A URL, or empty.
    * @param {string} state.note
    */
-  show({ phase, isLive, title, caption, card, poster, note }) {
+  show({ phase, mark, title, caption, card, poster, note }) {
     const [status, advice] = noticeOf(phase, card?.off_air_text ?? "");
     const isStarving = phase === "showing" && (video.readyState === 0 || (!video.paused && (video.readyState < 3 || "silent" in video.dataset)));
     if (phase === "showing" && !isStarving) {
@@ -96,7 +96,8 @@ export class View {
     this.#player.classList.toggle("has-poster", Boolean(poster));
     this.#player.classList.toggle("has-notice", Boolean(status));
     element("#spinner").hidden = phase !== "opening" && !isStarving;
-    element("#live").hidden = !isLive || performance.now() - this.#fedAt > STALLED_MS;
+    element("#live").hidden = mark !== "live" || performance.now() - this.#fedAt > STALLED_MS;
+    element("#not-live").hidden = mark !== "notLive";
     element("#again").hidden = phase !== "refused";
     element("#about").hidden = isEmbedded || !title;
     const notice = element("#notice");

@@ -1,5 +1,6 @@
 // Decides what the page plays: the live stream, an earlier moment of it, or a past broadcast.
 
+import { Air } from "./air.js";
 import { Archive } from "./archive.js";
 import { Channel } from "./channel.js";
 import { Controls } from "./controls.js";
@@ -59,6 +60,8 @@ export class Viewer {
     // A quota or a webhook may refuse this request because it has admitted the player.
     onRefused: () => this.#mayAsk() && this.#refuse(),
   });
+  /** @type {Air} */
+  #air = new Air(() => this.#phase === "showing" && !this.#replay && this.#mayAsk());
   /** @type {Archive} */
   #archive = new Archive(
     () => this.#mayAsk(),
@@ -71,6 +74,7 @@ export class Viewer {
         this.#archive.expectChange();
       }
       this.#enter("showing");
+      this.#air.refresh();
     });
     video.addEventListener("playing", () => {
       this.#pausedAt = null;
@@ -277,7 +281,7 @@ export class Viewer {
     const notes = performance.now() - this.#recordingFailedAt < NOTE_MS ? [word("noRecording")] : missing;
     this.#view.show({
       phase,
-      isLive: phase === "showing" && !replay,
+      mark: phase !== "showing" || replay ? null : this.#air.showsFallback(this.#live.delay()) ? "notLive" : "live",
       title: isKnown ? card?.title || card?.name || stream : "",
       caption: played ? titleOf(played) : "",
       card,

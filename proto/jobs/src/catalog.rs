@@ -19,6 +19,8 @@ pub struct Catalog {
     pub failing: BTreeMap<String, String>,
     /// See [`Plan::unconverted`](crate::wire::Plan::unconverted).
     pub unconverted: Vec<(crate::wire::JobId, String)>,
+    /// Streams whose fallback is on air.
+    pub on_fallback: BTreeSet<String>,
     /// See [`Plan::served`](crate::wire::Plan::served).
     pub served: Option<BTreeSet<String>>,
 }

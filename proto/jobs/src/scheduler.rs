@@ -271,6 +271,7 @@ impl Scheduler {
         (self.jobs, self.held, self.trials) = (jobs, held, trials);
         (self.catalog.unserved, self.catalog.failing) = (self.unserved(), self.failing());
         self.catalog.unconverted = self.unconverted();
+        self.catalog.on_fallback = self.on_fallback();
     }
 
     /// Changes whenever [`Self::rules`] does.

@@ -205,6 +205,9 @@ pub struct Plan {
     /// Conversions that have no worker or fail, each with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unconverted: Vec<(JobId, String)>,
+    /// Streams whose fallback is on air, to tell their viewers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub on_fallback: BTreeSet<String>,
     /// The leader has no current report of the edge. The edge ignores `offers`, and keeps the jobs that it has.
     pub keeps_jobs: bool,
     /// The jobs for this edge.

@@ -58,7 +58,7 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
         (Route::Deletion | Route::Objects(_) | Route::Thumbnail | Route::ConsoleData, M::Quota) => {
             "a quota counts streams that are published or played"
         }
-        (Route::ChannelTexts | Route::ChannelPoster, M::Quota) => {
+        (Route::ChannelTexts | Route::ChannelPoster | Route::Air, M::Quota) => {
             "the page asks for them beside its player"
         }
         (

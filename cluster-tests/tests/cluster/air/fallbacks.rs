@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::feed::video_frames;
+use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
 use selvage_cluster_tests::lab::{PLAYER, Process, Viewer, tier, until};
 use serde_json::json;
@@ -22,6 +23,16 @@ pub(super) fn with_file(folder: &Path, file: &Path, plan: Plan) -> Site {
         ..plan
     }
     .start()
+}
+
+/// Waits until the edge tells viewers this about `live/a`.
+#[track_caller]
+fn until_viewers_are_told(site: &Site, edge: usize, on_fallback: bool) {
+    let wanted = json!({"has_fallback": true, "on_fallback": on_fallback});
+    until("viewers are told what is on air", PLAYER, || {
+        let answer = Request::new("GET", "/selvage/air/live/a").send(site.public(edge));
+        answer.unwrap().text().trim() == wanted.to_string().as_str()
+    });
 }
 
 fn until_ended(viewer: &Viewer) {
@@ -102,17 +113,21 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
     let worker =
         usize::from(site.until_job("slate", |it| it["state"] == "idle")["edge"] == "edge-1");
     let other = 1 - worker;
+    until_viewers_are_told(&site, other, false);
     first.kill();
     until_on_air(&site.edges[other], "live/a", "fallback");
+    until_viewers_are_told(&site, other, true);
     let (viewer, began) = (
         Viewer::play(site.public(other), "live", "a"),
         Instant::now(),
     );
     let _encoder = publish(&site.cluster.url(worker, "live", "a"));
     until_on_air(&site.edges[other], "live/a", "main");
+    until_viewers_are_told(&site, other, false);
 
     site.cluster.edges[worker].process.kill();
     let stream = until_on_air(&site.edges[other], "live/a", "fallback");
+    until_viewers_are_told(&site, other, true);
     assert_eq!(
         stream["video"],
         json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000})

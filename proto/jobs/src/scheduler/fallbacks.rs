@@ -1,12 +1,12 @@
 //! Keeps the job of a fallback while its stream has no publisher, also from one worker or one rule to the next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::Scheduler;
 use crate::Kind;
 use crate::fallback::Memo;
-use crate::wire::JobId;
+use crate::wire::{JobId, State};
 
 /// How long a memo outlasts its last report. Nobody knows after that whether the broadcast has ended meanwhile.
 const KEPT: Duration = Duration::from_secs(30);
@@ -38,6 +38,14 @@ impl Scheduler {
     pub(super) fn memo(&self, id: &JobId) -> Option<Memo> {
         let (memo, _) = self.memos.get(&id.stream)?;
         self.is_fallback(id).then_some(*memo)
+    }
+
+    /// See [`Plan::on_fallback`](crate::wire::Plan::on_fallback). A silent worker's report is left out: an encoder may have returned since.
+    pub(super) fn on_fallback(&self) -> BTreeSet<String> {
+        let running = self.reported().into_iter().filter(|(id, (edge, status))| {
+            !edge.is_silent && status.state == State::Running && self.is_of(Kind::Fallback, id)
+        });
+        running.map(|(id, _)| id.stream.clone()).collect()
     }
 
     /// Whether the job's rule is the one that applies to its stream.

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use selvage_jobs::fallback::{
     Clip, Collector, DEFAULT_RULE, Loop, Memo, Phase, Settings, Watch, default_rule,
 };
-use selvage_jobs::wire::{JobId, Report, Status};
+use selvage_jobs::wire::{JobId, Report, State, Status};
 use selvage_jobs::{Catalog, Definition, Kind, Rule, Scheduler};
 
 #[expect(
@@ -326,6 +326,36 @@ fn the_job_outlasts_its_publisher_and_its_worker_and_stays_away_from_edges_of_0_
     scheduler.handle_report(report("b", status(None)), at(300));
     scheduler.schedule(&BTreeSet::new(), at(300));
     assert!(scheduler.list().is_empty());
+}
+
+#[test]
+fn every_edge_learns_which_fallbacks_are_on_air() {
+    let (at, mut scheduler) = (clock(), Scheduler::default());
+    let rule = rule("live/a", of_stream("live/b")).unwrap();
+    let id = JobId {
+        rule: rule.about.name.clone(),
+        stream: "live/a".to_owned(),
+    };
+    scheduler.set_stored([rule]);
+    let published = BTreeSet::from([id.stream.clone()]);
+    let told = State::ALL.map(|state| {
+        let report = Report {
+            edge: "worker".to_owned(),
+            is_worker: true,
+            knows_fallbacks: true,
+            jobs: vec![Status {
+                id: id.clone(),
+                epoch: 1,
+                state,
+                ..Status::default()
+            }],
+            ..Report::default()
+        };
+        scheduler.handle_report(report, at(0));
+        scheduler.schedule(&published, at(0));
+        scheduler.plan("other", 1).on_fallback == published
+    });
+    assert_eq!(told, State::ALL.map(|it| it == State::Running));
 }
 
 proptest! {

@@ -51,6 +51,7 @@ pub(crate) enum Route {
     ConsoleData,
     ChannelTexts,
     ChannelPoster,
+    Air,
     RecordingPlaylist,
     RecordingSegment,
     RecordingFile,
@@ -114,6 +115,7 @@ impl Route {
             Self::ConsoleData,
             Self::ChannelTexts,
             Self::ChannelPoster,
+            Self::Air,
             Self::RecordingPlaylist,
             Self::RecordingSegment,
             Self::RecordingFile,
@@ -151,6 +153,7 @@ impl Route {
             Self::Thumbnail => &["/selvage/pictures/{*path}"],
             Self::ConsoleData => &["/selvage/cluster"],
             Self::ChannelTexts => &["/selvage/channel/{*path}"],
+            Self::Air => &["/selvage/air/{*path}"],
             Self::ChannelPoster => &["/selvage/poster/{*path}"],
             Self::RecordingPlaylist
             | Self::RecordingSegment
@@ -210,6 +213,7 @@ impl Route {
                     .ok_or(io::Error::other("not listed"))
             }),
             Self::ChannelTexts => fetch("/selvage/channel/live/a"),
+            Self::Air => fetch("/selvage/air/live/a"),
             Self::ChannelPoster => fetch("/selvage/poster/live/a"),
             Self::RecordingPlaylist => fetch("/recordings/live/rec/index.m3u8"),
             Self::RecordingSegment => fetch(&stage.newest("/recordings/live/rec/index.m3u8")),
@@ -279,6 +283,7 @@ impl Route {
             | Self::ConsoleData
             | Self::ChannelTexts
             | Self::ChannelPoster
+            | Self::Air
             | Self::RecordingPlaylist
             | Self::RecordingSegment
             | Self::RecordingFile
