@@ -8,7 +8,7 @@
 //!
 //! Servers of one cluster deliver a stream in the same order. As soon as one frame has arrived on
 //! both connections, the duplicates on the new one and the difference of the clocks are known.
-//! Until then the old connection is played.
+//! The old connection is played until then, and until its other track has also reached the new connection's first frame.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -118,13 +118,16 @@ impl Switch {
                     }
                     self.until = None;
                 }
-                Woken::Late => return self.finish(None),
+                Woken::Late => return self.finish(self.any_seam()),
             }
-            if let Some(seam) = self.newest_seam() {
+            let newest = self.fresh.arrivals.len().checked_sub(1);
+            if let Some(seam) = newest.and_then(|it| self.seam_at(it))
+                && (self.lost.is_some() || self.leaves_no_gap(seam))
+            {
                 return self.finish(Some(seam));
             }
             if self.lost.is_some() && self.is_beyond() {
-                return self.finish(None);
+                return self.finish(self.any_seam());
             }
         }
     }
@@ -141,7 +144,8 @@ impl Switch {
         let matches = |arrival: &Arrival| is_seam(message, &arrival.message);
         let fresh = self.fresh.arrivals.iter().rposition(matches)?;
         let seen = self.seen.len().checked_sub(1)?;
-        Some(self.finish(Some(Seam { seen, fresh })))
+        let seam = Seam { seen, fresh };
+        self.leaves_no_gap(seam).then(|| self.finish(Some(seam)))
     }
 
     fn wait_until(&mut self, until: Instant) {
@@ -193,13 +197,22 @@ impl Switch {
         }
     }
 
-    /// The newest fresh message, if it was seen on the old connection.
-    fn newest_seam(&self) -> Option<Seam> {
-        let newest = self.fresh.arrivals.back()?;
-        let matches = |seen: &Message| is_seam(seen, &newest.message);
+    /// The seam at this fresh message, if the message was seen on the old connection.
+    fn seam_at(&self, fresh: usize) -> Option<Seam> {
+        let arrival = self.fresh.arrivals.get(fresh)?;
+        let matches = |seen: &Message| is_seam(seen, &arrival.message);
         let seen = self.seen.iter().rposition(matches)?;
-        let fresh = self.fresh.arrivals.len() - 1;
         Some(Seam { seen, fresh })
+    }
+
+    /// The newest seam, even if it leaves a gap: a track may have stopped.
+    fn any_seam(&self) -> Option<Seam> {
+        let mut newest_first = (0..self.fresh.arrivals.len()).rev();
+        newest_first.find_map(|it| self.seam_at(it))
+    }
+
+    fn leaves_no_gap(&self, seam: Seam) -> bool {
+        seam.leaves_no_gap(&self.seen, &self.fresh.arrivals, self.last)
     }
 
     /// Whether the new connection has delivered something later than the old one.

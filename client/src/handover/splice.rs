@@ -88,6 +88,29 @@ pub(crate) struct Seam {
     pub(crate) fresh: usize,
 }
 
+impl Seam {
+    /// Whether the old connection has also reached the new one's first frame in the other track. Audio may overtake several video
+    /// frames, and the new connection does not have those.
+    pub(crate) fn leaves_no_gap(
+        self,
+        seen: &VecDeque<Message>,
+        fresh: &VecDeque<Arrival>,
+        last: LastTimes,
+    ) -> bool {
+        let (Some(old), Some(new)) = (seen.get(self.seen), fresh.get(self.fresh)) else {
+            return false;
+        };
+        let shift = old.time.wrapping_sub(new.message.time);
+        let (other, last) = match old.kind == MessageKind::Audio {
+            true => (MessageKind::Video, last.video),
+            false => (MessageKind::Audio, last.audio),
+        };
+        let mut messages = fresh.iter().map(|it| &it.message);
+        let first = messages.find(|it| it.kind == other && is_frame(it));
+        last.is_none_or(|last| first.is_some_and(|it| !is_later(it.time.wrapping_add(shift), last)))
+    }
+}
+
 /// Maps the messages of the new connection to the player's time line.
 #[derive(Debug, Default)]
 pub(crate) struct Splice {
@@ -448,6 +471,32 @@ mod tests {
                 let got = joined(old, fresh, rest, shift);
                 assert_eq!(got, follows, "{old} | {fresh} | {rest}, {shift} ms");
             }
+        }
+    }
+
+    #[test]
+    fn a_seam_leaves_a_gap_until_the_other_track_has_reached_the_new_connection() {
+        for (old, fresh, shift, expected) in [
+            // Audio has overtaken V2, which only the old connection has.
+            ("V1 A1 A2 A3", "C3 V3 A3", 0, false),
+            ("V1 A1 A2 A3", "C3 A3", 0, false),
+            ("V1 A1 A2 V2 V3 A3", "C3 V3 A3", 0, true),
+            ("A1 V2 V3", "A3 V3", 7, false),
+            ("A1 A2 A3 V2 V3", "A3 V3", 7, true),
+            // The stream has one track.
+            ("A2 A3", "A3", 0, true),
+            ("V2 V3", "V3", 7, true),
+        ] {
+            let seen: VecDeque<_> = messages(old).collect();
+            let arrivals: VecDeque<_> = messages(fresh).map(|it| arrival(it, shift)).collect();
+            let mut last = LastTimes::default();
+            seen.iter().for_each(|message| last.note(message));
+            let seam = Seam {
+                seen: seen.len() - 1,
+                fresh: arrivals.len() - 1,
+            };
+            let found = seam.leaves_no_gap(&seen, &arrivals, last);
+            assert_eq!(found, expected, "{old} | {fresh}");
         }
     }
 
