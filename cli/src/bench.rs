@@ -1,6 +1,7 @@
 //! `selvage bench`: measures the server beside others, and beside the least possible cost.
 
 mod audience;
+mod cores;
 mod fanout;
 mod floor;
 mod http;

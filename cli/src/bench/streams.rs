@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use self::servers::{Part, Server, Servers};
 use super::audience::{Crowd, Players};
+use super::cores::Cores;
 use super::fanout::print;
 use super::peer::{Kind, Observation, Other, this_program};
 use super::report::{Spread, middle};
@@ -67,6 +68,9 @@ pub(crate) struct Flags {
     /// Players that start per second.
     #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u32).range(1..))]
     ramp: u32,
+    /// Cores for all processes of a server; the load gets the others. With 0, both share all cores [default: 1, or 0 with one core].
+    #[arg(long, value_name = "N")]
+    server_cores: Option<usize>,
 }
 
 const HELP: &str = "\
@@ -101,8 +105,10 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
+    let cores = Cores::split(flags.server_cores)?;
     print(&format!(
         "{} streams of {} kbit/s, {} players each; {} s, {} rounds\n\
+         {cores}\n\
          load of this machine before: {}\n",
         flags.streams,
         flags.bitrate / 1000,
@@ -114,7 +120,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let mut rows = plan(flags)?;
     for round in 1..=flags.rounds {
         for row in &mut rows {
-            let (parts, sample) = measure(flags, &row.server).await?;
+            let (parts, sample) = measure(flags, &cores, &row.server).await?;
             row.parts = parts;
             print(&format!(
                 "  {round} {}: {:.4} CPU s/player/min, {:.0} MB\n",
@@ -162,8 +168,14 @@ fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
     Ok(servers.into_iter().map(row).collect())
 }
 
-async fn measure(flags: &Flags, server: &Server) -> Result<(Vec<&'static str>, Sample), Failure> {
-    let servers = Servers::start(server, flags.bitrate).await?;
+async fn measure(
+    flags: &Flags,
+    cores: &Cores,
+    server: &Server,
+) -> Result<(Vec<&'static str>, Sample), Failure> {
+    let servers = cores
+        .start_server(Servers::start(server, flags.bitrate))
+        .await?;
     let _publishers = publish(flags, &servers).await?;
     sleep(WARM_UP).await;
     let count = flags.streams.saturating_mul(flags.players);
