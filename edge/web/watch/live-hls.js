@@ -128,6 +128,8 @@ export function playNativeHls({ signal, onEnded, onUnexplained, offer }, url) {
   };
   video.addEventListener("error", () => onUnexplained(url), { signal });
   video.addEventListener("ended", onEnded, { signal });
+  // A playlist that has ended before the first request has a duration, and is not played again.
+  video.addEventListener("durationchange", () => video.played.length === 0 && Number.isFinite(video.duration) && onEnded(), { signal });
   video.addEventListener("timeupdate", onProgress, { signal });
   video.addEventListener("loadeddata", () => offer("language", nativeLanguages()), { signal });
   attach(url, signal);

@@ -1,9 +1,11 @@
 // Plays the live stream, waits for it, and tries again until it is stopped or refused.
 
+import { video } from "./dom.js";
 import { playFlv } from "./live-flv.js";
 import { playHlsJs, playNativeHls } from "./live-hls.js";
 import { playWhep } from "./live-webrtc.js";
 import { getJson, hasHlsJs, hasMediaSource, hasNativeHls, hasWebrtc, isAdaptive, isLowLatency, urlOf } from "./site.js";
+import { bufferedEnd } from "./source.js";
 import { loadVariants } from "./variants.js";
 import { word } from "./words.js";
 
@@ -30,6 +32,9 @@ if (hasWebrtc) {
 
 /** FLV has less delay than HLS, but does not change its quality. */
 const USUAL = PROTOCOLS.has("hls") && (isAdaptive || !PROTOCOLS.has("flv")) ? "hls" : "flv";
+
+/** Seconds of the stream that a player may not have loaded yet. With HLS, that is the growing segment and the one before it. */
+const [UNLOADED, UNLOADED_HLS] = [1, 4];
 
 /** The page gives WebRTC up after an edge has been unavailable for it so often in a row. */
 const UNAVAILABLE_MAX = 3;
@@ -96,6 +101,12 @@ export class Live {
     this.#listener.offer("quality", null);
     this.#listener.offer("language", null);
     return this.#step.signal;
+  }
+
+  /** How many seconds the picture is behind the edge, at most. Unlike `delay`, this needs no correct clock. */
+  lag() {
+    const buffered = bufferedEnd() - video.currentTime || 0;
+    return buffered + (this.protocol === "hls" ? UNLOADED_HLS : UNLOADED);
   }
 
   handlePlaying() {

@@ -73,7 +73,7 @@ export class View {
   /**
    * @param {object} state
    * @param {Phase} state.phase
-   * @param {"live" | "notLive" | null} state.mark Whether the live stream has an encoder or its fallback; `null` for a recording or no video.
+   * @param {"live" | "notLive" | null} state.mark Whether the live stream has an encoder or its fallback; `null` if that is unknown, and for a recording.
    * @param {string} state.title
    * @param {string} state.caption The title of the past broadcast that is played.
    * @param {import("./channel.js").Card | null | undefined} state.card

@@ -61,7 +61,10 @@ export class Viewer {
     onRefused: () => this.#mayAsk() && this.#refuse(),
   });
   /** @type {Air} */
-  #air = new Air(() => this.#phase === "showing" && !this.#replay && this.#mayAsk());
+  #air = new Air({
+    mayAsk: () => this.#phase === "showing" && !this.#replay && this.#mayAsk(),
+    lag: () => this.#live.lag(),
+  });
   /** @type {Archive} */
   #archive = new Archive(
     () => this.#mayAsk(),
@@ -74,7 +77,7 @@ export class Viewer {
         this.#archive.expectChange();
       }
       this.#enter("showing");
-      this.#air.refresh();
+      this.#air.restart();
     });
     video.addEventListener("playing", () => {
       this.#pausedAt = null;
@@ -281,7 +284,7 @@ export class Viewer {
     const notes = performance.now() - this.#recordingFailedAt < NOTE_MS ? [word("noRecording")] : missing;
     this.#view.show({
       phase,
-      mark: phase !== "showing" || replay ? null : this.#air.showsFallback(this.#live.delay()) ? "notLive" : "live",
+      mark: phase === "showing" && !replay ? this.#air.mark : null,
       title: isKnown ? card?.title || card?.name || stream : "",
       caption: played ? titleOf(played) : "",
       card,
