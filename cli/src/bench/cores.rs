@@ -1,6 +1,4 @@
-//! Keeps the measured server and its load on separate cores.
-//!
-//! A server that shares cores with its load finds more frames waiting each time it runs, and so seems cheaper than it is.
+//! Keeps the measured server and its load on separate cores, so that neither waits for the other's CPU time.
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
