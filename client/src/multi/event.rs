@@ -80,7 +80,7 @@ impl MultiEvent {
         Self::own(server, "warning", code, description)
     }
 
-    /// The beginning or the end of a stall. It is no [`Self::SoStatus`], because programs take those for refusals.
+    /// Reports that an object has stopped or resumed getting changes. Programs would take a [`Self::SoStatus`] for a refusal.
     pub(super) fn stall(server: usize, object: &ObjectName, is_stalled: bool) -> Self {
         if is_stalled {
             let why =

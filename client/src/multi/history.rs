@@ -22,7 +22,7 @@ pub(super) struct History {
     pub(super) version: Version,
     /// The first sync event was reported.
     pub(super) begun: bool,
-    /// A stall was reported, and its end was not.
+    /// The program was last notified that this object gets no changes.
     pub(super) is_stalled: bool,
     /// The primary's copy is older than what was reported: nothing is reported until it catches up.
     pub(super) behind: bool,

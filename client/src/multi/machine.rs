@@ -57,7 +57,7 @@ pub(super) struct Machine {
     primary: Option<usize>,
     /// The program publishes, through the primary.
     publishes: bool,
-    /// Each dial gets a fresh token.
+    /// The program has set a token callback, so each reconnect uses a fresh token.
     has_tokens: bool,
     objects: BTreeMap<ObjectName, History>,
     /// The copies of the last primary, for the next one.

@@ -174,7 +174,7 @@ pub(crate) enum ClientEvent {
         name: ObjectName,
         /// Its kind.
         kind: ObjectKind,
-        /// The report.
+        /// The position that the followers have reached, a gap in their messages, or the start or end of a stall.
         progress: Progress,
     },
     /// The response to [`Request::Operation`].

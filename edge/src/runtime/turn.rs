@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// If the caller has worked for less than this, one yield gives the tasks enough time.
+/// A caller that has run for less than this yields only once to the other tasks of its thread.
 const LONG: Duration = Duration::from_millis(1);
 
 /// Lets the tasks run that are ready, for at most as long as the caller has `worked`.

@@ -107,7 +107,7 @@ impl Charge {
     /// As [`Self::hold`], for bytes that change with each packet. `charged` is what the last call has charged.
     ///
     /// # Errors
-    /// Fails if the memory budget has no room for `bytes`.
+    /// The charge fails if the memory budget has no room for `bytes`.
     pub(crate) fn hold_about(&self, bytes: usize, charged: &mut u64) -> Result<(), Short> {
         // With steps, the budget's lock is rarely taken.
         const STEP: u64 = 64 << 10;

@@ -9,7 +9,7 @@ const [SOON_MS, LATER_MS] = [3000, 30000];
 export class Air {
   /** The edge's last answer for the present video; `undefined` before the first. @type {boolean | undefined} */
   #isOnFallback;
-  /** The video's time from which the last answer is true of the picture. Without an encoder after a fallback, the video ends before it. */
+  /** The `currentTime` at which the player reaches the last change of source. If no encoder follows a fallback, the video ends earlier. */
   #trueFrom = 0;
   #listener;
   /** @type {ReturnType<typeof setTimeout> | undefined} */

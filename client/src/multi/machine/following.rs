@@ -45,7 +45,7 @@ impl Machine {
         }
     }
 
-    /// Tells the program when the primary's copy of an object begins or ceases to be stalled.
+    /// Notifies the program if the primary's `Mirror::is_stalled` differs from the state that the program last got for the object.
     pub(super) fn report_stall(&mut self, object: &ObjectName) {
         let Some(server) = self.primary else {
             return;

@@ -87,7 +87,7 @@ pub(in crate::multi) enum Notice {
         object: ObjectName,
         server: usize,
     },
-    /// The primary has lost its cluster, or a primary has one again.
+    /// The object has stopped or resumed getting changes. It stops while the primary has no origin with a leader.
     Stalled {
         object: ObjectName,
         server: usize,

@@ -20,7 +20,7 @@ pub(super) struct Server {
     /// The ID of the server's cluster, from the last connection that the server accepted.
     pub(super) cluster: Option<String>,
     pub(super) mirrors: BTreeMap<ObjectName, Mirror>,
-    /// For each object, how often the server was dialled with a fresh token since it last accepted that object.
+    /// Counts each object's reconnects with a fresh token. The count ends when this server accepts the subscription.
     pub(super) refreshes: BTreeMap<ObjectName, u32>,
 }
 

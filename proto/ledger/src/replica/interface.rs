@@ -211,7 +211,7 @@ pub enum Mark {
     Missed,
     /// The edge has had no origin with a leader for [`STALL_AFTER`](super::limits::STALL_AFTER), so the follower's copy may be out of date.
     Stalled,
-    /// The stall is over.
+    /// The edge has an origin with a leader again, after [`Self::Stalled`].
     Continued,
 }
 

@@ -21,7 +21,7 @@ pub const MISSED: &str = "SharedObject.Missed";
 /// The status that tells a follower that its edge gets no changes from the cluster.
 pub const STALLED: &str = "SharedObject.Stalled";
 
-/// The status that ends a stall.
+/// The status that tells a follower that its edge gets changes from the cluster again.
 pub const CONTINUED: &str = "SharedObject.Continued";
 
 /// All status codes that a server sends.
