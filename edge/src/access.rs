@@ -8,6 +8,7 @@ mod grant;
 mod key_set;
 mod loading;
 mod places;
+mod players;
 mod rooms;
 mod token_keys;
 mod tokens;
@@ -67,6 +68,7 @@ struct Inner {
     budget: Budget,
     /// The grants of HTTP clients by address, to count whom a kick disconnects.
     http_clients: Mutex<HashMap<IpAddr, usize>>,
+    players: players::Players,
     sessions: Sessions,
     /// Why the last reload of the access rules has failed.
     not_loaded: LastError,
@@ -117,6 +119,7 @@ impl Gate {
             apps,
             budget,
             http_clients: Mutex::default(),
+            players: players::Players::default(),
             sessions: Sessions::default(),
             not_loaded,
         });

@@ -13,6 +13,7 @@ use node::budget::{Need, Payer};
 
 use super::back_end::{Allowance, Permission};
 use super::grant::{Held, Slot};
+use super::players::Player;
 use super::{Caller, Cause, Connect, Gate, Grant, Introduction, Play, Refusal, Request, Rooms};
 use crate::cluster::apps::{Verdict, Visitor};
 use crate::observe::sessions::About;
@@ -111,11 +112,20 @@ impl Gate {
     ) -> Result<Grant<A>, Refusal> {
         let mut held = Held::default();
         let mut progress = self.wait(undecided).await;
+        let mut player = None;
         loop {
             let Undecided(waits, trace) = match progress {
-                Progress::Decided(decided) => return decided,
+                Progress::Decided(decided) => {
+                    if let (Ok(grant), Some(player)) = (&decided, player) {
+                        grant.list(&self.0.players, player);
+                    }
+                    return decided;
+                }
                 Progress::Undecided(undecided) => undecided,
             };
+            if let (Waits::Webhook(pending) | Waits::Script(pending), None) = (&waits, &player) {
+                player = Player::of(stream_of(pending)?, &details.question);
+            }
             let since = SystemTime::now();
             let pending = match waits {
                 Waits::Webhook(mut pending) => {
@@ -177,6 +187,11 @@ impl Gate {
         let account = self.budget().account(Payer::viewer(caller.peer().ip()));
         let charged = |granted| Grant::charged(granted, account.empty());
         grants.into_iter().map(charged).collect()
+    }
+
+    /// The stream that a player with this question gets, if the webhook or a script has admitted one and it still plays.
+    pub(crate) fn played(&self, stream: StreamKey, question: &Question) -> Option<StreamKey> {
+        self.0.players.stream_of(&Player::of(stream, question)?)
     }
 
     fn lacks_signing_key(&self, caller: &Caller) -> bool {

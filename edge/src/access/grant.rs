@@ -18,6 +18,7 @@ use tokio::task::AbortHandle;
 
 use super::back_end::{Allowance, Permission};
 use super::places::{News, Place};
+use super::players::{Listed, Player, Players};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal, lock};
 use crate::cluster::apps::Visitor;
 use crate::observe::sessions::About;
@@ -47,6 +48,7 @@ pub(super) struct Held {
     pub(super) allowance: Option<Allowance>,
     pub(super) slot: Option<Slot>,
     pub(super) visitors: Vec<Arc<Visitor>>,
+    player: Option<Listed>,
     /// Watches the conditions.
     task: Option<AbortOnDrop>,
     http_client: Option<HttpClient>,
@@ -125,6 +127,11 @@ impl<A> Grant<A> {
     /// The trace of the request, to which its holders report.
     pub(crate) fn trace(&self) -> &RequestTrace {
         &self.0.trace
+    }
+
+    /// Lists the player for as long as this grant lives.
+    pub(super) fn list(&self, players: &Players, player: Player) {
+        lock(&self.0.held).player = Some(players.add(player, self.named().clone()));
     }
 
     /// Whether both are clones of one grant.

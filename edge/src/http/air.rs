@@ -13,6 +13,9 @@ use super::refusal::refuse;
 use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
 
+/// With this header, a request never begins a visit. If the rules alone do not allow it, its sender must be playing at this edge.
+const BESIDE_PLAYER: &str = "selvage-beside-player";
+
 pub(super) fn routes(web: &Web) -> Router<Senders> {
     let web = web.clone();
     let serve = async move |sender: Sender, Path(path): Path<String>| {
@@ -26,8 +29,21 @@ async fn serve(web: &Web, sender: &Sender, path: &str) -> Result<Response, Box<R
     let stream = StreamKey::at_path(VhostName::default_vhost(), path)
         .map_err(|_| refuse(StatusCode::NOT_FOUND, "this is not the name of a stream"))?;
     let stream = access::spelling::canonical(stream);
+    if sender.headers.contains_key(BESIDE_PLAYER) {
+        let allowed = sender.allowed(&web.gate, &stream);
+        let question = || sender.details(0, "", sender.query(), "").question;
+        let played = (allowed.map(|grant| grant.stream().clone()))
+            .or_else(|| web.gate.played(stream, &question()));
+        let why = "you do not play this stream at this server";
+        let played = played.ok_or_else(|| refuse(StatusCode::FORBIDDEN, why))?;
+        return Ok(describe(web, &played));
+    }
     let grant = web.visits.admit_page(sender, stream, "air").await?;
-    let (catalog, path) = (web.segments.jobs().catalog(), grant.stream().path());
+    Ok(share(describe(web, grant.stream()), &grant, sender))
+}
+
+fn describe(web: &Web, stream: &StreamKey) -> Response {
+    let (catalog, path) = (web.segments.jobs().catalog(), stream.path());
     let shown = json!({
         "has_fallback": catalog.fallback_of(&path).is_some(),
         "on_fallback": catalog.on_fallback.contains(&path),
@@ -36,6 +52,5 @@ async fn serve(web: &Web, sender: &Sender, path: &str) -> Result<Response, Box<R
         (header::CONTENT_TYPE, "application/json"),
         (header::CACHE_CONTROL, "no-cache"),
     ];
-    let response = (headers, format!("{shown}\n")).into_response();
-    Ok(share(response, &grant, sender))
+    (headers, format!("{shown}\n")).into_response()
 }

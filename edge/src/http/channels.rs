@@ -74,8 +74,7 @@ impl ChannelPages {
         if self.gate.channel(&stream) == Channel::Absent {
             return None;
         }
-        let mut grants = self.gate.playable(sender.caller(sender.query()), [&stream]);
-        self.card(&grants.pop()?).await.ok()
+        self.card(&sender.allowed(&self.gate, &stream)?).await.ok()
     }
 
     async fn card(&self, grant: &Grant<Play>) -> Result<Card, Box<Response>> {

@@ -130,12 +130,7 @@ impl Console {
         let Ok(key) = key else {
             return refuse(StatusCode::NOT_FOUND, "this is no name of a stream");
         };
-        let Some(grant) = self
-            .0
-            .gate
-            .playable(sender.caller(sender.query()), [&key])
-            .pop()
-        else {
+        let Some(grant) = sender.allowed(&self.0.gate, &key) else {
             return refuse(StatusCode::FORBIDDEN, "you may not play this stream");
         };
         let reader = match self.0.readers.watch(&grant) {

@@ -11,13 +11,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::Epoch;
+use model::{Epoch, StreamKey};
 use node::budget::{Account, Budget, Payer};
 use node::health::ClientAddr;
 use tracing::info;
 
 use super::refusal::{deny, refuse};
-use crate::access::{Caller, Details, Refusal, Rooms};
+use crate::access::{Caller, Details, Gate, Grant, Play, Refusal, Rooms};
 use crate::config::Limits;
 use crate::limits::{HTTP_QUERY_MAX, HTTP_REQUESTS_PER_CONNECTION};
 use crate::observe::trace::{Fault, RequestTrace};
@@ -374,6 +374,11 @@ impl Sender {
             permission: None,
             rooms: Rooms::default(),
         }
+    }
+
+    /// The grant for a stream if the rules alone allow it. This asks neither the webhook nor a script, and takes no quota slot.
+    pub(super) fn allowed(&self, gate: &Gate, stream: &StreamKey) -> Option<Grant<Play>> {
+        gate.playable(self.caller(self.query()), [stream]).pop()
     }
 
     /// Counts an endless response as a connection of its client, if the socket is that of a proxy.

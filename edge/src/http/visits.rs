@@ -187,8 +187,7 @@ impl Visits {
         stream: StreamKey,
         name: &str,
     ) -> Result<Grant<Play>, Box<Response>> {
-        let caller = sender.caller(sender.query());
-        if let Some(grant) = self.0.gate.playable(caller, [&stream]).pop() {
+        if let Some(grant) = sender.allowed(&self.0.gate, &stream) {
             return Ok(grant);
         }
         let guest = self.admit(sender, stream, Wanted::Playlist(name)).await?;

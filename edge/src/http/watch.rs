@@ -135,8 +135,7 @@ fn template(web: &Web, attributes: &str) -> String {
 
 /// The grant of a request that the rules allow without a quota, and without asking a webhook or a script.
 pub(super) fn uncounted(gate: &Gate, sender: &Sender, stream: &StreamKey) -> Option<Grant<Play>> {
-    let mut grants = gate.playable(sender.caller(sender.query()), [stream]);
-    grants.pop().filter(|it| !it.has_quota())
+    sender.allowed(gate, stream).filter(|it| !it.has_quota())
 }
 
 /// The page at the root, which asks for the name of a stream.

@@ -62,13 +62,14 @@ const TIMEOUT_MS = 15000;
 
 /**
  * @param {string} url
+ * @param {Record<string, string>} headers
  * @returns {Promise<{status: number, body?: any}>} The status is 0 if no complete answer has come.
  */
-export async function getJson(url) {
+export async function getJson(url, headers = {}) {
   const request = new AbortController();
   const timer = setTimeout(() => request.abort(), TIMEOUT_MS);
   try {
-    const answer = await fetch(url, { signal: request.signal });
+    const answer = await fetch(url, { headers, signal: request.signal });
     return { status: answer.status, body: answer.ok ? await answer.json() : undefined };
   } catch {
     return { status: 0 };

@@ -96,7 +96,7 @@ export class View {
     this.#player.classList.toggle("has-poster", Boolean(poster));
     this.#player.classList.toggle("has-notice", Boolean(status));
     element("#spinner").hidden = phase !== "opening" && !isStarving;
-    element("#live").hidden = mark !== "live" || performance.now() - this.#fedAt > STALLED_MS;
+    element("#live").hidden = mark !== "live" || video.paused || performance.now() - this.#fedAt > STALLED_MS;
     element("#not-live").hidden = mark !== "notLive";
     element("#again").hidden = phase !== "refused";
     element("#about").hidden = isEmbedded || !title;

@@ -62,7 +62,7 @@ export class Viewer {
   });
   /** @type {Air} */
   #air = new Air({
-    mayAsk: () => this.#phase === "showing" && !this.#replay && this.#mayAsk(),
+    playsLive: () => this.#phase === "showing" && !this.#replay,
     lag: () => this.#live.lag(),
   });
   /** @type {Archive} */
@@ -79,6 +79,8 @@ export class Viewer {
       this.#enter("showing");
       this.#air.restart();
     });
+    video.addEventListener("resize", () => video.played.length > 0 && this.#air.doubt());
+    video.addEventListener("waiting", () => video.played.length > 0 && this.#air.doubt());
     video.addEventListener("playing", () => {
       this.#pausedAt = null;
       this.#tell("plays");

@@ -1,5 +1,7 @@
 //! Back ends that were written for other servers decide who may publish and play.
 
+mod page;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};

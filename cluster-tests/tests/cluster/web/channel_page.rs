@@ -84,7 +84,6 @@ fn only_a_public_channel_has_a_link_preview() {
 
 mod needs_system {
     use super::*;
-    use crate::jobs::stage::with_ffmpeg;
 
     /// With `SELVAGE_SCREENSHOTS=FOLDER`, it saves screenshots of each state.
     const SCRIPT: &str = r##"
@@ -185,35 +184,6 @@ mod needs_system {
             await each.getByRole("status").getByText("This link does not work").waitFor();
             await showsNothing(each);
         }"##;
-
-    const FALLBACK_SCRIPT: &str = r##"
-        const pages = [await browser.newPage(), await browser.newPage()];
-        await Promise.all(["flv", "hls"].map((protocol, index) => pages[index].goto(`${PAGE}#${protocol}`)));
-        for (const [said, shown, hidden] of [["live", "#live", "#not-live"], ["covered", "#not-live", "#live"], ["back", "#live", "#not-live"]]) {
-            for (const page of pages) {
-                await page.locator(shown).waitFor();
-                if (await page.locator(hidden).isVisible()) throw new Error(`${page.url()} has both marks`);
-            }
-            if (process.env.SELVAGE_SCREENSHOTS) await pages[0].screenshot({ path: `${process.env.SELVAGE_SCREENSHOTS}/viewer-fallback-${said}.png` });
-            console.log(said);
-        }"##;
-
-    #[test]
-    fn a_fallback_is_not_marked_as_live() {
-        let site = Site::start_with(1, 1, &with_ffmpeg());
-        site.cli("fallback add live/a --name slate")
-            .well("fallback add");
-        let url = site.cluster.url(0, "live", "a");
-        let mut first = publish(Fixture::H264, &url);
-        let page = json!(format!("http://{}/live/a", site.public(0)));
-        let mut parents = browse(&format!("const PAGE = {page};{FALLBACK_SCRIPT}"));
-        until_said(&mut parents, "live");
-        site.until_job("slate", |it| it["state"] == "idle");
-        first.kill();
-        until_said(&mut parents, "covered");
-        let _second = publish(Fixture::H264, &url);
-        parents.wait(PLAYER).well("the parents");
-    }
 
     #[test]
     fn parents_wait_watch_rewind_and_lose_a_revoked_link() {
