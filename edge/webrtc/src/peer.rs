@@ -28,7 +28,7 @@ use crate::{Answer, Endpoint, Identity, Offer, Refusal};
 /// A placeholder for the local address of every packet. Behind NAT or a load balancer, the real one would not match a candidate.
 const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
 
-/// `str0m` asks for a timeout before each packet, and before it packetizes a frame. After so many without an output it waits for the clock.
+/// `str0m` asks for a timeout before it sends new packets, and before it packetizes a frame. After so many without an output it waits for the clock.
 const IDLE_TIMEOUTS_MAX: usize = 8;
 
 /// Timeouts that are late by up to so much are handled at their own times. A probe for bandwidth sends one burst for each timeout, 2 ms
@@ -110,6 +110,9 @@ pub enum Closed {
 impl Peer {
     /// For how long a viewer's packets are kept.
     pub const KEPT_FOR: Duration = negotiation::KEPT_FOR;
+
+    /// The most payload that is kept for a viewer.
+    pub const KEPT_BYTES: usize = negotiation::KEPT_PACKETS * payloads::PAYLOAD_MAX;
 
     /// Answers an offer.
     ///
@@ -297,13 +300,16 @@ impl Peer {
                     self.guard(|rtc| rtc.handle_input(Input::Timeout(time)));
                 }
                 str0m::Output::Timeout(due) => {
-                    let Some(mut frame) = self.unwritten.pop_front() else {
+                    if self.unwritten.is_empty() {
                         self.deadline = due.max(now + Duration::from_millis(1));
                         return None;
-                    };
-                    if self.guard(|rtc| Ok(frame.write_some(rtc))) == Some(true) {
-                        self.unwritten.push_front(frame);
                     }
+                    let mut frames = std::mem::take(&mut self.unwritten);
+                    self.guard(|rtc| {
+                        unwritten::write_some(&mut frames, rtc);
+                        Ok(())
+                    });
+                    self.unwritten = frames;
                     idle = 0;
                 }
             }

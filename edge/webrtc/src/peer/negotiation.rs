@@ -16,12 +16,13 @@ use crate::crypto::PROVIDER;
 use crate::offer::index;
 use crate::{Answer, Identity, Offer, Refusal, Role};
 
-/// A viewer can ask again for the packets of this time. Older ones would come too late.
-pub(super) const KEPT_FOR: Duration = Duration::from_secs(1);
+/// A viewer can ask again for the packets of this time. One second would do, but it is cheaper if new packets overwrite old ones
+/// before they expire: `str0m` then visits each entry of its cache once instead of twice.
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(3);
 
 /// The size of the retransmission cache: one second at 3.5 Mbit/s. Each entry takes 480 bytes, and a new viewer's first burst
 /// grows the cache to this size for good.
-const KEPT_PACKETS: usize = 400;
+pub(super) const KEPT_PACKETS: usize = 400;
 
 /// How long audio waits for a packet that is out of order. Audio is not sent again.
 const AUDIO_REORDER: Duration = Duration::from_millis(60);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use str0m::unversioned::{H264Packetizer, Packetizer as _};
 
-/// With its headers and its tag, a packet then has at most the 1,150 bytes that pass every VPN.
-const PAYLOAD_MAX: usize = 1_104;
+/// With its headers and its tag, a packet then has at most 1,200 bytes, as those of browsers have. They fit the least MTU of IPv6.
+pub(super) const PAYLOAD_MAX: usize = 1_154;
 
 /// The viewers of a stream get a frame one after the other, so few frames suffice. The newest one is kept whatever its size.
 const FRAMES_MAX: usize = 32;

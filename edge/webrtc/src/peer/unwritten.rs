@@ -1,7 +1,8 @@
-//! Gives `str0m` the packets of a frame a few at a time.
+//! Gives `str0m` packets a few at a time.
 //!
 //! The send queue of `str0m` takes 440 bytes for each packet and never shrinks, so every viewer would keep the room for the largest key frame.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Instant;
 
@@ -25,9 +26,20 @@ pub(super) struct Unwritten {
     pub(super) numbers: Range<u64>,
 }
 
+/// Passes the next packets to `str0m`, and removes the frames that have none left. Several frames go together, because `str0m`
+/// visits all of its parts once for each such round.
+pub(super) fn write_some(frames: &mut VecDeque<Unwritten>, rtc: &mut Rtc) {
+    let mut room = PACKETS_AT_ONCE;
+    while room > 0
+        && frames
+            .pop_front_if(|it| !it.write(rtc, &mut room))
+            .is_some()
+    {}
+}
+
 impl Unwritten {
-    /// Passes the frame's next packets to `str0m`. Returns whether more packets remain.
-    pub(super) fn write_some(&mut self, rtc: &mut Rtc) -> bool {
+    /// Passes up to `room` packets to `str0m`, and subtracts them. Returns whether more packets remain.
+    fn write(&mut self, rtc: &mut Rtc, room: &mut usize) -> bool {
         let mut api = rtc.direct_api();
         let Some(stream) = api.stream_tx_by_mid(self.mid, None) else {
             return false;
@@ -38,7 +50,8 @@ impl Unwritten {
             self.payloads.len() - self.numbers.size_hint().0,
             self.numbers.end,
         );
-        let next = self.payloads[written..].iter().take(PACKETS_AT_ONCE);
+        let next = self.payloads[written..].iter().take(*room);
+        *room -= next.len();
         for (payload, number) in next.zip(&mut self.numbers) {
             let packet = RtpWrite::new(
                 self.payload_type,
