@@ -175,6 +175,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         welcome::make_token(&path)?;
     }
     origin.set_local_address(address.clone());
+    origin.set_only_origin();
     let origins = edge::Origins::Given(vec![address.into()]);
     let built = Edge::build(settings.edge.value.clone(), origins, &drain).await;
     let mut edge = built.map_err(|error| with_advice(error, &settings))?;

@@ -226,8 +226,13 @@ impl Ingest {
     }
 
     /// See [`Publisher::pause_reading`].
-    pub(crate) fn pause_reading(&mut self, is_busy: bool, now: Instant) -> Option<Instant> {
-        self.publisher.pause_reading(is_busy, now)
+    pub(crate) fn pause_reading(&mut self, may_pause: bool, now: Instant) -> Option<Instant> {
+        self.publisher.pause_reading(may_pause, now)
+    }
+
+    /// See [`Publisher::is_unwatched`].
+    pub(crate) const fn is_unwatched(&self) -> bool {
+        self.publisher.is_unwatched()
     }
 
     /// A timeout has found the source lost, so its stream has been off the air for at least that long. Call [`Self::end`] next.
@@ -282,6 +287,7 @@ impl Ingest {
                 self.publisher.handle_grant(uplink, grant, now);
             }
             PublishEvent::Credit { link, bytes } => self.publisher.handle_credit(link, bytes),
+            PublishEvent::Demand(link, demand) => self.publisher.handle_demand(link, demand),
             PublishEvent::Recorded(recorded) => {
                 if let Some(session) = self.grant.trace().session() {
                     session.set_recorded(recorded == Recorded::On);

@@ -359,6 +359,11 @@ impl Origin {
         self.raft.addresses().set_local(address);
     }
 
+    /// See [`Hub::set_only_origin`].
+    pub fn set_only_origin(&self) {
+        self.hub.set_only_origin();
+    }
+
     /// The admin API, which answers once the origin runs.
     #[must_use]
     pub fn api(&self) -> node::admin::Api {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use fabric::Arrival;
 use fabric::v1::{self, refused::Reason};
 use ledger::effect::StreamState;
-use model::{Epoch, LogIndex, StreamKey};
+use model::{Epoch, LogIndex, Position, StreamKey};
 use node::telemetry::frames::Passing;
 use tokio::sync::Notify;
 
@@ -40,6 +40,8 @@ pub struct Hub {
     /// `published` decreased.
     freed: Notify,
     draining: AtomicBool,
+    /// See [`Self::set_only_origin`].
+    is_only_origin: AtomicBool,
     counters: Counters,
 }
 
@@ -107,8 +109,14 @@ impl Hub {
             published: AtomicUsize::new(0),
             freed: Notify::new(),
             draining: AtomicBool::new(false),
+            is_only_origin: AtomicBool::new(false),
             counters: Counters::default(),
         }
+    }
+
+    /// This origin is in the process of its only edge, and no other origin can take over its streams.
+    pub fn set_only_origin(&self) {
+        self.is_only_origin.store(true, Ordering::Relaxed);
     }
 
     /// The limits.
@@ -361,8 +369,21 @@ impl Hub {
                 stream.shed();
                 self.counters.backlogs_shed.add(1);
             }
-            stream.append(by, frames, ingest_micros)
+            let taken = stream.append(by, frames, ingest_micros)?;
+            if taken.has_boundary {
+                self.review_demand(stream);
+            }
+            Ok(taken)
         })
+    }
+
+    /// Tells the publisher's edge what has changed. The stream stays locked meanwhile, so that changes arrive in order.
+    fn review_demand(&self, stream: &mut Stream) {
+        let has_many = self.published() > self.limits.many_streams;
+        if let Some((by, demand)) = stream.review_demand(has_many) {
+            let is_only_origin = self.is_only_origin.load(Ordering::Relaxed);
+            self.links.notify_demand(by, demand, is_only_origin);
+        }
     }
 
     /// Marks a frame as traced, see [`Stream::trace`].
@@ -422,7 +443,10 @@ impl Hub {
         let stream = self.stream(&mut streams, key);
         // Before the subscription, which may call `ready` at once.
         output.attached(by.id, Arc::clone(&stream));
-        self.with(&stream, |stream| stream.subscribe(by, request, output));
+        self.with(&stream, |stream| {
+            stream.subscribe(by, request, output);
+            self.review_demand(stream);
+        });
         Ok(stream)
     }
 
@@ -458,6 +482,14 @@ impl Hub {
     /// Returns credit to a subscription.
     pub fn add_credit(&self, stream: &SharedStream, by: SubscriberId, bytes: u64) {
         self.with(stream, |stream| stream.add_credit(by, bytes));
+    }
+
+    /// The edge of a subscription has received the frames before this one.
+    pub fn confirm(&self, stream: &SharedStream, by: SubscriberId, before: Position) {
+        self.with(stream, |stream| {
+            stream.confirm(by, before);
+            self.review_demand(stream);
+        });
     }
 
     /// Reads for a subscription, see [`Stream::read`].

@@ -134,6 +134,9 @@ pub struct Limits {
     /// How long frames before the newest key frame are kept.
     #[serde(with = "node::config::duration")]
     pub backlog_time: Duration,
+    /// With more published streams than this, backlogs and replays keep only what subscribers have not confirmed, and streams
+    /// without viewers arrive in batches. With fewer, the first HLS player of a stream finds several segments at once.
+    pub many_streams: usize,
     /// Backlogs of all streams together. When the limit is reached, streams above the average drop
     /// their backlogs: subscribers that lag or join there wait for the next key frame.
     #[serde(with = "node::config::bytes")]
@@ -154,6 +157,7 @@ impl Default for Limits {
             control_per_link: 32_768,
             backlog_bytes: media::Limits::DEFAULT.bytes,
             backlog_time: Duration::from_millis(media::Limits::DEFAULT.time_ms),
+            many_streams: 8,
             backlog_total: 2 << 30,
             publication_credit: fabric::LINK_CREDIT,
         }

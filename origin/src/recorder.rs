@@ -664,6 +664,10 @@ impl Output for Shared {
         self.wake_reader();
     }
 
+    fn is_link(&self) -> bool {
+        false
+    }
+
     fn detached(&self, id: u32) {
         let mut ready = lock(&self.ready);
         ready.streams.remove(&id);

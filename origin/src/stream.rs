@@ -18,6 +18,7 @@
 //! have read it to the end. So a name can be published again at once without the loss of the last
 //! frames.
 
+mod demand;
 mod incarnation;
 mod output;
 mod publication;
@@ -40,6 +41,7 @@ use subscriber::{Announced, Reading, Subscriber};
 
 use crate::limits::{HURRY_FRAMES, INCARNATIONS_MAX, LAST_FRAMES_GRACE};
 
+pub use demand::Demand;
 pub use output::{Output, OutputId, Sink, SubscribeRequest, SubscriberId, Turn};
 pub use publication::{
     Claimed, Grant, Leaving, LinkId, NotHolder, OnLink, PublishEnd, StreamStats, Taken,
@@ -52,6 +54,8 @@ struct Holder {
     life: EdgeLife,
     epoch: Epoch,
     state: HolderState,
+    /// What its edge was last told.
+    demand: Option<Demand>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +126,8 @@ impl Stream {
                 holder.state = HolderState::Live;
                 last.trace = claimed.trace;
                 last.replay_end = claimed.next;
+                last.awaited_before = last.awaited_before.max(claimed.next);
+                holder.demand = None;
                 let next = last.next();
                 self.expect_replay();
                 return Ok(Grant {
@@ -309,6 +315,7 @@ impl Stream {
             join: request.join.clone(),
             past_ms: request.past_ms,
             has_past: false,
+            received: None,
             // The viewers of a subscriber that resumes have waited for the frames that it lacks.
             joined_after: live
                 .filter(|_| request.resume.is_none())
@@ -337,6 +344,9 @@ impl Stream {
     /// Removes a subscriber. Returns its output.
     pub fn unsubscribe(&mut self, by: SubscriberId) -> Option<Arc<dyn Output>> {
         let removed = self.subscribers.remove(&by);
+        if let Some(last) = self.incarnations.back_mut() {
+            last.awaited_before = last.awaited_before.max(last.next());
+        }
         self.keep_past();
         self.drop_read_incarnations();
         removed.map(|subscriber| subscriber.output)
@@ -448,6 +458,7 @@ impl Stream {
             life: claimed.life,
             epoch: claimed.epoch,
             state: HolderState::Live,
+            demand: None,
         });
         while self.incarnations.len() > INCARNATIONS_MAX {
             self.incarnations.pop_front();

@@ -11,7 +11,7 @@
 //! or a competitor. Origins are killed, drained and restarted. Links to origins and to the log break,
 //! and either end detects it later than the other. Then all faults are repaired, and all streams end.
 //!
-//! The module `turns` plays the same world with sources that have priorities.
+//! The module `turns` plays the same world with sources that have priorities, and `trimmed` with origins that keep only what is unconfirmed.
 //!
 //! | rule | checked |
 //! |---|---|
@@ -30,6 +30,7 @@ mod faults;
 mod links;
 mod log;
 mod origin;
+mod trimmed;
 mod turns;
 mod viewers;
 mod wire;
@@ -46,6 +47,7 @@ use self::events::Event;
 use self::links::Link;
 use self::log::{LOG, Log};
 use self::origin::Origin;
+pub(super) use self::trimmed::run_trimmed;
 pub(super) use self::turns::run_turns;
 use self::viewers::{Shown, Viewer};
 use crate::dice::Dice;
@@ -110,6 +112,8 @@ struct World {
     /// The publisher of each epoch of a stream, and the link that carries its frames.
     holders: BTreeMap<(StreamKey, Epoch), (PublicationId, LinkId)>,
     is_healed: bool,
+    /// The longest time between two faults.
+    pause_max: Duration,
     counts: Counts,
 }
 
@@ -151,6 +155,7 @@ impl World {
             shown: Shown::default(),
             holders: BTreeMap::new(),
             is_healed: false,
+            pause_max: Duration::from_millis(1500),
             counts: Counts::default(),
             dice,
         };

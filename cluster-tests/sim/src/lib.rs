@@ -239,12 +239,13 @@ pub fn run(options: Options) -> Result<Report, String> {
     }
     if matches!(options.worlds, Worlds::All | Worlds::Broadcast) {
         let counts = broadcast::run(options.seed, options.trouble, options.trace);
-        // Turns take four times as long, so only some seeds play them.
-        let turns = || match options.seed.is_multiple_of(4) {
-            true => broadcast::run_turns(options.seed, options.trouble, options.trace),
-            false => Ok(()),
+        // The variants take four times as long, so only some seeds play them.
+        let variant = || match options.seed % 4 {
+            0 => broadcast::run_turns(options.seed, options.trouble, options.trace),
+            2 => broadcast::run_trimmed(options.seed, options.trouble, options.trace),
+            _ => Ok(()),
         };
-        let counts = counts.and_then(|counts| turns().map(|()| counts));
+        let counts = counts.and_then(|counts| variant().map(|()| counts));
         let counts = counts.map_err(|error| {
             let again = again(options, "broadcast");
             format!("seed {} (broadcast), at {error} -- {again}", options.seed)

@@ -25,7 +25,7 @@ use node::link::{Address, Backoff, Reconnect};
 use node::metrics::Calls;
 use node::resolve::Addresses;
 use node::telemetry::{Phase, SpanPlace};
-use relay::publisher::{Grant, Uplink as _};
+use relay::publisher::{Demand, Grant, Uplink as _};
 use relay::{
     LinkId, OnLink, Parting, PublicationId, Reason, Recording, SubscriptionId, ToPublisher, Vacancy,
 };
@@ -119,13 +119,8 @@ pub(crate) enum Command {
         /// The number on the link.
         id: u32,
     },
-    /// Returns credit of a subscription.
-    Credit {
-        /// The number on the link.
-        id: u32,
-        /// How many bytes.
-        bytes: u64,
-    },
+    /// Returns credit of a subscription, or confirms its frames.
+    Credit(v1::Credit),
     /// Reports the load of the edge.
     Load(v1::Load),
 }
@@ -236,6 +231,8 @@ pub(crate) enum PublishEvent {
         /// How many bytes.
         bytes: u64,
     },
+    /// The origin on this link says what it needs.
+    Demand(LinkId, Demand),
     /// Whether the origin records it.
     Recorded(Recording),
     /// A decision of the placement.

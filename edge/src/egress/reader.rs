@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flv::Tracks;
-use media::{Backlog, Read, View};
+use media::{Backlog, Bookmark, Bookmarks, Read, View};
 use model::{Frame, MediaTime, Position, Sequenced, StreamKey};
 use node::budget::Short;
 use node::telemetry::SpanPlace;
@@ -36,6 +36,7 @@ pub(crate) struct Reader {
     feed: Arc<Feed>,
     changed: watch::Receiver<()>,
     view: View,
+    bookmark: Bookmark,
     tracks: Tracks,
     /// Set if it reads [on the timeline](Self::on_timeline).
     given: Option<Given>,
@@ -88,6 +89,8 @@ struct Shared {
     state: Mutex<State>,
     /// What is kept for slow readers.
     limits: media::Limits,
+    /// With [`Reach::Past`], frames also stay after all readers have read them.
+    reach: Reach,
     /// Wakes the readers.
     changed: watch::Sender<()>,
     /// Sound arrived that waits for a picture.
@@ -98,6 +101,7 @@ struct Shared {
 struct State {
     /// `None` until the stream has sent it: a view that reads an empty one would join there.
     backlog: Option<Backlog>,
+    bookmarks: Bookmarks,
     /// Set once a reader wants the times of the timeline.
     times: Option<Times>,
     /// What was read since the stream changed.
@@ -139,8 +143,11 @@ const BATCH_BYTES: usize = crate::limits::OUTBOX_HIGH_WATER;
 
 impl Reader {
     fn new(feed: Arc<Feed>, view: View, grant: &Grant<Play>) -> Self {
-        let ends = lock(&feed.shared.state).ends;
+        let state = lock(&feed.shared.state);
+        let (ends, bookmark) = (state.ends, state.bookmarks.open());
+        drop(state);
         Self {
+            bookmark,
             changed: feed.shared.changed.subscribe(),
             feed,
             view,
@@ -273,6 +280,7 @@ impl Reader {
         let mut state = lock(&self.feed.shared.state);
         let State {
             backlog,
+            bookmarks,
             times,
             bursts,
             behind,
@@ -293,6 +301,7 @@ impl Reader {
             self.is_current = true;
             return;
         };
+        bookmarks.advance(&mut self.bookmark, self.view.cursor());
         self.view.select_tracks(self.tracks, backlog);
         let (mut timed, mut bytes) = (self.given.as_mut().zip(times.as_ref()), 0);
         while self.found.len() < FOUND_MAX && bytes < BATCH_BYTES {
@@ -393,6 +402,7 @@ impl Feed {
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 backlog: None,
+                bookmarks: Bookmarks::default(),
                 times: None,
                 bursts: Vec::new(),
                 behind: None,
@@ -404,6 +414,7 @@ impl Feed {
                 short: None,
             }),
             limits,
+            reach: wanted.1,
             changed: watch::Sender::default(),
             sound: Notify::new(),
             charge,
@@ -460,8 +471,16 @@ impl Output<Spans> for Shared {
                 ..
             } => {
                 state.traced.note(&items, &traced);
-                let State { backlog, times, .. } = &mut *state;
+                let State {
+                    backlog,
+                    bookmarks,
+                    times,
+                    ..
+                } = &mut *state;
                 if let Some(backlog) = backlog {
+                    if self.reach == Reach::Live {
+                        bookmarks.release(backlog);
+                    }
                     for item in items.iter() {
                         item.add_to(backlog);
                         times.iter_mut().for_each(|it| it.follow(backlog));

@@ -238,12 +238,15 @@ impl<A: Adapter> Served for Client<A> {
         let Some((stream, own)) = all.find(|(_, it)| it.ingest.id() == publication) else {
             return event.reject();
         };
-        let is_credit = matches!(event, PublishEvent::Credit { .. });
+        let is_routine = matches!(
+            event,
+            PublishEvent::Credit { .. } | PublishEvent::Demand(..)
+        );
         own.ingest.handle(event, now);
         drop(all);
         self.drive_publication(&mut state, stream, now);
-        // Credit comes often, and matters to the client's task only if it was held.
-        if !is_credit || !could_read && state.wants_input() {
+        // Credits and demands come often, and matter to the client's task only if it was held.
+        if !is_routine || !could_read && state.wants_input() {
             drop(state);
             self.wake.notify_one();
         }

@@ -11,7 +11,7 @@ use model::EdgeId;
 
 use super::lock;
 use crate::outbox::{LinkEnd, Outbox};
-use crate::stream::{LinkId, OnLink, OutputId};
+use crate::stream::{Demand, LinkId, OnLink, OutputId};
 
 /// See the [module](self).
 pub struct Links {
@@ -160,6 +160,19 @@ impl Links {
     pub(super) fn notify_segment_refused(&self, by: OnLink) {
         if let Some(outbox) = lock(&self.outboxes).get(&by.link) {
             outbox.push(Body::SegmentRefused(v1::SegmentRefused { id: by.id }));
+        }
+    }
+
+    /// Notifies the edge of a publication what this origin needs of it.
+    pub(super) fn notify_demand(&self, by: OnLink, demand: Demand, is_only_origin: bool) {
+        if let Some(outbox) = lock(&self.outboxes).get(&by.link) {
+            outbox.push(Body::Demand(v1::Demand {
+                id: by.id,
+                epoch: demand.from.epoch.0,
+                seq: demand.from.seq,
+                is_unwatched: demand.is_unwatched,
+                is_only_origin,
+            }));
         }
     }
 

@@ -23,6 +23,11 @@ pub(super) struct Incarnation {
     pub(super) backlog: Backlog,
     /// The number after the last frame of the replay that the publisher's edge sends first.
     pub(super) replay_end: u64,
+    /// A subscriber that has left, or that another origin has served, may return for the frames before this number. Nothing is
+    /// released until they have grown old.
+    pub(super) awaited_before: u64,
+    /// The first frame that is not released.
+    pub(super) needed_from: u64,
     /// The number of the newest frame whose predecessor never arrived here, or 0.
     pub(super) gap_end: u64,
     /// The frames among them that are traced.
@@ -55,6 +60,8 @@ impl Incarnation {
             trace: claimed.trace,
             backlog,
             replay_end: claimed.next,
+            awaited_before: claimed.next,
+            needed_from: 0,
             gap_end: 0,
             traced: Marks::new(),
 
@@ -79,7 +86,7 @@ impl Incarnation {
         ending: &mut Ending,
     ) -> Taken {
         let mut taken = Taken::default();
-        let mut first = None;
+        let (mut first, boundary) = (None, self.backlog.boundary());
         for arrival in frames {
             match arrival {
                 Arrival::InForce { seq, frame } => {
@@ -115,7 +122,12 @@ impl Incarnation {
                 }
             }
         }
+        taken.has_boundary = self.backlog.boundary() != boundary;
         self.traced.forget_before(self.backlog.tail());
+        let tail = self.backlog.tail().map_or(0, |tail| tail.seq);
+        while taken.has_boundary && self.ingest.get(1).is_some_and(|next| next.0 <= tail) {
+            self.ingest.pop_front();
+        }
         if let Some(first) = first
             && ingest_micros != 0
         {

@@ -72,6 +72,10 @@ pub trait Output: Send + Sync {
     fn ready(&self, id: u32);
     /// Many frames wait. An output that reads only now and then should do so at once.
     fn hurry(&self) {}
+    /// Whether it is the link to an edge: frames that it has read may still be lost, and viewers wait for them.
+    fn is_link(&self) -> bool {
+        true
+    }
     /// Subscription `id` is over.
     fn detached(&self, id: u32);
 }

@@ -89,6 +89,8 @@ pub struct Taken {
     pub bytes: u64,
     /// Frames that the backlog had already.
     pub duplicates: u64,
+    /// A [segment boundary](media::is_boundary) was added.
+    pub has_boundary: bool,
 }
 
 /// Statistics of a stream.

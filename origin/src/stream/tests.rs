@@ -10,6 +10,7 @@ use node::telemetry::SpanPlace;
 
 use super::*;
 
+mod demand;
 mod keeping;
 mod log;
 

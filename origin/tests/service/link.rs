@@ -225,7 +225,7 @@ async fn a_subscription_without_credit_holds_up_no_other_on_its_link() {
     // A frame has 100 bytes: the first goes through, then the credit is overdrawn.
     assert_eq!(seen, [0, 1, 50]);
     watcher
-        .say(to_origin::Body::Credit(v1::Credit { id: 1, bytes: 291 }))
+        .say(to_origin::Body::Credit(v1::Credit::of(1, 291)))
         .await;
     let (frames, _) = watcher.frames(3).await;
     assert_eq!(

@@ -53,6 +53,7 @@
 //! ```
 
 pub mod access;
+mod confirmation;
 pub mod convert;
 pub mod limits;
 pub mod peers;

@@ -5,7 +5,7 @@ mod reading;
 use std::collections::VecDeque;
 use std::fmt;
 
-use model::{Class, Epoch, Frame, Kind, Position, Sequenced};
+use model::{Class, Epoch, Frame, Kind, Position, Sequenced, Slot};
 
 pub use self::reading::Read;
 use crate::clock::Clock;
@@ -47,6 +47,16 @@ pub struct Backlog {
     is_multitrack: bool,
     /// Frames from this one on do not grow old.
     held: Option<Position>,
+    /// See [`Self::release`].
+    released: Option<Position>,
+    /// See [`Self::boundary`].
+    boundary: Option<Position>,
+}
+
+/// Whether a frame begins a segment of HLS. Every publish has such a frame every few seconds, also without key frames.
+#[must_use]
+pub fn is_boundary(frame: &Frame) -> bool {
+    frame.class == Class::Cut && frame.slot == Slot::MAJOR_CUT
 }
 
 #[derive(Clone, Debug)]
@@ -109,6 +119,8 @@ impl Backlog {
             concluded: false,
             video: Video::default(),
             held: None,
+            released: None,
+            boundary: None,
             is_multitrack: false,
         }
     }
@@ -134,6 +146,8 @@ impl Backlog {
             concluded: self.concluded,
             video: self.video.clone(),
             held: None,
+            released: None,
+            boundary: self.boundary,
             is_multitrack: self.is_multitrack,
         }
     }
@@ -156,6 +170,12 @@ impl Backlog {
     /// at once: at a gap, or if a file is sent faster than it plays. The limits of bytes and frames still apply.
     pub const fn hold(&mut self, next: Option<Position>) {
         self.held = next;
+    }
+
+    /// No reader needs the frames before this one, so the next push drops them before [`Limits::time_ms`] is over. The join
+    /// point and [held](Self::hold) frames stay.
+    pub const fn release(&mut self, before: Position) {
+        self.released = Some(before);
     }
 
     /// Supplies a configuration in force before the frame `at`. The other end of a link sends them
@@ -284,6 +304,12 @@ impl Backlog {
             epoch: self.epoch,
             seq: key.seq,
         })
+    }
+
+    /// The newest [segment boundary](is_boundary), even if it is no longer kept.
+    #[must_use]
+    pub const fn boundary(&self) -> Option<Position> {
+        self.boundary
     }
 
     /// Milliseconds between the last two key frames, or between the last one and the head, whichever is
@@ -417,6 +443,9 @@ impl Backlog {
             self.video
                 .note(&item, at_ms, self.configs.frames(), &self.limits);
         }
+        if is_boundary(&item.frame) {
+            self.boundary = Some(item.at);
+        }
         self.bytes += cost(&item.frame);
         // By an eighth, not to the double: the ring is a good part of the memory of small frames.
         if self.ring.len() == self.ring.capacity() {
@@ -428,6 +457,7 @@ impl Backlog {
     }
 
     fn evict(&mut self) {
+        let before = self.ring.len();
         while self.ring.len() > 1 && (self.is_over() || self.is_stale()) {
             let Some(old) = self.ring.pop_front() else {
                 return;
@@ -436,8 +466,9 @@ impl Backlog {
             self.video.forget(&old.item);
             self.base.note(&old.item.frame, &self.limits);
         }
-        if self.ring.capacity() > 2 * self.ring.len() + 64 {
-            self.ring.shrink_to(self.ring.len() / 8 * 9 + 8);
+        // A ring that drops a whole group of pictures at once is about to grow to the same length again.
+        if self.ring.len() < before && self.ring.capacity() > 2 * before + 64 {
+            self.ring.shrink_to(before / 8 * 9 + 8);
         }
     }
 
@@ -452,11 +483,12 @@ impl Backlog {
             return false;
         };
         let now = self.clock.now();
-        let needed = self.video.join_point().is_some_and(|key| {
-            key.seq <= front.item.at.seq && now - key.at_ms <= self.limits.join_ms
+        let needed = self.video.pinned.is_some_and(|(seq, at_ms)| {
+            seq <= front.item.at.seq && now - at_ms <= self.limits.join_ms
         });
         let is_held = self.held.is_some_and(|held| held <= front.item.at);
-        now - front.at_ms > self.limits.time_ms && !needed && !is_held
+        let is_old = now - front.at_ms > self.limits.time_ms || Some(front.item.at) < self.released;
+        is_old && !needed && !is_held
     }
 }
 

@@ -14,6 +14,8 @@ pub(crate) struct Video {
     /// The key frames in the ring by track, oldest first. No queue is empty. Readers join
     /// at the newest one of the least slot, which by convention is the default track.
     keys: BTreeMap<Slot, VecDeque<Key>>,
+    /// The number and the time of [`Self::join_point`]. Every push asks for them, and would miss the cache twice in `keys`.
+    pub(crate) pinned: Option<(u64, u64)>,
     /// The newest key frame of any track, or the first picture while there was none.
     since: Option<u64>,
     /// Milliseconds without a key frame before the run began.
@@ -64,6 +66,7 @@ impl Video {
                     configs: Arc::clone(configs),
                 };
                 self.keys.entry(frame.slot).or_default().push_back(key);
+                self.pin();
                 self.measure(frame.slot, now);
                 self.since = Some(now);
                 self.before = 0;
@@ -97,8 +100,13 @@ impl Video {
             keys.pop_front();
             if keys.is_empty() {
                 self.keys.remove(&item.frame.slot);
+                self.pin();
             }
         }
+    }
+
+    fn pin(&mut self) {
+        self.pinned = self.join_point().map(|key| (key.seq, key.at_ms));
     }
 
     pub(crate) fn join_point(&self) -> Option<&Key> {

@@ -37,6 +37,8 @@
 //!   epoch that ended count as missed.
 //! * **Resumption.** [`Cursor::resume_after`] continues exactly behind a frame if the backlog
 //!   has the next one.
+//! * **Memory.** A backlog keeps [`Limits::time_ms`] for slow readers. If its readers have [`Bookmarks`], it keeps only what
+//!   the slowest one needs of that.
 //! * Later configurations are ordinary frames, and so are `Clear`s, which links forward and
 //!   players never see.
 //!
@@ -84,6 +86,7 @@
 //! [`Backlog::share`] makes a second backlog with the same payloads.
 
 mod backlog;
+mod bookmarks;
 mod clock;
 mod config;
 pub mod credit;
@@ -96,7 +99,8 @@ mod pulse;
 mod rebase;
 mod view;
 
-pub use backlog::{Backlog, PushError, Pushed, Read};
+pub use backlog::{Backlog, PushError, Pushed, Read, is_boundary};
+pub use bookmarks::{Bookmark, Bookmarks};
 pub use config::Configs;
 pub use credit::{Credit, Owed};
 pub use cursor::{Cursor, JoinAt};

@@ -21,7 +21,7 @@ pub struct Limits {
     /// Frames. 8192 frames are 76 s of 60 pictures and 47 AAC frames a second, far more than
     /// the times below keep; it stops a publisher whose clock stands still.
     pub frames: usize,
-    /// Milliseconds of media kept behind the head. 8 s bridge a reader's stall or the change to
+    /// Milliseconds of media kept behind the head, unless [released](crate::Backlog::release). 8 s bridge a reader's stall or the change to
     /// another origin.
     pub time_ms: u64,
     /// Milliseconds for which the newest key frame, and all behind it, is kept in any case, for

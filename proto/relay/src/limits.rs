@@ -9,7 +9,7 @@ pub const UNSENT_MAX: u64 = 4 * 1024 * 1024;
 /// Bytes in a publisher's replay: enough to bridge the loss of an origin.
 pub const REPLAY_BYTES: usize = 16 * 1024 * 1024;
 
-/// How far the replay reaches back before the newest key frame, milliseconds of media. A hung
+/// How far the replay reaches back before the newest key frame at most, milliseconds of media. A hung
 /// origin is detected after the link's ping interval and timeout, 5 s by default. The replay must
 /// reach further back, or subscribers lack frames.
 pub const REPLAY_TIME_MS: u64 = 8_000;
@@ -40,6 +40,9 @@ pub const PAST_BYTES: usize = 32 * 1024 * 1024;
 /// How long sound may wait for the next picture, so that both leave in one message. At 30 pictures a
 /// second this is more than enough; a picture that is late must not interrupt the sound.
 pub const SOUND_WAIT: Duration = Duration::from_millis(40);
+
+/// How long the frames of a stream without viewers are collected. Its first viewer gets the newest frames up to this much later.
+pub const UNWATCHED_WAIT: Duration = Duration::from_millis(100);
 
 /// Bytes of frames from which on they do not wait for the coalescing time: the publisher must not reach
 /// [`UNSENT_MAX`] because of it.

@@ -39,7 +39,7 @@ use self::cadence::Cadence;
 use self::feed::Feed;
 use self::health::{Monitor, Situation};
 use self::liveness::Liveness;
-pub use self::uplink::{Grant, Outgoing, Uplink};
+pub use self::uplink::{Demand, Grant, Outgoing, Uplink};
 use crate::link::{LinkId, Parting, Reason};
 use crate::publication::{Challenger, ToPlacement, ToPublisher};
 
@@ -214,13 +214,23 @@ impl<U: Uplink> Publisher<U> {
     }
 
     /// Everything that the client has sent is read. Returns until when only sound is expected, which waits for
-    /// the next picture anyway: a shell that `is_busy` need not read before.
-    pub fn pause_reading(&mut self, is_busy: bool, now: Instant) -> Option<Instant> {
-        if !is_busy {
+    /// the next picture anyway: a shell that `may_pause` need not read before. The client of an [unwatched](Self::is_unwatched) stream
+    /// gets longer pauses.
+    pub fn pause_reading(&mut self, may_pause: bool, now: Instant) -> Option<Instant> {
+        if !may_pause {
             self.cadence.go_on();
             return None;
         }
-        self.cadence.pause(now)
+        match self.is_unwatched() {
+            true => self.cadence.pause_unwatched(now),
+            false => self.cadence.pause(now),
+        }
+    }
+
+    /// See [`Demand::is_unwatched`].
+    #[must_use]
+    pub const fn is_unwatched(&self) -> bool {
+        self.feed.is_unwatched()
     }
 
     // ----- from links
@@ -279,6 +289,15 @@ impl<U: Uplink> Publisher<U> {
     /// The origin took bytes of payload.
     pub fn handle_credit(&mut self, link: LinkId, bytes: u64) {
         if self.feed.give(link, bytes) {
+            self.pump();
+        }
+    }
+
+    /// The origin says what it needs.
+    pub fn handle_demand(&mut self, link: LinkId, demand: Demand) {
+        let was_unwatched = self.is_unwatched();
+        self.feed.handle_demand(link, demand);
+        if was_unwatched && !self.is_unwatched() {
             self.pump();
         }
     }

@@ -116,6 +116,15 @@ impl Item {
         }
     }
 
+    /// Its position, if it is a segment boundary. The edge confirms these to the origin, which then need not keep earlier frames.
+    #[must_use]
+    pub fn boundary(&self) -> Option<Position> {
+        match self {
+            Self::Frame(item) => media::is_boundary(&item.frame).then_some(item.at),
+            Self::InForce(..) => None,
+        }
+    }
+
     /// Whether it is a picture, or a configuration for pictures.
     #[must_use]
     pub const fn is_video(&self) -> bool {

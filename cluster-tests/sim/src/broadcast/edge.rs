@@ -39,6 +39,8 @@ pub(super) struct Edge {
     links: BTreeMap<LinkId, Link>,
     pub(super) clients: BTreeMap<PublicationId, Client>,
     outbox: Outbox,
+    /// How often an origin has let a publisher drop frames early.
+    pub(super) releases: u64,
 }
 
 #[derive(Default)]
@@ -96,6 +98,7 @@ impl Edge {
             links: BTreeMap::new(),
             clients: BTreeMap::new(),
             outbox: Outbox::default(),
+            releases: 0,
         }
     }
 
@@ -177,10 +180,23 @@ impl Edge {
                     self.placement.handle_ended(at, publication, reason);
                 }
             }
-            ToEdge::Credit(v1::Credit { id, bytes }) => {
+            ToEdge::Credit(v1::Credit { id, bytes, .. }) => {
                 let client = from.publications.get(&id);
                 if let Some(client) = client.and_then(|id| self.clients.get_mut(id)) {
                     client.publisher.handle_credit(link, bytes);
+                }
+            }
+            ToEdge::Demand(wire) => {
+                let (epoch, seq) = (Epoch(wire.epoch), wire.seq);
+                let demand = publisher::Demand {
+                    from: Position { epoch, seq },
+                    is_unwatched: wire.is_unwatched,
+                    is_only_origin: wire.is_only_origin,
+                };
+                let client = from.publications.get(&wire.id);
+                if let Some(client) = client.and_then(|id| self.clients.get_mut(id)) {
+                    client.publisher.handle_demand(link, demand);
+                    self.releases += u64::from(seq > 0);
                 }
             }
             ToEdge::Source(source) => self.handle_source(link, &source, now),
@@ -188,7 +204,13 @@ impl Edge {
                 for (id, frames) in by_id(batch) {
                     if let Some((stream, epoch)) = from.subscriptions.get(&id) {
                         let items = frames.into_iter().map(|frame| item(*epoch, frame));
-                        stream.push(items.collect(), Vec::new(), 0, &(Arc::new(()) as _), now);
+                        let items: Vec<_> = items.collect();
+                        if let Some(boundary) = items.iter().rev().find_map(Item::boundary) {
+                            let confirmation =
+                                ToOrigin::Credit(v1::Credit::confirming(id, boundary));
+                            self.outbox.borrow_mut().push_back((link, confirmation));
+                        }
+                        stream.push(items, Vec::new(), 0, &(Arc::new(()) as _), now);
                     }
                 }
             }

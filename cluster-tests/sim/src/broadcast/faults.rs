@@ -8,15 +8,12 @@ use super::log::LOG;
 use super::{Event, Outcome, World};
 use crate::net::Host;
 
-/// The longest time between two faults.
-const PAUSE_MAX: Duration = Duration::from_millis(1500);
-
 impl World {
     pub(super) fn fault(&mut self) -> Outcome {
         if self.is_healed {
             return Ok(());
         }
-        let pause = self.dice.between(Duration::from_millis(50), PAUSE_MAX);
+        let pause = self.dice.between(Duration::from_millis(50), self.pause_max);
         self.at(pause, Event::Fault);
         let edge = self.dice.below(self.edges.len());
         let origin = self.dice.below(self.origins.len());

@@ -61,10 +61,19 @@ impl Origin {
             name: OriginId::new(&format!("origin-{place}")).unwrap(),
             is_up: true,
             life: 0,
-            hub: hub(),
+            hub: Hub::new(Limits::default(), GRACE),
             links: BTreeMap::new(),
             graces: BTreeSet::new(),
         }
+    }
+
+    /// Lets a new origin treat its streams as many.
+    pub(super) fn assume_many_streams(&mut self) {
+        let limits = Limits {
+            many_streams: 0,
+            ..Limits::default()
+        };
+        self.hub = Hub::new(limits, GRACE);
     }
 
     // ----- the process
@@ -72,7 +81,7 @@ impl Origin {
     pub(super) fn kill(&mut self) {
         self.is_up = false;
         self.life += 1;
-        self.hub = hub();
+        self.hub = Hub::new(self.hub.limits().clone(), GRACE);
         self.links.clear();
         self.graces.clear();
     }
@@ -197,7 +206,14 @@ impl Origin {
                 }
                 Ok(())
             }
-            ToOrigin::Hello(_) | ToOrigin::Credit(_) | ToOrigin::Load(_) => Ok(()),
+            ToOrigin::Credit(v1::Credit { id, received, .. }) => {
+                if let Some((stream, received)) = link.subscriptions.get(&id).zip(received) {
+                    self.hub
+                        .confirm(stream, link.on(id).into(), received.into());
+                }
+                Ok(())
+            }
+            ToOrigin::Hello(_) | ToOrigin::Load(_) => Ok(()),
         }
     }
 
@@ -284,7 +300,7 @@ impl Link {
         if hub.append(&publication.stream, by, frames, 0).is_err() {
             self.publications.remove(&id);
         } else if let Some(bytes) = publication.owed.take_due() {
-            let credit = ToEdge::Credit(v1::Credit { id, bytes });
+            let credit = ToEdge::Credit(v1::Credit::of(id, bytes));
             self.outbox.push(credit);
         }
         Ok(())
@@ -294,10 +310,7 @@ impl Link {
         let id = subscribe.id;
         let key = convert::key(subscribe.key, "Subscribe.key");
         let request = SubscribeRequest {
-            resume: subscribe.resume.map(|resume| Position {
-                epoch: Epoch(resume.epoch),
-                seq: resume.next,
-            }),
+            resume: subscribe.resume.map(Into::into),
             join: match subscribe.past_ms {
                 0 => Cursor::join_within(subscribe.join_ms),
                 _ => Cursor::from_tail(),
@@ -311,10 +324,6 @@ impl Link {
         self.subscriptions.insert(id, stream);
         Ok(())
     }
-}
-
-fn hub() -> Hub {
-    Hub::new(Limits::default(), GRACE)
 }
 
 /// What subscriptions read, as messages.

@@ -96,7 +96,7 @@ impl Output<()> for Inbox {
 pub(super) struct Viewer {
     pub(super) edge: usize,
     pub(super) key: StreamKey,
-    reach: Reach,
+    pub(super) reach: Reach,
     /// Its number while it is there.
     output: Option<OutputId>,
     inbox: Arc<Inbox>,

@@ -3,9 +3,12 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use selvage_cluster_tests::lab::http::metric;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, tier, until, until_some};
+
+use crate::product::site::Plan;
 
 /// The number of viewers.
 const VIEWERS: usize = 50;
@@ -44,6 +47,39 @@ fn fifty_viewers_play_on_when_the_owning_origin_is_killed() {
         viewer.look(|seen| is_in_order(&seen.media, &sent));
         let missed = viewer.look(|seen| missed(&seen.media, &sent));
         assert_eq!(missed, 0, "the publisher's edge repeats what was lost");
+    }
+}
+
+#[test]
+fn origins_with_many_streams_keep_little_and_viewers_still_miss_nothing() {
+    let mut site = Plan {
+        origin_keys: "limits.many_streams = 0\n".into(),
+        ..Plan::of(3, 2)
+    }
+    .start();
+    let edges = [site.cluster.edges[0].addr, site.cluster.edges[1].addr];
+    let live = Live::publish(edges[0], "live", "a", small());
+    let owner = owner_of(&site.cluster, "a");
+    let owner = &mut site.cluster.origins[owner];
+    // A backlog of 8 s never shrinks to half its size.
+    let mut most = 0;
+    until("the backlog drops a segment", SOON, || {
+        let kept = metric(owner.http, "selvage_origin_backlog_bytes").unwrap();
+        most = kept.max(most);
+        kept < most / 2
+    });
+    let viewers = edges.map(|edge| Viewer::play(edge, "live", "a"));
+    until("both have confirmed a segment", SOON, || {
+        viewers.iter().all(|viewer| viewer.count() > 300)
+    });
+    owner.process.freeze();
+    live.go_on(25);
+    let after = live.newest();
+    viewers.iter().for_each(|viewer| viewer.until_got(&after));
+    let sent = live.leave();
+    for viewer in &viewers {
+        viewer.until_got(sent.last().unwrap());
+        assert_eq!(viewer.look(|seen| missed(&seen.media, &sent)), 0);
     }
 }
 

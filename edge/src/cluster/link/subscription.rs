@@ -64,6 +64,10 @@ pub(super) fn deliver(
         // Frames of an ended subscription are dropped.
         if let Some((stream, epoch, debt)) = route {
             debt.receive(bytes)?;
+            if let Some(boundary) = items.iter().rev().find_map(Item::boundary) {
+                let confirmation = v1::Credit::confirming(id, boundary);
+                debt.link.send(Command::Credit(confirmation));
+            }
             let credit: Arc<dyn Send + Sync> = Arc::new(Returned { bytes, debt });
             let traced = arrived.iter().filter(|(to, ..)| *to == id);
             let traced = traced.map(|(_, seq, passing)| {
@@ -147,7 +151,8 @@ impl Debt {
         // It fails if more is returned than may arrive, which `receive` has checked.
         let _ = state.owed.receive(bytes);
         if let Some(bytes) = state.owed.take_due() {
-            self.link.send(Command::Credit { id: self.id, bytes });
+            self.link
+                .send(Command::Credit(v1::Credit::of(self.id, bytes)));
         }
     }
 }

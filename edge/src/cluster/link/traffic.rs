@@ -13,7 +13,7 @@ use node::moderation;
 use node::telemetry::frames::wall_micros;
 use node::telemetry::{Kind, Phase, SpanPlace};
 use relay::limits::PAST_MS;
-use relay::publisher::Grant;
+use relay::publisher::{Demand, Grant};
 use relay::{LinkId, Parting, PublicationId, Reach, Vacancy};
 use tokio::sync::mpsc;
 
@@ -148,7 +148,7 @@ pub(super) async fn write(
                 | Command::Unpublish { .. }
                 | Command::Subscribe { .. }
                 | Command::Unsubscribe { .. }
-                | Command::Credit { .. }
+                | Command::Credit(_)
                 | Command::Load(_)) => {
                     // Commands keep their order with frames.
                     batch.send(out, &ends.origin, left + inbox.len()).await?;
@@ -254,7 +254,7 @@ fn control(
             routes.requests.remove(&id);
             to_origin::Body::Unsubscribe(v1::Unsubscribe { id })
         }
-        Command::Credit { id, bytes } => to_origin::Body::Credit(v1::Credit { id, bytes }),
+        Command::Credit(credit) => to_origin::Body::Credit(credit),
         Command::Load(load) => to_origin::Body::Load(load),
         // `write` puts frames into batches.
         Command::Frames {
@@ -278,20 +278,32 @@ pub(super) async fn read(
     receivers: &Receivers,
     origins: &Origins,
 ) -> Result<(), Failure> {
+    let tell_publisher = |id, event| {
+        let publication = lock(routes).publications.get(&id).copied();
+        if let Some(publication) = publication {
+            let publishers = &receivers.publishers;
+            publishers.send_to(publication.0, (publication, event));
+        }
+    };
     while let Some(message) = incoming.try_next().await? {
         let event = match message.body {
             Some(to_edge::Body::Frames(frames)) => {
                 deliver(frames, routes, ends)?;
                 None
             }
-            Some(to_edge::Body::Credit(v1::Credit { id, bytes })) => {
-                let publication = lock(routes).publications.get(&id).copied();
-                if let Some(publication) = publication {
-                    let link = link.id();
-                    let credit = PublishEvent::Credit { link, bytes };
-                    let publishers = &receivers.publishers;
-                    publishers.send_to(publication.0, (publication, credit));
-                }
+            Some(to_edge::Body::Credit(v1::Credit { id, bytes, .. })) => {
+                let link = link.id();
+                tell_publisher(id, PublishEvent::Credit { link, bytes });
+                None
+            }
+            Some(to_edge::Body::Demand(wire)) => {
+                let (epoch, seq) = (Epoch(wire.epoch), wire.seq);
+                let demand = Demand {
+                    from: Position { epoch, seq },
+                    is_unwatched: wire.is_unwatched,
+                    is_only_origin: wire.is_only_origin,
+                };
+                tell_publisher(wire.id, PublishEvent::Demand(link.id(), demand));
                 None
             }
             Some(to_edge::Body::Recorded(recorded)) => handle_recorded(recorded, routes, link.id()),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flv::Tracks;
-use media::{Backlog, Read, View};
+use media::{Backlog, Bookmark, Read, View};
 use model::{Class, Frame, MediaTime, Position};
 use rtmp::{Message, StreamId};
 use session::{Notice, PlayWindow};
@@ -26,6 +26,7 @@ pub(crate) struct Play {
     /// The session reviews a grant for as long as it is kept.
     grant: Grant<access::Play>,
     view: View,
+    bookmark: Bookmark,
     tracks: Tracks,
     is_paused: bool,
     /// Milliseconds of media to play, and the time of the first frame.
@@ -110,6 +111,7 @@ impl Play {
         let join_ms = u32::try_from(join_age.as_millis()).unwrap_or(u32::MAX);
         Self {
             id,
+            bookmark: stream.bookmark(),
             stream,
             grant,
             view: View::join_within(join_ms),
@@ -145,6 +147,7 @@ impl Play {
         view.receive_video(video);
         Ok(Self {
             id,
+            bookmark: stream.bookmark(),
             stream,
             grant: recording.grant().clone(),
             view,
@@ -434,11 +437,13 @@ impl Play {
         let mut store = self.stream.store.borrow_mut();
         let Store {
             backlog,
+            bookmarks,
             images,
             bursts,
             file,
             traced,
         } = &mut *store;
+        bookmarks.advance(&mut self.bookmark, self.view.cursor());
         self.view.select_tracks(self.tracks, backlog);
         let shape = Shape {
             stream: self.id,
@@ -508,8 +513,12 @@ impl Play {
         }
         let mut store = self.stream.store.borrow_mut();
         let Store {
-            backlog, images, ..
+            backlog,
+            bookmarks,
+            images,
+            ..
         } = &mut *store;
+        bookmarks.advance(&mut self.bookmark, self.view.cursor());
         self.view.select_tracks(self.tracks, backlog);
         match read(&mut self.view, backlog, self.length, &mut self.began) {
             Found::Media(current) => {

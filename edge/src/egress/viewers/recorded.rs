@@ -50,8 +50,8 @@ pub(crate) struct Recorded {
     /// The stream is live, and the client wants all of it.
     is_live: bool,
     is_live_wanted: bool,
-    /// The live stream, which the client gets as soon as it has caught up.
-    live: Option<Rc<WatchedStream>>,
+    /// The live stream, which the client gets as soon as it has caught up. The bookmark keeps the frames that are not recorded yet.
+    live: Option<(Rc<WatchedStream>, media::Bookmark)>,
     /// The newest frame that the client has, and its time there.
     reached: Option<(Position, MediaTime)>,
 }
@@ -229,13 +229,14 @@ impl Recorded {
     }
 
     /// The live stream that it waits for.
-    pub(crate) const fn live(&self) -> Option<&Rc<WatchedStream>> {
-        self.live.as_ref()
+    pub(crate) fn live(&self) -> Option<&Rc<WatchedStream>> {
+        self.live.as_ref().map(|(stream, _)| stream)
     }
 
     /// The client gets this stream as soon as it has the last frame of the recording.
     pub(crate) fn await_live(&mut self, stream: Option<Rc<WatchedStream>>) {
-        self.live = stream;
+        let bookmark = stream.as_deref().map(WatchedStream::bookmark);
+        self.live = stream.zip(bookmark);
     }
 
     /// The newest frame that the client has, and its time there.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use media::limits::MARKS_MAX;
-use media::{Backlog, Marks};
+use media::{Backlog, Bookmark, Bookmarks, Marks};
 use model::{Position, StreamKey};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
@@ -47,6 +47,7 @@ pub(crate) struct WatchedStream {
 /// The backlog, and encoded parts of it.
 pub(super) struct Store {
     pub(super) backlog: Backlog,
+    pub(super) bookmarks: Bookmarks,
     pub(super) images: Images,
     pub(super) bursts: Vec<Burst>,
     /// Takes bursts for many viewers. It exists during a flush, so a shard has one at most.
@@ -56,9 +57,10 @@ pub(super) struct Store {
 }
 
 impl Store {
-    fn new(backlog: Backlog) -> Self {
+    fn new(backlog: Backlog, bookmarks: Bookmarks) -> Self {
         Self {
             backlog,
+            bookmarks,
             images: Images::default(),
             bursts: Vec::new(),
             file: None,
@@ -86,7 +88,7 @@ impl WatchedStream {
             ingest_micros: Cell::new(0),
             arrivals: RefCell::default(),
             traced: Cell::new(0),
-            store: RefCell::new(Store::new(Backlog::new(media::Limits::default()))),
+            store: RefCell::new(Store::new(Backlog::default(), Bookmarks::default())),
             viewers: RefCell::default(),
         }
     }
@@ -114,6 +116,11 @@ impl WatchedStream {
         self.has_publisher.get() || self.is_joinable()
     }
 
+    /// Keeps frames for a client that reads the backlog.
+    pub(super) fn bookmark(&self) -> Bookmark {
+        self.store.borrow().bookmarks.open()
+    }
+
     // ----- events
 
     /// Takes over the stream's backlog, which holds only what joiners need. Viewers that lag need the
@@ -122,7 +129,8 @@ impl WatchedStream {
         backlog.set_limits(media::Limits::DEFAULT);
         self.is_attached.set(true);
         self.publish.set(publish);
-        *self.store.borrow_mut() = Store::new(backlog);
+        let mut store = self.store.borrow_mut();
+        *store = Store::new(backlog, std::mem::take(&mut store.bookmarks));
     }
 
     /// Takes frames. Viewers are written them at the next flush.
@@ -130,15 +138,10 @@ impl WatchedStream {
         if self.ingest_micros.get() == 0 {
             self.ingest_micros.set(ingest_micros);
         }
-        let mut store = self.store.borrow_mut();
+        let store = &mut *self.store.borrow_mut();
+        store.bookmarks.release(&mut store.backlog);
         for item in items {
-            match item {
-                Item::InForce(at, frame) => store.backlog.prime_at(*at, frame.clone()),
-                // The stream has dropped duplicates.
-                Item::Frame(frame) => {
-                    let _ = store.backlog.push(frame.at, frame.frame.clone());
-                }
-            }
+            item.add_to(&mut store.backlog);
         }
         store.bursts.clear();
         let tail = store.backlog.tail();

@@ -1,4 +1,4 @@
-//! Reading from a client. A busy shard reads an encoder once for each picture, see
+//! Reading from a client. A busy shard reads an encoder once for each picture, and one without viewers less often, see
 //! [`relay::publisher::Publisher::pause_reading`].
 
 use std::io;
@@ -34,7 +34,7 @@ impl State {
         if let Some(pause) = &mut self.read_pause {
             ready!(pause.as_mut().poll(cx));
         }
-        let may_pause = moderation::is_busy() && self.is_encoder();
+        let may_pause = (moderation::is_busy() || self.is_unwatched()) && self.is_encoder();
         if may_pause || self.read_pause.is_some() {
             // Without the task's waker, so that sound does not wake it during the pause.
             let read = self.transport.poll_read(
@@ -82,6 +82,11 @@ impl State {
         self.streams
             .values()
             .any(|role| matches!(role, Role::Publishing(_)))
+    }
+
+    fn is_unwatched(&self) -> bool {
+        let first = self.streams.values().next();
+        matches!(first, Some(Role::Publishing(it)) if it.publication.ingest.is_unwatched())
     }
 
     /// Whether the client only publishes one stream: it makes no calls and no writes that a pause would delay.

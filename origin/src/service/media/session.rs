@@ -15,7 +15,7 @@ use fabric::v1::source::State;
 use fabric::v1::{self, ToOrigin, to_edge, to_origin};
 use fabric::{Arrival, Invalid, LinkError, Owed, convert};
 use media::Cursor;
-use model::{EdgeId, EdgeLife, Epoch, OriginId, Position, StreamKey};
+use model::{EdgeId, EdgeLife, Epoch, OriginId, StreamKey};
 use node::moderation;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
 use node::telemetry::{Kind, Phase, SpanPlace};
@@ -111,11 +111,14 @@ impl Session {
                 self.unsubscribe(id);
                 Ok(())
             }
-            Body::Credit(v1::Credit { id, bytes }) => {
+            Body::Credit(credit) => {
                 // An unknown subscription ended while the credit was in flight.
-                if let Some(subscription) = self.subscriptions.get(&id) {
-                    self.hub
-                        .add_credit(&subscription.stream, self.on_link(id).into(), bytes);
+                if let Some(Subscription { stream }) = self.subscriptions.get(&credit.id) {
+                    let by = self.on_link(credit.id).into();
+                    self.hub.add_credit(stream, by, credit.bytes);
+                    if let Some(received) = credit.received {
+                        self.hub.confirm(stream, by, received.into());
+                    }
                 }
                 Ok(())
             }
@@ -391,7 +394,7 @@ impl Session {
                 counters.frames_in.add(taken.frames);
                 counters.frames_ignored.add(taken.duplicates);
                 if let Some(bytes) = publication.owed.take_due() {
-                    self.send(to_edge::Body::Credit(v1::Credit { id, bytes }));
+                    self.send(to_edge::Body::Credit(v1::Credit::of(id, bytes)));
                 }
             }
             Err(_) => {
@@ -435,10 +438,7 @@ impl Session {
             return Ok(());
         }
         let request = SubscribeRequest {
-            resume: subscribe.resume.map(|resume| Position {
-                epoch: Epoch(resume.epoch),
-                seq: resume.next,
-            }),
+            resume: subscribe.resume.map(Into::into),
             join: match (subscribe.past_ms, subscribe.join_ms) {
                 (0, 0) => Cursor::join(),
                 (0, join_ms) => Cursor::join_within(join_ms),

@@ -5,12 +5,14 @@
 //!
 //! A picture that is found after a pause has waited for an unknown time, so each pause ends earlier than the
 //! one before. When one ends too early, the picture is read as it arrives, which gives the phase again.
+//!
+//! A stream without viewers needs no phase, and is read once for several pictures.
 
 use std::time::{Duration, Instant};
 
 use model::{Frame, Kind, MediaTime};
 
-use crate::limits::SOUND_WAIT;
+use crate::limits::{SOUND_WAIT, UNWATCHED_WAIT};
 
 /// How long after its expected arrival a picture is read at first.
 const MARGIN: Duration = Duration::from_millis(1);
@@ -21,6 +23,9 @@ const LEAD: Duration = Duration::from_micros(50);
 /// Bytes at one read above which there is no pause: the copy then costs more than the call, and TCP's window
 /// must not close.
 const BYTES_MAX: usize = 32 * 1024;
+
+/// How much longer each pause of an unwatched stream is than the one before, while reads stay below [`BYTES_MAX`].
+const GROWTH: Duration = Duration::from_millis(10);
 
 /// See the [module](self).
 #[derive(Debug, Default)]
@@ -85,6 +90,24 @@ impl Cadence {
             from: now,
             until,
             before,
+        });
+        self.pause.map(|pause| pause.until)
+    }
+
+    /// As [`Self::pause`], for a stream without viewers. A read of more than [`BYTES_MAX`] halves the pause, so that pauses never
+    /// limit the bit rate.
+    pub(super) fn pause_unwatched(&mut self, now: Instant) -> Option<Instant> {
+        let last = self.pause.take();
+        let last = last.map_or(Duration::ZERO, |it| it.until - it.from);
+        let length = match std::mem::take(&mut self.read).bytes {
+            0 => return None,
+            1..=BYTES_MAX => (last + GROWTH).min(UNWATCHED_WAIT),
+            _ => last / 2,
+        };
+        self.pause = (length >= GROWTH).then_some(Pause {
+            from: now,
+            until: now + length,
+            before: 0,
         });
         self.pause.map(|pause| pause.until)
     }

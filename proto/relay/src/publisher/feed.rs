@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use media::{Backlog, Credit, Cursor, Marks, Read};
-use model::{Class, Epoch, Frame, MediaTime, Position, Slot};
+use model::{Class, Epoch, Frame, MediaTime, Position};
 
 use super::pieces::Pieces;
-use super::uplink::{Grant, Outgoing, Uplink};
+use super::uplink::{Demand, Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
 use crate::limits::{
     BOUNDARY_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX,
@@ -240,6 +240,21 @@ impl<U: Uplink> Feed<U> {
         }
     }
 
+    /// The origin says what its subscribers need. The replay keeps what another origin would need for them.
+    pub(super) fn handle_demand(&mut self, link: LinkId, demand: Demand) {
+        if self.link() != Some(link) || demand.from.epoch != self.next.epoch {
+            return;
+        }
+        if self.pieces.is_none() || demand.is_only_origin {
+            self.replay.release(demand.from);
+        }
+        self.waiting.is_unwatched = demand.is_unwatched;
+    }
+
+    pub(super) const fn is_unwatched(&self) -> bool {
+        self.waiting.is_unwatched
+    }
+
     /// A link is down. Another may carry the publish already.
     pub(super) fn detach(&mut self, link: LinkId, now: Instant) {
         let lost = |attached: &mut Attached<U>| attached.uplink.link() == link;
@@ -257,6 +272,7 @@ impl<U: Uplink> Feed<U> {
 
     /// The origin does not carry the publish any more.
     pub(super) fn end(&mut self, how: Parting) {
+        self.waiting.is_unwatched = false;
         if let Some(Earlier { uplink, .. }) = self.earlier.take() {
             uplink.unpublish(how);
         }
@@ -308,8 +324,7 @@ impl<U: Uplink> Feed<U> {
     pub(super) fn is_boundary(&self, frame: &Frame) -> bool {
         self.successor.as_ref().is_some_and(|successor| {
             // Viewers join a new epoch at a key frame.
-            frame.class == Class::Cut && frame.slot == Slot::MAJOR_CUT
-                || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
+            media::is_boundary(frame) || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
         })
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use model::{Class, Frame, MediaTime, Slot};
+use model::{Frame, MediaTime};
 
 use crate::limits::{
     PIECE_MARGIN_MS, PIECE_SEGMENTS, PIECE_WRITTEN_MS, RECORDED_TIME_MS, REPLAY_TIME_MS,
@@ -27,7 +27,7 @@ impl Pieces {
     /// Takes the next frame. Returns how far the replay must reach back from there, in milliseconds.
     pub(super) fn note(&mut self, frame: &Frame) -> u64 {
         self.newest = frame.time;
-        if frame.class == Class::Cut && frame.slot == Slot::MAJOR_CUT {
+        if media::is_boundary(frame) {
             if self.segments.back().is_some_and(|last| *last > frame.time) {
                 // The publisher has set its clock.
                 self.segments.clear();
@@ -53,7 +53,7 @@ impl Pieces {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::{Epoch, FourCc, Kind, Position, RecordMode, Sequenced};
+    use model::{Class, Epoch, FourCc, Kind, Position, RecordMode, Sequenced, Slot};
     use recording::Writer;
     use segment::Cut;
 

@@ -7,6 +7,8 @@ use model::{Class, FourCc, Kind, MediaTime, Slot};
 use super::*;
 use crate::limits::SOUND_WAIT;
 
+mod demand;
+
 /// When a publisher without frames counts as stalled.
 const FIRST_CHECK: Duration = Duration::from_millis(2_300);
 

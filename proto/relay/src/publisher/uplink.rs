@@ -44,3 +44,14 @@ pub struct Grant {
     /// Bytes of payload that may be in flight.
     pub credit: u64,
 }
+
+/// What an origin needs of a publish. Until it says so, it needs every frame at once, and the whole replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// All of its subscribers have the frames before this one.
+    pub from: Position,
+    /// No edge subscribes to the stream, so frames may wait for [`UNWATCHED_WAIT`](crate::limits::UNWATCHED_WAIT).
+    pub is_unwatched: bool,
+    /// The origin ends with this edge, so no other origin will need the replay for a recording.
+    pub is_only_origin: bool,
+}

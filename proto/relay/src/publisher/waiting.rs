@@ -4,12 +4,14 @@ use std::time::{Duration, Instant};
 
 use model::{Frame, Kind, MediaTime};
 
-use crate::limits::{COALESCED_BYTES, PICTURE_WAIT_MS, SOUND_WAIT};
+use crate::limits::{COALESCED_BYTES, PICTURE_WAIT_MS, SOUND_WAIT, UNWATCHED_WAIT};
 
 /// The frames that were read and not sent.
 pub(super) struct Waiting {
     /// See [`Settings::coalesce`](super::Settings::coalesce).
     coalesce: Option<Duration>,
+    /// See [`Demand::is_unwatched`](super::Demand::is_unwatched).
+    pub(super) is_unwatched: bool,
     /// The newest picture.
     picture: Option<MediaTime>,
     /// A picture is among them, or none is expected to follow.
@@ -22,6 +24,7 @@ impl Waiting {
     pub(super) const fn new(coalesce: Option<Duration>) -> Self {
         Self {
             coalesce,
+            is_unwatched: false,
             picture: None,
             is_complete: false,
             since: None,
@@ -45,7 +48,7 @@ impl Waiting {
     /// Whether the frames leave now. They have `bytes` together, and the new ones `arrived` then, or later.
     pub(super) fn is_over(&mut self, bytes: u64, arrived: Instant, now: Instant) -> bool {
         self.since.get_or_insert(arrived);
-        let is_enough = match self.coalesce {
+        let is_enough = match self.collects_for() {
             Some(_) => bytes >= COALESCED_BYTES,
             None => self.is_complete,
         };
@@ -54,7 +57,12 @@ impl Waiting {
 
     /// When they leave at the latest.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        Some(self.since? + self.coalesce.unwrap_or(SOUND_WAIT))
+        Some(self.since? + self.collects_for().unwrap_or(SOUND_WAIT))
+    }
+
+    fn collects_for(&self) -> Option<Duration> {
+        self.coalesce
+            .max(self.is_unwatched.then_some(UNWATCHED_WAIT))
     }
 
     pub(super) const fn sent(&mut self) {

@@ -1,0 +1,58 @@
+//! What an origin with many streams still needs of a publish.
+//!
+//! Edges confirm each segment boundary that they receive. The backlog here and the replay at the publisher's edge then keep only
+//! the frames from the oldest unconfirmed segment on. If a link hangs, confirmations stop, and both grow to their limits.
+
+use model::Position;
+
+use super::subscriber::Subscriber;
+use super::{HolderState, OnLink, Stream, SubscriberId};
+
+/// What the edge of a publisher is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// All subscribers have the frames before this one.
+    pub from: Position,
+    /// No edge subscribes to the stream.
+    pub is_unwatched: bool,
+}
+
+impl Stream {
+    /// The edge of a subscriber has received the frames before this one.
+    pub fn confirm(&mut self, by: SubscriberId, before: Position) {
+        if let Some(subscriber) = self.subscribers.get_mut(&by) {
+            subscriber.received = Some(before);
+        }
+    }
+
+    /// Releases the frames that nobody needs, if the origin `has_many` streams. Returns the publication and its demand, if
+    /// that has changed. Takes time for each subscriber.
+    pub fn review_demand(&mut self, has_many: bool) -> Option<(OnLink, Demand)> {
+        let serial = self.serial_behind().saturating_sub(1);
+        let holder = self.holder.as_mut();
+        let holder = holder.filter(|it| it.state == HolderState::Live)?;
+        let last = self.incarnations.back_mut()?;
+        let (epoch, tail) = (last.epoch, last.backlog.tail()?);
+        if has_many && tail.seq >= last.awaited_before {
+            let lacking = |it: &Subscriber| match (it.output.is_link(), it.past_ms) {
+                (true, 0) => it.received.filter(|at| at.epoch == epoch).map(|at| at.seq),
+                (false, _) if it.has_past => it.needs(serial),
+                (true | false, _) => None,
+            };
+            let boundary = last.backlog.boundary().map(|it| it.seq);
+            let needed = (self.subscribers.values().map(lacking)).fold(boundary, Option::min);
+            last.needed_from = last.needed_from.max(needed.unwrap_or(0));
+        }
+        let seq = last.needed_from;
+        let demand = Demand {
+            from: Position { epoch, seq },
+            is_unwatched: has_many && !self.subscribers.values().any(|it| it.output.is_link()),
+        };
+        last.backlog.release(demand.from);
+        let is_news = match holder.demand {
+            Some(told) => told != demand,
+            None => seq > 0 || demand.is_unwatched,
+        };
+        is_news.then(|| (holder.by, *holder.demand.insert(demand)))
+    }
+}

@@ -1,0 +1,37 @@
+//! Credits and confirmations in wire form.
+
+use model::{Epoch, Position};
+
+use crate::v1;
+
+impl v1::Credit {
+    /// Returns bytes of payload to the sender of a publication or subscription.
+    #[must_use]
+    pub const fn of(id: u32, bytes: u64) -> Self {
+        Self {
+            id,
+            bytes,
+            received: None,
+        }
+    }
+
+    /// Confirms the frames of a subscription before this one. It is a credit because origins of 0.3.0 refuse unknown messages.
+    #[must_use]
+    pub const fn confirming(id: u32, before: Position) -> Self {
+        let (epoch, next) = (before.epoch.0, before.seq);
+        Self {
+            id,
+            bytes: 0,
+            received: Some(v1::Resume { epoch, next }),
+        }
+    }
+}
+
+impl From<v1::Resume> for Position {
+    fn from(resume: v1::Resume) -> Self {
+        Self {
+            epoch: Epoch(resume.epoch),
+            seq: resume.next,
+        }
+    }
+}
