@@ -4,6 +4,13 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::exit::Failure;
 
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Pinning {
+    /// Cores for all processes of a server; the load gets the others. With 0, both share all cores [default: 1, or 0 with one core].
+    #[arg(long, value_name = "N")]
+    server_cores: Option<usize>,
+}
+
 /// The cores of the server and of the load. A process gets the cores of the thread that starts it.
 #[derive(Debug)]
 pub(super) struct Cores {
@@ -12,13 +19,12 @@ pub(super) struct Cores {
 }
 
 impl Cores {
-    /// Gives the server the first `count` cores that this process may use, and the load the others. With 0, both have all.
-    /// The default is one core, if there are several.
-    pub(super) fn split(count: Option<usize>) -> Result<Self, Failure> {
+    /// Gives the server the first of the cores that this process may use, and the load the others.
+    pub(super) fn split(pinning: &Pinning) -> Result<Self, Failure> {
         let allowed = sched_getaffinity(None).map_err(failed)?;
         let all = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core));
         let all: Vec<_> = all.collect();
-        let count = count.unwrap_or(usize::from(all.len() > 1));
+        let count = pinning.server_cores.unwrap_or(usize::from(all.len() > 1));
         Self::of(all, count)
     }
 

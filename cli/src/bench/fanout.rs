@@ -10,6 +10,7 @@ use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::audience::{Crowd, Players};
+use super::cores::{Cores, Pinning};
 use super::observed;
 use super::peer::{Kind, Observation, Other, Peer};
 use super::publisher::{Log, publish};
@@ -64,6 +65,8 @@ pub(crate) struct Flags {
     /// Rounds of that measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
+    #[command(flatten)]
+    pinning: Pinning,
 }
 
 const HELP: &str = "\
@@ -80,12 +83,14 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
+    let cores = Cores::split(&flags.pinning)?;
     if !flags.frame_traces.is_empty() {
-        return observed::run(flags).await;
+        return observed::run(flags, &cores).await;
     }
     let plan = plan(flags)?;
     print(&format!(
         "{} players, {} kbit/s, {} s each; prompt readers (epoll, one thread); 1 publisher\n\
+         {cores}\n\
          load of this machine before: {}\n",
         flags.players,
         flags.bitrate / 1000,
@@ -94,7 +99,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     ));
     let mut rows: Vec<Row> = Vec::new();
     for kind in plan {
-        rows.push(measure(flags, &kind).await?);
+        rows.push(measure(flags, &cores, &kind).await?);
         // Each result is printed at once, and the whole table at the end.
         if let Some(row) = rows.last() {
             print(&format!(
@@ -135,8 +140,8 @@ fn plan(flags: &Flags) -> Result<Vec<Kind>, Failure> {
 }
 
 /// Measures one server.
-pub(super) async fn measure(flags: &Flags, kind: &Kind) -> Result<Row, Failure> {
-    let peer = Peer::start(kind, flags.bitrate).await?;
+pub(super) async fn measure(flags: &Flags, cores: &Cores, kind: &Kind) -> Result<Row, Failure> {
+    let peer = cores.start_server(Peer::start(kind, flags.bitrate)).await?;
     let target: Target = format!("rtmp://{}/live/{}", peer.addr, stream::name(0))
         .parse()
         .map_err(|error| Failure::Client(client::Error::Url(error)))?;

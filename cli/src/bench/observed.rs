@@ -19,6 +19,7 @@ use prost::Message as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::cores::Cores;
 use super::fanout::{Flags, measure, print};
 use super::peer::{Kind, Observation, Peer};
 use super::report::middle;
@@ -39,7 +40,7 @@ struct Variant {
 }
 
 /// Measures all variants in turns.
-pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
+pub(super) async fn run(flags: &Flags, cores: &Cores) -> Result<(), Failure> {
     let sink = Sink::start().await?;
     let wait = flags.coalesce.first().copied().unwrap_or(Wait::Picture);
     let mut variants: Vec<Variant> = Vec::new();
@@ -80,7 +81,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
                 observed_by: variant.observed_by,
             };
             let before = sink.spans();
-            let row = measure(flags, &kind).await?;
+            let row = measure(flags, cores, &kind).await?;
             variant.cpu.push(row.cpu);
             variant.spans.push(sink.spans() - before);
             print(&format!(

@@ -1,14 +1,17 @@
 //! Servers of this program as processes of their own.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use node::announce::Listening;
+use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use super::peer::this_program;
 use crate::exit::Failure;
 
 /// How long a server may take to listen.
@@ -27,6 +30,32 @@ pub(super) fn spawn(mut command: Command) -> Result<Child, Failure> {
             what: "cannot start this program".to_owned(),
             source,
         })
+}
+
+/// A folder for a server's files. It is removed on drop.
+pub(super) fn folder() -> Result<TempDir, Failure> {
+    TempDir::new().map_err(|source| Failure::Here {
+        what: "cannot make a folder".to_owned(),
+        source,
+    })
+}
+
+/// Starts `selvage serve` in an empty folder, open to everybody.
+pub(super) fn serve(folder: &Path, records: bool) -> Result<Child, Failure> {
+    let streams = if records { "'live/*'" } else { "" };
+    let config = format!(
+        "access.open = true\nlimits.connections_per_address = 20000\nrecord.streams = [{streams}]\n"
+    );
+    std::fs::write(folder.join(crate::serve::FILE), config).map_err(|source| Failure::Here {
+        what: "cannot write a configuration".to_owned(),
+        source,
+    })?;
+    let mut serve = Command::new(this_program()?);
+    serve.arg("serve").current_dir(folder);
+    for flag in ["--rtmp", "--http", "--admin"] {
+        serve.args([flag, "127.0.0.1:0"]);
+    }
+    spawn(serve)
 }
 
 /// The address that a server announces for `what`.

@@ -11,9 +11,10 @@ use tokio::process::{Child, Command};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
+use super::cores::{Cores, Pinning};
 use super::fanout::print;
 use super::peer::{Other, Peer, this_program};
-use super::processes::{listening, spawn};
+use super::processes::{folder, listening, serve, spawn};
 use super::recordings::here;
 use super::report::middle;
 use super::{usage, wall_micros};
@@ -38,10 +39,12 @@ pub(crate) struct Flags {
     /// Other servers to measure as well.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "none")]
     against: Vec<Other>,
+    #[command(flatten)]
+    pinning: Pinning,
 }
 
 const HELP: &str = "\
-Selvage runs as an edge and an origin, which records. nginx is one process. There are no players.";
+Selvage runs as an edge and an origin, which records, and as one process (selvage-1). nginx is one process. There are no players.";
 
 /// From the first frames to the window: recordings have some parts then.
 const PARTS: Duration = Duration::from_secs(15);
@@ -49,6 +52,8 @@ const PARTS: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Server {
     Selvage,
+    /// `selvage serve`.
+    Single,
     Nginx,
 }
 
@@ -77,15 +82,16 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
+    let cores = Cores::split(&flags.pinning)?;
     print(&format!(
-        "{} streams of {} kbit/s; {} s, {} rounds\nload of this machine before: {}\n",
+        "{} streams of {} kbit/s; {} s, {} rounds\n{cores}\nload of this machine before: {}\n",
         flags.streams,
         flags.bitrate / 1000,
         flags.seconds,
         flags.rounds,
         usage::load().as_deref().unwrap_or("unknown"),
     ));
-    let mut servers = vec![Server::Selvage];
+    let mut servers = vec![Server::Selvage, Server::Single];
     for other in &flags.against {
         match other {
             Other::None => {}
@@ -106,7 +112,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let mut rows: Vec<Row> = rows.collect();
     for round in 1..=flags.rounds {
         for row in &mut rows {
-            let (cpu, memory) = measure(flags, row).await?;
+            let (cpu, memory) = measure(flags, &cores, row).await?;
             print(&format!("  {round} {}: {cpu:.2} CPU s/GB\n", row.name()));
             row.cpu.push(cpu);
             row.memory.push(memory);
@@ -116,11 +122,15 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn measure(flags: &Flags, row: &Row) -> Result<(f64, f64), Failure> {
-    let servers = match row.server {
-        Server::Selvage => Servers::ours(row.records).await?,
-        Server::Nginx => Servers::nginx(row.records).await?,
+async fn measure(flags: &Flags, cores: &Cores, row: &Row) -> Result<(f64, f64), Failure> {
+    let start = async {
+        match row.server {
+            Server::Selvage => Servers::ours(row.records).await,
+            Server::Single => Servers::single(row.records).await,
+            Server::Nginx => Servers::nginx(row.records).await,
+        }
     };
+    let servers = cores.start_server(start).await?;
     let before: u64 = servers.of(usage::resident)?.into_iter().sum();
     let mut publishers = Command::new(this_program()?);
     publishers
@@ -167,6 +177,18 @@ impl Servers {
             addr,
             pids: [&origin, &edge].into_iter().filter_map(Child::id).collect(),
             _children: vec![origin, edge],
+            _peer: None,
+            _folder: folder,
+        })
+    }
+
+    async fn single(records: bool) -> Result<Self, Failure> {
+        let folder = folder()?;
+        let mut serve = serve(folder.path(), records)?;
+        Ok(Self {
+            addr: listening(&mut serve, "rtmp").await?,
+            pids: serve.id().into_iter().collect(),
+            _children: vec![serve],
             _peer: None,
             _folder: folder,
         })
@@ -229,6 +251,7 @@ impl Row {
     fn name(&self) -> String {
         let server = match self.server {
             Server::Selvage => "selvage",
+            Server::Single => "selvage-1",
             Server::Nginx => "nginx-rtmp",
         };
         let does = if self.records { "recorded" } else { "live" };
@@ -258,10 +281,6 @@ fn table(rows: &[Row]) -> String {
         }
     }
     text
-}
-
-fn folder() -> Result<TempDir, Failure> {
-    TempDir::new().map_err(|source| here("cannot make a folder", source))
 }
 
 #[cfg(test)]

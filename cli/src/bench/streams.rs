@@ -14,12 +14,11 @@ use tokio::time::{sleep, timeout};
 
 use self::servers::{Part, Server, Servers};
 use super::audience::{Crowd, Players};
-use super::cores::Cores;
+use super::cores::{Cores, Pinning};
 use super::fanout::print;
-use super::peer::{Kind, Observation, Other, this_program};
+use super::peer::{Kind, Other, this_program};
 use super::report::{Spread, middle};
 use super::stream::Tracks;
-use super::wait::Wait;
 use super::{SETTLE, TAIL, WARM_UP, usage, wall_micros};
 use crate::exit::{self, Failure};
 
@@ -59,6 +58,9 @@ pub(crate) struct Flags {
     bitrate: u64,
     #[command(flatten)]
     tracks: Tracks,
+    /// The publishers write together every so many ms, as load generators do. With 0, their writes are spread evenly.
+    #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(0..=1000))]
+    tick: u64,
     /// Let one edge take in the publishers and serve the players.
     #[arg(long)]
     one_edge: bool,
@@ -68,9 +70,8 @@ pub(crate) struct Flags {
     /// Players that start per second.
     #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u32).range(1..))]
     ramp: u32,
-    /// Cores for all processes of a server; the load gets the others. With 0, both share all cores [default: 1, or 0 with one core].
-    #[arg(long, value_name = "N")]
-    server_cores: Option<usize>,
+    #[command(flatten)]
+    pinning: Pinning,
 }
 
 const HELP: &str = "\
@@ -105,7 +106,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
-    let cores = Cores::split(flags.server_cores)?;
+    let cores = Cores::split(&flags.pinning)?;
     print(&format!(
         "{} streams of {} kbit/s, {} players each; {} s, {} rounds\n\
          {cores}\n\
@@ -142,11 +143,7 @@ fn plan(flags: &Flags) -> Result<Vec<Row>, Failure> {
         publish_coalesce: flags.publish_coalesce.clone(),
     }];
     if flags.coalesce.is_none() && flags.publish_coalesce.is_none() {
-        servers.push(Server::Peer(Kind::Selvage {
-            wait: Wait::Picture,
-            shards: 0,
-            observed_by: Observation::default(),
-        }));
+        servers.push(Server::Single);
     }
     servers.extend((!flags.without_floor).then_some(Server::Floor));
     for other in &flags.against {
@@ -195,7 +192,7 @@ async fn measure(
         return Err(Failure::Ended("no player could join".to_owned()));
     }
     sleep(match server {
-        Server::Cluster { .. } | Server::Peer(Kind::Selvage { .. }) => FILLED,
+        Server::Cluster { .. } | Server::Single => FILLED,
         Server::Floor | Server::Peer(_) => SETTLE,
     })
     .await;
@@ -239,6 +236,7 @@ async fn publish(flags: &Flags, servers: &Servers) -> Result<Child, Failure> {
         ])
         .args(["--streams", &flags.streams.to_string()])
         .args(["--bits", &flags.bitrate.to_string()])
+        .args(["--tick", &flags.tick.to_string()])
         .args(["--fps", &flags.tracks.fps.to_string()])
         .args(flags.tracks.no_audio.then_some("--no-audio"))
         .stdin(Stdio::null())

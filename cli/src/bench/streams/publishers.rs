@@ -1,6 +1,6 @@
 //! The publishers of a measurement: one process with one thread.
 //!
-//! They are spread evenly over a frame's time, so that the server gets a steady load. The process
+//! They are spread evenly over a frame's time, and write either at their own times or together at each tick. The process
 //! writes `publishing N` when all of them publish, and goes on until it is killed.
 
 use std::cmp::Reverse;
@@ -30,6 +30,9 @@ pub(crate) struct Flags {
     streams: usize,
     #[arg(long)]
     bits: u64,
+    /// Milliseconds between the times at which publishers write; with 0, each frame has its own time.
+    #[arg(long, default_value_t = 0)]
+    tick: u64,
     #[command(flatten)]
     tracks: Tracks,
 }
@@ -90,6 +93,8 @@ struct Publisher {
     due: Due,
     /// How much later than the first publisher it sends each frame, microseconds.
     offset: u64,
+    /// Frames are due at multiples of so many microseconds.
+    tick: u64,
     sent: u64,
     rest: BytesMut,
 }
@@ -134,6 +139,7 @@ impl Publisher {
             stream,
             due,
             offset: index as u64 * 1_000_000 / flags.tracks.fps / flags.streams as u64,
+            tick: flags.tick.saturating_mul(1000).max(1),
             sent: 0,
             rest: BytesMut::new(),
         })
@@ -141,7 +147,7 @@ impl Publisher {
 
     /// When its next frame is due: microseconds since the beginning.
     fn at(&self) -> u64 {
-        self.due.at_micros + self.offset
+        (self.due.at_micros + self.offset).next_multiple_of(self.tick)
     }
 
     /// Sends all frames that are due, in one write. Each has the time at which it was due, so a machine that

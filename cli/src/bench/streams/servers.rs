@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::bench::peer::{Kind, Peer, this_program};
-use crate::bench::processes::{listening, spawn};
+use crate::bench::processes::{folder, listening, serve, spawn};
 use crate::bench::usage;
 use crate::exit::Failure;
 
@@ -20,6 +20,8 @@ pub(super) enum Server {
         coalesce: Option<String>,
         publish_coalesce: Option<String>,
     },
+    /// `selvage serve`, without recordings.
+    Single,
     /// A bare relay in one thread.
     Floor,
     /// Another server.
@@ -31,7 +33,7 @@ impl Server {
         match self {
             Self::Cluster { .. } => "selvage",
             Self::Floor => "floor",
-            Self::Peer(Kind::Selvage { .. }) => "selvage-1",
+            Self::Single => "selvage-1",
             Self::Peer(kind) => kind.name(),
         }
     }
@@ -88,6 +90,7 @@ impl Servers {
                 )
                 .await;
             }
+            Server::Single => return Self::single().await,
             Server::Floor => {
                 let mut command = Command::new(this_program()?);
                 command.args(["bench", "streams-floor"]);
@@ -107,15 +110,24 @@ impl Servers {
         })
     }
 
+    async fn single() -> Result<Self, Failure> {
+        let folder = folder()?;
+        let mut server = serve(folder.path(), false)?;
+        let addr = listening(&mut server, "rtmp").await?;
+        Ok(Self {
+            publish: addr,
+            play: addr,
+            parts: vec![Part::ours("all", server)],
+            _folder: Some(folder),
+        })
+    }
+
     async fn cluster(
         has_one_edge: bool,
         coalesce: Option<&str>,
         publish_coalesce: Option<&str>,
     ) -> Result<Self, Failure> {
-        let folder = TempDir::new().map_err(|source| Failure::Here {
-            what: "cannot make a folder".to_owned(),
-            source,
-        })?;
+        let folder = folder()?;
         let mut command = Command::new(this_program()?);
         command
             .args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
