@@ -264,6 +264,15 @@ impl Visits {
         }
         let pairs = parameters.filter(|pair| !pair.starts_with("_HLS_"));
         let query = &pairs.collect::<Vec<_>>().join("&");
+        // A viewer who rewinds names a session. The visit without that parameter may already play all sessions.
+        let of_all_sessions = url::parameters(query).filter(|pair| !pair.starts_with("publish="));
+        let of_all_sessions = of_all_sessions.collect::<Vec<_>>().join("&");
+        if is_shared && of_all_sessions != *query {
+            player.link = Link::Url(digest(sender, &of_all_sessions));
+            if let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
+                return Ok(stay);
+            }
+        }
         let whole = Link::Url(digest(sender, query));
         player.link = whole;
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {

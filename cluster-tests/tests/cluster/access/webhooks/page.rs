@@ -42,6 +42,32 @@ fn only_a_client_with_the_link_of_a_present_player_is_told_without_the_webhook()
     );
 }
 
+#[test]
+fn an_hls_viewer_who_rewinds_stays_one_viewer_but_one_session_opens_no_other() {
+    let back_end = BackEnd::start(|asked| match asked.body.contains("919191") {
+        true => Response::Now("200 OK", "", r#"{"allow": false}"#),
+        false => ALLOW,
+    });
+    let site = site_asking(&back_end, "");
+    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let status = |path| get(site.public(0), path).unwrap().0;
+    for path in [
+        "/live/a/live.m3u8?seat=7",
+        "/live/a/live.m3u8?seat=8&publish=1",
+    ] {
+        until("the viewer plays", SOON, || status(path) == 200);
+    }
+    // The stream is not recorded, so an admitted request finds nothing.
+    assert_eq!(
+        status("/recordings/live/a/index.m3u8?seat=7&publish=919191"),
+        404
+    );
+    assert_eq!(
+        status("/recordings/live/a/index.m3u8?seat=8&publish=919191"),
+        403
+    );
+}
+
 mod needs_system {
     use selvage_cluster_tests::lab::browser::{browse, until_said};
 
