@@ -57,6 +57,7 @@ async function run({ signal, onEnded, onFailed }, url, onUnusable) {
  */
 async function observe(connection, tracks, signal) {
   let [before, silent, withoutPicture, withoutAudio, isAudioOnly] = [[0, 0], 0, 0, 0, false];
+  let freezes = 0;
   while (withoutPicture < LACKING_AFTER) {
     await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
     const stats = [...(await connection.getStats()).values()].filter((it) => it.type === "inbound-rtp");
@@ -67,6 +68,11 @@ async function observe(connection, tracks, signal) {
     const packets = [ofVideo?.packetsReceived ?? 0, ofAudio?.packetsReceived ?? 0];
     const [hasVideo, hasAudio] = packets.map((count, index) => count > before[index]);
     before = packets;
+    // A video element reports no stall of a media stream by itself.
+    if (ofVideo?.freezeCount > freezes) {
+      freezes = ofVideo.freezeCount;
+      video.dispatchEvent(new Event("waiting"));
+    }
     // A video element plays nothing until its video track has had a frame.
     if (isAudioOnly !== (packets[0] === 0 && packets[1] > 0)) {
       isAudioOnly = !isAudioOnly;
