@@ -484,7 +484,7 @@ impl Hub {
         self.with(stream, |stream| stream.add_credit(by, bytes));
     }
 
-    /// The edge of a subscription has received the frames before this one.
+    /// Notes that the subscription's edge has received all frames earlier than `before`.
     pub fn confirm(&self, stream: &SharedStream, by: SubscriberId, before: Position) {
         self.with(stream, |stream| {
             stream.confirm(by, before);

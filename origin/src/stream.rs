@@ -54,7 +54,7 @@ struct Holder {
     life: EdgeLife,
     epoch: Epoch,
     state: HolderState,
-    /// What its edge was last told.
+    /// The last demand that was sent to the publisher's edge.
     demand: Option<Demand>,
 }
 

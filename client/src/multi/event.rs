@@ -80,7 +80,7 @@ impl MultiEvent {
         Self::own(server, "warning", code, description)
     }
 
-    /// Reports that an object has stopped or resumed getting changes. Programs would take a [`Self::SoStatus`] for a refusal.
+    /// Reports that a shared object has stopped or resumed getting changes. This is no [`Self::SoStatus`], which programs treat as a refusal.
     pub(super) fn stall(server: usize, object: &ObjectName, is_stalled: bool) -> Self {
         if is_stalled {
             let why =

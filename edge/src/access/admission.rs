@@ -189,7 +189,8 @@ impl Gate {
         grants.into_iter().map(charged).collect()
     }
 
-    /// The stream that a player with this question gets, if the webhook or a script has admitted one and it still plays.
+    /// Finds a current player that the webhook or a script has admitted with the address, query and credentials of `question`.
+    /// Returns that player's stream, which the webhook may have renamed.
     pub(crate) fn played(&self, stream: StreamKey, question: &Question) -> Option<StreamKey> {
         self.0.players.stream_of(&Player::of(stream, question)?)
     }

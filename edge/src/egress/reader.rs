@@ -89,7 +89,7 @@ struct Shared {
     state: Mutex<State>,
     /// What is kept for slow readers.
     limits: media::Limits,
-    /// With [`Reach::Past`], frames also stay after all readers have read them.
+    /// How far back the feed is received. Only a [`Reach::Live`] feed drops frames once all readers have read them.
     reach: Reach,
     /// Wakes the readers.
     changed: watch::Sender<()>,

@@ -8,17 +8,17 @@ use model::Position;
 use super::subscriber::Subscriber;
 use super::{HolderState, OnLink, Stream, SubscriberId};
 
-/// What the edge of a publisher is told.
+/// What the origin still needs of a publish. It is sent to the publisher's edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
-    /// All subscribers have the frames before this one.
+    /// All subscribers have the frames before this position.
     pub from: Position,
     /// No edge subscribes to the stream.
     pub is_unwatched: bool,
 }
 
 impl Stream {
-    /// The edge of a subscriber has received the frames before this one.
+    /// Notes that the subscriber's edge has received all frames earlier than `before`.
     pub fn confirm(&mut self, by: SubscriberId, before: Position) {
         if let Some(subscriber) = self.subscribers.get_mut(&by) {
             subscriber.received = Some(before);

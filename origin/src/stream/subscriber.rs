@@ -27,7 +27,7 @@ pub(super) struct Subscriber {
     pub(super) past_ms: u64,
     /// It has read the past, which need not be kept for it until the next replay arrives.
     pub(super) has_past: bool,
-    /// Its edge has confirmed the frames before this one.
+    /// The subscriber's edge has confirmed all frames before this position.
     pub(super) received: Option<Position>,
     /// The newest frame when it joined. Frames up to there have not waited for it, so it is not in their traces.
     pub(super) joined_after: Option<Position>,

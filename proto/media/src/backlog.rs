@@ -172,7 +172,7 @@ impl Backlog {
         self.held = next;
     }
 
-    /// No reader needs the frames before this one, so the next push drops them before [`Limits::time_ms`] is over. The join
+    /// Lets the next push drop the frames earlier than `before`, even if they are younger than [`Limits::time_ms`]. The join
     /// point and [held](Self::hold) frames stay.
     pub const fn release(&mut self, before: Position) {
         self.released = Some(before);
@@ -466,7 +466,7 @@ impl Backlog {
             self.video.forget(&old.item);
             self.base.note(&old.item.frame, &self.limits);
         }
-        // A ring that drops a whole group of pictures at once is about to grow to the same length again.
+        // After the ring has dropped a whole GOP, it soon grows to its earlier length, so that length decides.
         if self.ring.len() < before && self.ring.capacity() > 2 * before + 64 {
             self.ring.shrink_to(before / 8 * 9 + 8);
         }

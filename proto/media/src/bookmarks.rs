@@ -9,7 +9,7 @@ use model::{Epoch, Position};
 
 use crate::{Backlog, Cursor};
 
-/// The bookmarks of one backlog's readers.
+/// Tracks the oldest frame of a backlog that any of its readers still needs.
 #[derive(Debug)]
 pub struct Bookmarks {
     /// The newest boundary.
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
     use crate::Read;
 
-    /// Frames of a segment: a boundary, a key frame and other pictures, 100 ms apart.
+    /// Frames of a segment: a boundary, a key frame and inter frames, 100 ms apart.
     const SEGMENT: u64 = 10;
 
     fn push(backlog: &mut Backlog) {

@@ -214,7 +214,7 @@ impl<U: Uplink> Publisher<U> {
     }
 
     /// Everything that the client has sent is read. Returns until when only sound is expected, which waits for
-    /// the next picture anyway: a shell that `may_pause` need not read before. The client of an [unwatched](Self::is_unwatched) stream
+    /// the next video frame anyway: a driver that `may_pause` need not read before then. The client of an [unwatched](Self::is_unwatched) stream
     /// gets longer pauses.
     pub fn pause_reading(&mut self, may_pause: bool, now: Instant) -> Option<Instant> {
         if !may_pause {

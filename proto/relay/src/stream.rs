@@ -116,7 +116,7 @@ impl Item {
         }
     }
 
-    /// Its position, if it is a segment boundary. The edge confirms these to the origin, which then need not keep earlier frames.
+    /// The item's position, if the item is a segment boundary. The edge confirms each boundary to the origin, which may then drop earlier frames.
     #[must_use]
     pub fn boundary(&self) -> Option<Position> {
         match self {

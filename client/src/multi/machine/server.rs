@@ -20,7 +20,7 @@ pub(super) struct Server {
     /// The ID of the server's cluster, from the last connection that the server accepted.
     pub(super) cluster: Option<String>,
     pub(super) mirrors: BTreeMap<ObjectName, Mirror>,
-    /// Counts each object's reconnects with a fresh token. The count ends when this server accepts the subscription.
+    /// For each shared object, the reconnects with a fresh token since this server last accepted its subscription.
     pub(super) refreshes: BTreeMap<ObjectName, u32>,
 }
 

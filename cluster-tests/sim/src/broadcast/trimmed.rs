@@ -21,7 +21,7 @@ pub(crate) fn run_trimmed(seed: u64, trouble: Duration, trace: bool) -> Outcome 
         .origins
         .iter_mut()
         .for_each(Origin::assume_many_streams);
-    // Origins keep everything for viewers of the past. One stream may have them.
+    // An origin releases nothing of a stream with `Reach::Past` viewers, so the first stream gets none.
     for viewer in &mut world.viewers {
         if viewer.key == super::stream_key(0) {
             viewer.reach = Reach::Live;

@@ -1,4 +1,4 @@
-//! Reading from a client. A busy shard reads an encoder once for each picture, and one without viewers less often, see
+//! Reading from a client. A busy shard reads an encoder once per video frame, or less often if its stream has no viewers. See
 //! [`relay::publisher::Publisher::pause_reading`].
 
 use std::io;

@@ -7,7 +7,7 @@ const PUBLISHER: OnLink = OnLink {
     id: 1,
 };
 
-/// Frames of a segment of 2 s: a boundary, a key frame and other pictures.
+/// Frames of a segment of 2 s: a boundary, a key frame and inter frames.
 const SEGMENT: u64 = 50;
 
 fn published(next: u64) -> Stream {

@@ -6,7 +6,7 @@
 //! A picture that is found after a pause has waited for an unknown time, so each pause ends earlier than the
 //! one before. When one ends too early, the picture is read as it arrives, which gives the phase again.
 //!
-//! A stream without viewers needs no phase, and is read once for several pictures.
+//! Latency does not matter for a stream without viewers, so one read of it takes several video frames.
 
 use std::time::{Duration, Instant};
 

@@ -45,12 +45,12 @@ pub struct Grant {
     pub credit: u64,
 }
 
-/// What an origin needs of a publish. Until it says so, it needs every frame at once, and the whole replay.
+/// What an origin needs of a publish. Before the first demand, the publisher sends each frame at once and keeps its whole replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
-    /// All of its subscribers have the frames before this one.
+    /// All subscribers of the origin have the frames before this position.
     pub from: Position,
-    /// No edge subscribes to the stream, so frames may wait for [`UNWATCHED_WAIT`](crate::limits::UNWATCHED_WAIT).
+    /// Whether the stream has no viewers. The publisher then collects frames for up to [`UNWATCHED_WAIT`](crate::limits::UNWATCHED_WAIT).
     pub is_unwatched: bool,
     /// The origin ends with this edge, so no other origin will need the replay for a recording.
     pub is_only_origin: bool,
