@@ -424,7 +424,7 @@ impl Job {
 
     /// Compares the job's progress with the clock.
     pub(super) fn inspect(&self, watch: &mut Watch, inspection: &mut Inspection) {
-        let (progress, about) = (self.progress(), &self.rule.about);
+        let (mut progress, about) = (self.progress(), &self.rule.about);
         let (status, error) = (&progress.status, progress.status.error.as_ref());
         let activity = match status.state {
             State::Waiting => Activity::BackingOff,
@@ -476,6 +476,7 @@ impl Job {
         for finding in &mut inspection.findings[before..] {
             finding.tracing = Some(self.tracing(&progress));
         }
+        progress.status.is_stalled = watch.is_stalled();
     }
 
     fn tracing(&self, progress: &Progress) -> Tracing {

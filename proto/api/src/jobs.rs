@@ -78,7 +78,7 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     let stands = |it: &&&Problem| {
         it.severity == Severity::Critical && it.code != ::problems::Code::JobFailed.name()
     };
-    if status.state == State::Running && own.iter().any(stands) {
+    if status.state == State::Running && (status.is_stalled || own.iter().any(stands)) {
         shown["state"] = "stalled".into();
     }
     shown["problems"] = own.iter().map(|it| it.show()).collect();

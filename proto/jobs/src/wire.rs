@@ -95,6 +95,9 @@ pub struct Status {
     pub failures: u64,
     /// Bytes of media that it has sent or published.
     pub bytes: u64,
+    /// The job runs, but `bytes` has not grown for `problems.stall`, whether by its own fault or by that of its stream.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stalled: bool,
     /// How often a slow destination has missed frames.
     pub skips: u64,
     /// How far renditions are behind their source.

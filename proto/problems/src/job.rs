@@ -83,6 +83,8 @@ pub struct Watch {
     working: Held,
     starting: Held,
     behind: Held,
+    running: Held,
+    is_stalled: bool,
 }
 
 /// Failures without a healthy period between them.
@@ -95,6 +97,13 @@ struct Failing {
 }
 
 impl Watch {
+    /// Whether the job has run without moving media for [`stall`](crate::Settings::stall), as of the last inspection. If its
+    /// stream is silent, the problem is the stream's and the job has none.
+    #[must_use]
+    pub const fn is_stalled(&self) -> bool {
+        self.is_stalled
+    }
+
     /// `subject` is called only for a finding.
     pub fn inspect(
         &mut self,
@@ -103,6 +112,8 @@ impl Watch {
         inspection: &mut Inspection,
     ) {
         let still = self.bytes.still_for(progress.bytes, inspection);
+        let running = (self.running).held_for(progress.activity == Activity::Running, inspection);
+        self.is_stalled = still.min(running) >= inspection.settings.stall;
         let on_fallback = progress.is_on_fallback && progress.activity == Activity::Running;
         let cause = "The pull uses a fallback, because its first URL has failed.";
         let lost_audio = progress

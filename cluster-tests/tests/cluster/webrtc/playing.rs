@@ -184,6 +184,21 @@ fn opus_with_six_channels_is_converted_and_a_killed_conversion_leaves_no_problem
 }
 
 #[test]
+fn conversions_are_stalled_while_their_encoder_is() {
+    let (file, site) = (like_obs(), site(1, 1, ""));
+    let mut encoder = publish_by_rtmp(&file, site.public(0), "a");
+    let mut viewer = until_answered(site.public(0), "/live/a/whep").connect();
+    viewer.until_more(25, 50);
+    let _viewer = viewer.keep();
+    for (signal, state) in [(Signal::STOP, "stalled"), (Signal::CONT, "running")] {
+        encoder.signal(signal);
+        for rule in ["webrtc.h264", "webrtc.opus"] {
+            site.until_job(rule, |it| it["state"] == state);
+        }
+    }
+}
+
+#[test]
 fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     // Encoding the file takes longer than a viewer may be silent.
     let with_b_frames = like_obs();
