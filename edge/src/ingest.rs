@@ -249,6 +249,7 @@ impl Ingest {
                 true => Parting::Ended,
                 false => Parting::Lost,
             });
+        self.pass_tails();
         while let Some(action) = self.publisher.poll_output() {
             if let Action::ToPlacement(message) = action {
                 self.streams.tell(self.id, message);
@@ -338,6 +339,7 @@ impl Ingest {
 
     /// The next event. Drain them after every other call.
     pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        self.pass_tails();
         while let Some(action) = self.publisher.poll_output() {
             let stream = self.grant.stream();
             match action {
@@ -436,6 +438,12 @@ impl Ingest {
             self.publisher.restamp(epoch, |frame, age_ms| {
                 stamp(cutter, frame, now_ms.saturating_sub(age_ms))
             });
+        }
+    }
+
+    fn pass_tails(&mut self) {
+        while let Some(tail) = self.publisher.poll_tail() {
+            self.streams.keep_tail(self.id, tail);
         }
     }
 

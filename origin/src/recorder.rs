@@ -26,6 +26,7 @@ mod repair;
 mod sessions;
 mod stores;
 mod storing;
+mod tails;
 mod teller;
 mod traces;
 mod uploading;
@@ -134,6 +135,8 @@ struct Shared {
     /// How many complete pieces of a stream are being written, and cannot be listed yet. Locked last.
     unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     ready: Mutex<Ready>,
+    /// Tails that the reading thread has yet to take.
+    tails: Mutex<Vec<tails::Tail>>,
     last: AtomicU32,
     is_over: AtomicBool,
     reader: Mutex<Option<Thread>>,
@@ -232,6 +235,7 @@ impl Recorder {
             fallbacks: Mutex::default(),
             unwritten: Mutex::default(),
             ready: Mutex::default(),
+            tails: Mutex::default(),
             last: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             reader: Mutex::default(),
@@ -367,16 +371,10 @@ impl Recorder {
             false => shared.outcomes.reconsider(key),
         }
         let mut registry = lock(&shared.registry);
-        let ordered = shared.orders.about(key);
-        let is_listed = ordered.unwrap_or_else(|| shared.rules.of(key).is_recorded);
-        let mode = match wanted {
-            Some(_) if ordered == Some(false) => {
-                return hub.links().notify_recorded(by, State::Off);
-            }
-            Some(mode) if shared.on_request || is_listed => mode,
-            Some(_) => return hub.links().notify_recorded(by, State::Off),
-            None if is_listed => RecordMode::Append,
-            None => return,
+        let mode = match (self.mode_for(key, wanted), wanted) {
+            (Some(mode), _) => mode,
+            (None, Some(_)) => return hub.links().notify_recorded(by, State::Off),
+            (None, None) => return,
         };
         if let Some(entry) = registry.get_mut(key)
             && !entry.is_stopped

@@ -22,6 +22,7 @@
 //! | An epoch of a stream has one publisher | whenever frames are sent to an origin |
 //! | Each stream is live again, at one origin, and each edge has one subscription to it | [`RECOVERY`] after the last fault |
 //! | Viewers get the last frame of a stream, and then its end | after its publisher ended it |
+//! | An origin has stored the last frame of each recorded publish that its client has left | at the end, once all disks work again |
 
 mod edge;
 mod encoders;
@@ -193,8 +194,12 @@ impl World {
             self.encoders[encoder].is_over = true;
             self.disconnect(encoder, Parting::Ended)?;
         }
+        for origin in 0..self.origins.len() {
+            self.change_disk(origin, true);
+        }
         self.until(self.now + WAITS.interrupted + Duration::from_secs(2))?;
         self.check_end(&last)?;
+        self.check_recordings()?;
         self.counts.frames = self.viewers.iter().map(|viewer| viewer.frames).sum();
         self.counts.publishes = self.holders.len() as u64;
         Ok(())
@@ -278,6 +283,16 @@ impl World {
             return Err(format!("e{edge} has a publisher that left"));
         }
         Ok(())
+    }
+
+    fn check_recordings(&self) -> Outcome {
+        let mut ends = self.edges.iter().flat_map(|edge| &edge.ends);
+        match ends.find(|end| !self.origins.iter().any(|it| it.stored.contains(end))) {
+            Some((key, end)) => Err(format!(
+                "the recording of {key} lacks its frames before {end:?}"
+            )),
+            None => Ok(()),
+        }
     }
 
     // ----- time

@@ -24,6 +24,7 @@ mod seeks;
 mod sequence;
 mod sessions;
 mod shared_bucket;
+mod tails;
 mod transitions;
 mod vod;
 mod vod_files;

@@ -327,6 +327,7 @@ impl Parts {
             },
         );
         let streams_task = streams::Task::new(
+            &streams,
             relay::placement::Settings {
                 linger: config.play.linger,
                 interrupted: config.play.interrupted,
@@ -367,8 +368,8 @@ impl Parts {
         }
         self.threads.end().await;
         // The log must learn that the clients are gone. If it does not, the edge's lease expires.
-        self.streams.end();
         drop(self.peers);
+        self.streams.end().await;
         let _ = tokio::time::timeout(REPLICA_TIMEOUT, self.replica).await;
         self.tasks.shutdown().await;
     }

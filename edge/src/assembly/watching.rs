@@ -45,6 +45,7 @@ impl Watched {
         let (mut publishes, exposes_token) = (Publishes::default(), config.exposes_admin_token());
         problems.watch(move |inspection| {
             publishes.inspect(self.gate.sessions(), self.streams.is_cut_off(), inspection);
+            self.streams.inspect(inspection);
             self.jobs.inspect(inspection);
             self.gate.inspect(inspection);
             self.following.inspect(inspection);

@@ -6,6 +6,7 @@
 //! placement of streams. When the stream breaks, the task connects again. Each connection has its own
 //! [`LinkHandle`], so that nothing meant for the old one reaches the new one.
 
+mod compat;
 pub(crate) mod name_check;
 mod subscription;
 mod traffic;
@@ -103,6 +104,8 @@ pub(crate) enum Command {
         /// What viewers are told.
         how: Parting,
     },
+    /// The messages of one tail of a recorded publish.
+    Tail(Vec<v1::Tail>),
     /// Subscribes to a stream.
     Subscribe {
         /// The number on the link.
@@ -200,6 +203,13 @@ pub(crate) enum LinkEvent {
         publication: PublicationId,
         /// Why.
         reason: Reason,
+    },
+    /// The origin answers for a tail.
+    TailAnswer {
+        /// The link, and the number on it.
+        at: OnLink,
+        /// Whether the edge may drop the tail.
+        is_stored: bool,
     },
     /// A subscribed stream is not, or no longer, published at this origin.
     Vacant {
@@ -331,6 +341,7 @@ pub(crate) async fn keep(
 struct Connection {
     origin: OriginId,
     members: Option<v1::Members>,
+    takes_tails: bool,
     out: mpsc::Sender<v1::ToOrigin>,
     incoming: Incoming,
     /// The origin is in this process.
@@ -395,12 +406,13 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         let Some(to_edge::Body::Welcome(welcome)) = first else {
             return Err(Failure::from("the origin did not greet"));
         };
-        Ok((OriginId::new(&welcome.origin)?, welcome.members, incoming))
+        Ok((OriginId::new(&welcome.origin)?, welcome, incoming))
     };
-    let (origin, members, incoming) = greet.instrument(span).await?;
+    let (origin, welcome, incoming) = greet.instrument(span).await?;
     Ok(Connection {
         origin,
-        members,
+        members: welcome.members,
+        takes_tails: welcome.takes_tails,
         out,
         incoming,
         is_direct,
@@ -420,6 +432,7 @@ async fn serve(
         out,
         mut incoming,
         is_direct,
+        takes_tails,
         ..
     } = connection;
     let (commands, mut inbox) = mpsc::unbounded_channel();
@@ -436,9 +449,10 @@ async fn serve(
         origin,
         address: address.clone(),
         is_direct,
+        takes_tails,
     };
     let result = tokio::select! {
-        result = traffic::write(&mut inbox, &out, &routes, &link, &ends) => result,
+        result = traffic::write(&mut inbox, &out, &routes, &link, &ends, receivers) => result,
         () = report_load(setup.load.clone(), &link) => Ok(()),
         result = traffic::read(&mut incoming, &routes, &link, &ends, receivers, &setup.origins) => result,
         () = linked.forgotten() => Ok(()),

@@ -12,9 +12,9 @@ mod charges;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
-
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::{OriginId, StreamKey};
@@ -22,8 +22,12 @@ use node::budget::{Account, Short};
 use node::link::PerAddress;
 use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace};
+use problems::Inspection;
+use problems::recording::TailsWatch;
 use relay::placement::{Action, Placement, Request, Settings, ToLog};
-use relay::{LinkId, OnLink, Output, OutputId, PublicationId, Reach, ToPlacement, ToPublisher};
+use relay::{
+    LinkId, OnLink, Output, OutputId, PublicationId, Reach, Tail, ToPlacement, ToPublisher,
+};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -47,12 +51,16 @@ pub(crate) struct Handle {
     is_cut_off: Arc<AtomicBool>,
     jobs: Directory,
     charges: Charges,
+    tails: Arc<Mutex<TailsWatch>>,
     /// Its subscriptions start pulls on demand, and keep them running.
     is_for_viewers: bool,
 }
 
 /// What players are told while [`Handle::is_cut_off`]. Addresses and causes are for operators only.
 pub(crate) const CUT_OFF: &str = "this edge cannot reach an origin";
+
+/// How long an edge that shuts down waits for origins to store the ends of its recordings. Pings reveal a hung origin in 5 s.
+const TAILS_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A message to the task. See the methods of [`Handle`].
 pub(crate) enum Message {
@@ -69,6 +77,7 @@ pub(crate) enum Message {
     },
     Publish(PublicationId, Request<Spans>),
     Publisher(PublicationId, ToPlacement),
+    Tail(PublicationId, Tail),
     End,
 }
 
@@ -138,6 +147,17 @@ impl Handle {
         self.send(Message::Publisher(publication, message));
     }
 
+    /// See [`Placement::keep_tail`].
+    pub(crate) fn keep_tail(&self, publication: PublicationId, tail: Tail) {
+        self.send(Message::Tail(publication, tail));
+    }
+
+    /// Reports the recordings whose ends are not stored.
+    pub(crate) fn inspect(&self, inspection: &mut Inspection) {
+        let mut tails = self.tails.lock().unwrap_or_else(PoisonError::into_inner);
+        tails.inspect(inspection);
+    }
+
     /// Whether the edge has lost its links to all origins, and cannot know what is published. Before its
     /// first link, the gate refuses clients.
     pub(crate) fn is_cut_off(&self) -> bool {
@@ -157,9 +177,10 @@ impl Handle {
         self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
 
-    /// Ends the task after all earlier messages.
-    pub(crate) fn end(&self) {
+    /// Ends the task after all earlier messages, and waits for that: up to [`TAILS_TIMEOUT`].
+    pub(crate) async fn end(&self) {
         self.send(Message::End);
+        self.inbox.closed().await;
     }
 
     /// The queue is unbounded: a message costs the task less than the client's command behind it costs
@@ -211,6 +232,7 @@ pub(crate) fn channel() -> (Handle, mpsc::UnboundedReceiver<Message>) {
             is_cut_off,
             jobs: Directory::default(),
             charges: Charges::default(),
+            tails: Arc::default(),
             is_for_viewers: true,
         },
         receiver,
@@ -245,6 +267,9 @@ pub(crate) struct Task {
         mpsc::UnboundedReceiver<LinkEvent>,
     ),
     reachable: watch::Sender<Reachable>,
+    tails: Arc<Mutex<TailsWatch>>,
+    /// The deadline of the shutdown, once it has begun.
+    ends_by: Option<Instant>,
 }
 
 struct Link {
@@ -256,6 +281,7 @@ impl Task {
     /// A task that connects to the addresses of `sources`, and reports the origins at which streams can
     /// be placed to `reachable`.
     pub(crate) fn new(
+        handle: &Handle,
         settings: Settings,
         setup: LinkSetup,
         sources: Sources,
@@ -276,6 +302,8 @@ impl Task {
             links: BTreeMap::new(),
             events: mpsc::unbounded_channel(),
             reachable,
+            tails: handle.tails.clone(),
+            ends_by: None,
         }
     }
 
@@ -284,18 +312,24 @@ impl Task {
         self.connect();
         loop {
             self.carry_out();
+            if self.ends_by.is_some() && !self.placement.awaits_tail_answer() {
+                break;
+            }
             let deadline = self.placement.deadline().map(Instant::from);
             tokio::select! {
                 message = self.inbox.recv() => match message {
-                    Some(Message::End) | None => break,
+                    None => break,
                     Some(message) => self.handle(message),
                 },
                 Some(event) = self.events.1.recv() => self.handle_link(event),
                 Some(event) = self.log.recv() => self.handle_log(event),
                 () = self.connections.changed() => self.connect(),
                 () = sleep_until(deadline) => self.placement.handle_timeout(now()),
+                () = sleep_until(self.ends_by) => break,
             }
         }
+        self.placement.abandon_tails();
+        self.carry_out();
     }
 
     /// Keeps a link to each listed address.
@@ -340,7 +374,8 @@ impl Task {
             Message::Publisher(publication, message) => {
                 self.placement.handle_publisher(publication, message, now);
             }
-            Message::End => {}
+            Message::Tail(publication, tail) => self.placement.keep_tail(publication, tail, now),
+            Message::End => self.ends_by = Some((now + TAILS_TIMEOUT).into()),
         }
     }
 
@@ -403,6 +438,9 @@ impl Task {
                 let at = OnLink { link, id };
                 self.placement.handle_ended(at, publication, reason);
             }
+            LinkEvent::TailAnswer { at, is_stored } => {
+                self.placement.handle_tail_answer(at, is_stored, now);
+            }
             LinkEvent::Vacant {
                 link,
                 subscription,
@@ -460,7 +498,7 @@ impl Task {
                 Action::Reachable(origins) => {
                     self.reachable.send_replace(origins);
                 }
-                Action::Notice(notice) => telemetry::log(&notice),
+                Action::Notice(notice) => telemetry::report(&notice, &self.tails),
             }
         }
     }

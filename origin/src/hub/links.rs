@@ -176,6 +176,16 @@ impl Links {
         }
     }
 
+    /// Tells an edge whether the tail of a recorded publish is stored.
+    pub fn answer_tail(&self, by: OnLink, is_stored: bool) {
+        if let Some(outbox) = lock(&self.outboxes).get(&by.link) {
+            outbox.push(Body::TailAnswer(v1::TailAnswer {
+                id: by.id,
+                is_stored,
+            }));
+        }
+    }
+
     /// Closes all links.
     pub fn close(&self) {
         for outbox in lock(&self.outboxes).values() {

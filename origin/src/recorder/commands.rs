@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Epoch, StreamKey};
+use model::{Epoch, RecordMode, StreamKey};
 use recording::Recording;
 use recording::sessions::Marks;
 use tonic::Status;
@@ -120,6 +120,18 @@ impl Recorder {
     pub(crate) fn is_listed(&self, key: &StreamKey) -> bool {
         let ordered = self.shared.orders.about(key);
         ordered.unwrap_or_else(|| self.shared.rules.of(key).is_recorded)
+    }
+
+    /// How a publish is recorded whose client has asked for `wanted`; `None` if it is not recorded.
+    pub(super) fn mode_for(
+        &self,
+        key: &StreamKey,
+        wanted: Option<RecordMode>,
+    ) -> Option<RecordMode> {
+        if self.is_listed(key) {
+            return wanted.or(Some(RecordMode::Append));
+        }
+        wanted.filter(|_| self.shared.on_request && self.shared.orders.about(key).is_none())
     }
 
     /// The age at which the configuration removes a stream's segments; 0 keeps them.

@@ -1,8 +1,10 @@
 //! Sends new segments to other origins at once. What fails here is left to the [repair](super::repair).
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use fabric::pieces;
 use fabric::v1::piece_query::Purpose;
@@ -10,7 +12,8 @@ use futures_util::StreamExt as _;
 use model::StreamKey;
 use recording::Finished;
 use recording::repair::preference;
-use tokio::sync::mpsc;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tracing::debug;
@@ -23,12 +26,26 @@ use crate::limits::RECORDINGS_UNWRITTEN;
 /// Segments that are copied at a time. Each may wait for another origin's disk.
 const COPIES: usize = 4;
 
+/// How long the answer to a tail waits for copies. Another origin's slow disk must not make the edge send a stored tail again.
+const COPIED_WITHIN: Duration = Duration::from_secs(3);
+
 /// The queue of segments to copy.
 pub(super) struct Copying {
-    pieces: mpsc::UnboundedSender<(StreamKey, Finished, SegmentTrace)>,
+    pieces: mpsc::UnboundedSender<Queued>,
+    /// The numbers of the segments in the queue.
+    queued: watch::Sender<BTreeSet<u64>>,
+    next: AtomicU64,
+    runtime: Handle,
     /// Bytes in the queue.
     uncopied: Arc<AtomicU64>,
     repair: Repair,
+}
+
+struct Queued {
+    number: u64,
+    key: StreamKey,
+    finished: Finished,
+    trace: SegmentTrace,
 }
 
 impl Copying {
@@ -38,21 +55,31 @@ impl Copying {
         stores: Stores,
         repair: Repair,
     ) -> (Self, JoinHandle<()>) {
-        let (pieces, queue) = mpsc::unbounded_channel::<(StreamKey, Finished, SegmentTrace)>();
+        let (pieces, queue) = mpsc::unbounded_channel::<Queued>();
         let this = Self {
             pieces,
+            queued: watch::Sender::default(),
+            next: AtomicU64::new(0),
+            runtime: Handle::current(),
             uncopied: Arc::default(),
             repair: repair.clone(),
         };
-        let uncopied = this.uncopied.clone();
+        let (uncopied, queued) = (this.uncopied.clone(), this.queued.clone());
         let task = node::task::spawn(async move {
             let queue = UnboundedReceiverStream::new(queue);
-            let copied = queue.for_each_concurrent(COPIES, async |(key, finished, trace)| {
+            let copied = queue.for_each_concurrent(COPIES, async |segment| {
+                let Queued {
+                    number,
+                    key,
+                    finished,
+                    trace,
+                } = segment;
                 if !copy(copies, &stores, &repair, &key, &finished, &trace).await {
                     repair.check(&key);
                 }
                 uncopied.fetch_sub(finished.piece.bytes, Ordering::Relaxed);
                 repair.copying().fetch_sub(1, Ordering::Relaxed);
+                queued.send_if_modified(|it| it.remove(&number));
             });
             copied.await;
         });
@@ -67,7 +94,24 @@ impl Copying {
         self.uncopied
             .fetch_add(finished.piece.bytes, Ordering::Relaxed);
         self.repair.copying().fetch_add(1, Ordering::Relaxed);
-        let _ = self.pieces.send((key.clone(), finished, trace));
+        let (number, key) = (self.next.fetch_add(1, Ordering::Relaxed), key.clone());
+        self.queued.send_if_modified(|it| it.insert(number));
+        let _ = self.pieces.send(Queued {
+            number,
+            key,
+            finished,
+            trace,
+        });
+    }
+
+    /// Calls `then` when each segment that is queued now has its copies or is left to the repair, or after [`COPIED_WITHIN`].
+    pub(super) fn after_queued(&self, then: impl FnOnce() + Send + 'static) {
+        let (later, mut queued) = (self.next.load(Ordering::Relaxed), self.queued.subscribe());
+        self.runtime.spawn(node::task::boxed(async move {
+            let copied = queued.wait_for(|it| it.first().is_none_or(|first| *first >= later));
+            drop(tokio::time::timeout(COPIED_WITHIN, copied).await);
+            then();
+        }));
     }
 }
 

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use super::storing::{Ending, Storing, Work};
 use super::traces::Trace;
-use super::{Shared, SubscriptionNumber};
+use super::{Shared, SubscriptionNumber, lock};
 use crate::hub::Hub;
 use crate::stream::{SharedStream, Sink, SubscriberId, Turn};
 
@@ -104,6 +104,8 @@ impl Reader {
         let mut has_waited = false;
         loop {
             let is_last = self.shared.is_over();
+            // Tails are taken before the streams are read, so that the end of each tail's publish is read in this round.
+            let tails = std::mem::take(&mut *lock(&self.shared.tails));
             if self.storing.has_room() || is_last {
                 for (id, stream) in self.shared.take_ready() {
                     let recorded = streams.entry(id).or_insert_with(|| Recorded {
@@ -121,8 +123,17 @@ impl Reader {
                     }
                 }
                 streams.values_mut().for_each(|it| self.flush(it));
+                for tail in tails {
+                    for _ in tail.segments.iter().flatten() {
+                        self.shared.note_complete(&tail.of.key);
+                    }
+                    self.storing.push(Work::Tail(tail));
+                }
                 has_waited = false;
             } else {
+                for tail in tails {
+                    self.hub.links().answer_tail(tail.by, false);
+                }
                 has_waited = true;
             }
             if is_last {
@@ -251,9 +262,10 @@ impl Reader {
     fn finish(&self, recorded: &mut Recorded, is_final: bool) {
         self.end_segment(recorded);
         let is_recorded = self.mode(recorded).is_some();
-        if let Some((epoch, _)) = recorded.writer.take().filter(|_| is_final && is_recorded) {
+        if let Some((epoch, writer)) = recorded.writer.take().filter(|_| is_final && is_recorded) {
+            let end = writer.position().unwrap_or(Position { epoch, seq: 0 });
             self.storing
-                .push(Work::End(recorded.stream.key().clone(), epoch));
+                .push(Work::End(recorded.stream.key().clone(), end));
         }
         recorded.trace = Trace::default();
     }

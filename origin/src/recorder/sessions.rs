@@ -92,6 +92,13 @@ impl Sessions {
         })
     }
 
+    /// The epoch in which an operator has stopped the recording of a publish that has run since the epoch `began`.
+    pub(super) fn stop_of(&self, key: &StreamKey, epoch: Epoch, began: Epoch) -> Option<Epoch> {
+        // After a takeover `began` is 0, and the publisher is another one.
+        let is_same = |it: &Epoch| *it == epoch || began != Epoch(0) && (began..epoch).contains(it);
+        self.stopped(key).filter(is_same)
+    }
+
     /// The publish that was stopped last, unless a later command has overruled that.
     fn stopped(&self, key: &StreamKey) -> Option<Epoch> {
         let name = key.to_string();
@@ -149,9 +156,7 @@ impl Recorder {
         asks: bool,
     ) -> bool {
         let sessions = self.sessions();
-        // After a takeover `began` is 0, and the publisher is another one.
-        let is_same = |it: &Epoch| *it == epoch || began != Epoch(0) && (began..epoch).contains(it);
-        let Some(stopped) = sessions.stopped(key).filter(is_same) else {
+        let Some(stopped) = sessions.stop_of(key, epoch, began) else {
             return false;
         };
         if stopped != epoch {

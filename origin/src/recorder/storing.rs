@@ -6,14 +6,16 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use fabric::v1::recorded::State;
-use model::{Epoch, StreamKey};
-use recording::Finished;
+use model::{Epoch, Position, StreamKey};
 use recording::seal::{Provenance, Seal};
+use recording::{Ends, Finished};
 use tracing::{info, warn};
 
 use super::folder::{Folder, Vouched};
-use super::traces::SegmentTrace;
+use super::tails::Tail;
+use super::traces::{SegmentTrace, Trace};
 use crate::limits::RECORDINGS_UNWRITTEN;
+use crate::stream::OnLink;
 
 /// What was being written when an origin crashed is removed once, so long after the next start. Files that are not changed for
 /// so long are not written by others.
@@ -23,8 +25,10 @@ const TIDY_AFTER: Duration = Duration::from_secs(60);
 pub(super) enum Work {
     /// Writes a piece.
     Piece(StreamKey, Finished, Ending, SegmentTrace),
-    /// Tells that all pieces of a publish are written.
-    End(StreamKey, Epoch),
+    /// Tells that all pieces of a publish are written, up to this position.
+    End(StreamKey, Position),
+    /// Writes the segments of a tail, and answers its edge.
+    Tail(Tail),
 }
 
 /// Why a segment ends.
@@ -68,6 +72,8 @@ pub(super) trait Told: Send {
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace);
     /// Everything of a publish is stored.
     fn ended(&self, key: &StreamKey, epoch: Epoch);
+    /// The tail that an edge has asked about is on the disk, or is not.
+    fn answer(&self, by: OnLink, is_stored: bool);
     /// Pieces of this stream can be written, or cannot for the reason in `failure`.
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>);
 }
@@ -87,6 +93,7 @@ impl Storing {
             told,
             backlog: backlog.clone(),
             is_failing: false,
+            ends: Ends::default(),
         };
         let thread = std::thread::Builder::new().name("recordings".into());
         let thread = thread.spawn(move || writer.run(&queue))?;
@@ -105,10 +112,17 @@ impl Storing {
     }
 
     pub(super) fn push(&self, work: Work) {
-        if let Work::Piece(_, finished, ..) = &work {
-            let bytes = finished.piece.bytes;
-            self.backlog.unwritten.fetch_add(bytes, Ordering::Relaxed);
-        }
+        let bytes = match &work {
+            Work::Piece(_, finished, ..) => finished.piece.bytes,
+            Work::Tail(tail) => tail
+                .segments
+                .iter()
+                .flatten()
+                .map(|it| it.piece.bytes)
+                .sum(),
+            Work::End(..) => 0,
+        };
+        self.backlog.unwritten.fetch_add(bytes, Ordering::Relaxed);
         // The thread ends after its last handle.
         let _ = self.works.send(work);
     }
@@ -121,6 +135,7 @@ struct Writer<T> {
     backlog: Arc<Backlog>,
     /// The last piece could not be written.
     is_failing: bool,
+    ends: Ends,
 }
 
 impl<T: Told> Writer<T> {
@@ -131,7 +146,8 @@ impl<T: Told> Writer<T> {
                 Ok(Work::Piece(key, finished, ending, trace)) => {
                     self.write(key, finished, ending, trace);
                 }
-                Ok(Work::End(key, epoch)) => self.told.ended(&key, epoch),
+                Ok(Work::End(key, end)) => self.end(&key, end),
+                Ok(Work::Tail(tail)) => self.write_tail(tail),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
@@ -144,13 +160,35 @@ impl<T: Told> Writer<T> {
         }
     }
 
+    fn end(&mut self, key: &StreamKey, end: Position) {
+        self.ends.note_end(key.clone(), end, Instant::now());
+        self.told.ended(key, end.epoch);
+    }
+
+    fn write_tail(&mut self, Tail { of, by, segments }: Tail) {
+        let Some(segments) = segments else {
+            return self.told.answer(by, self.ends.is_stored(&of.key, of.end));
+        };
+        let (mut segments, mut is_stored) = (segments.into_iter().peekable(), true);
+        while let Some(finished) = segments.next() {
+            let ending = segments.peek().map_or(Ending::Early, |_| Ending::Boundary);
+            let trace = Trace::default().segment(&finished.piece);
+            is_stored &= self.write(of.key.clone(), finished, ending, trace);
+        }
+        if is_stored {
+            self.end(&of.key, of.end);
+        }
+        self.told.answer(by, is_stored);
+    }
+
+    /// Returns whether the segment is on the disk.
     fn write(
         &mut self,
         key: StreamKey,
         finished: Finished,
         ending: Ending,
         mut trace: SegmentTrace,
-    ) {
+    ) -> bool {
         let queued = finished.piece.bytes;
         let finished = finished.sealed(Provenance::new(self.folder.log(), &key));
         let vouched = finished.data.first().and_then(|head| Seal::read(head));
@@ -179,6 +217,7 @@ impl<T: Told> Writer<T> {
                 }
                 trace.stored(&piece);
                 self.told.stored(&key, finished, ending, trace);
+                true
             }
             Err(error) => {
                 let is_full = matches!(
@@ -204,6 +243,8 @@ impl<T: Told> Writer<T> {
                     self.folder.path().display()
                 );
                 self.told.state(&key, state, Some(failure));
+                self.ends.note_failure(key, Instant::now());
+                false
             }
         }
     }

@@ -15,6 +15,7 @@ use super::storing::{Ending, Told};
 use super::traces::SegmentTrace;
 use super::{Remote, Repair, Shared};
 use crate::hub::Hub;
+use crate::stream::OnLink;
 
 /// See the [module](self).
 pub(super) struct Teller {
@@ -56,6 +57,11 @@ impl Told for Teller {
         let _ = self.notes.try_send((key.clone(), Note::Complete(epoch)));
         self.shared.notify(key, epoch, Event::Done);
         self.shared.outcomes.ended(key, epoch);
+    }
+
+    fn answer(&self, by: OnLink, is_stored: bool) {
+        let hub = self.hub.clone();
+        (self.copying).after_queued(move || hub.links().answer_tail(by, is_stored));
     }
 
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>) {

@@ -59,6 +59,7 @@ pub mod limits;
 pub mod peers;
 pub mod pieces;
 pub mod status;
+pub mod tail;
 
 /// Generated from `proto/fabric/v1/*.proto`, where it is documented.
 #[allow(

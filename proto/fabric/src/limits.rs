@@ -92,3 +92,6 @@ pub const PIECE_DATA_BYTES: usize = 256 << 10;
 
 /// Names of pieces, or of streams with a recording, in one message: some 70 kB.
 pub const RECORDING_NAMES_MAX: usize = 1000;
+
+/// Memory for the frames of one `Tail` at an origin: twice the replay of a recorded publish, which counts its frames differently.
+pub const TAIL_BYTES_MAX: usize = 64 << 20;

@@ -97,6 +97,7 @@ mod marks;
 mod payloads;
 mod pulse;
 mod rebase;
+mod tail;
 mod view;
 
 pub use backlog::{Backlog, PushError, Pushed, Read, is_boundary};
@@ -108,4 +109,5 @@ pub use limits::Limits;
 pub use marks::Marks;
 pub use pulse::Pulse;
 pub use rebase::{CONTINUES_MS, Rebase, STEP_MS};
+pub use tail::TailOf;
 pub use view::{Selection, View};

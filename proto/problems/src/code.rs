@@ -94,6 +94,7 @@ codes! {
     WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
     NotRecorded "not_recorded" Critical "Check the recording folder of the origin. Recording continues by itself.",
     RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
+    RecordingTruncated "recording_truncated" Critical "Start the origins or repair their disks, and do not restart this edge while it keeps the frames.",
     RecordingOff "recording_off" Warning "Run selvage record start for this stream if it should be recorded.",
     FileFailed "file_failed" Warning "Check record.files.folder, and get the missing file with selvage record export.",
     UploadFailed "upload_failed" Warning "Check the object store and its credentials. Segments wait on the origin's disk.",

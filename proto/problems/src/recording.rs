@@ -1,5 +1,6 @@
 //! Judges the recording of a stream, and the copies of recordings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::code::Code;
@@ -37,6 +38,45 @@ pub struct CopiesWatch {
     is_origin_away: bool,
     /// The uptime at which the repair last made progress.
     advanced_at: Duration,
+}
+
+/// Follows the recorded publishes of an edge whose last seconds no origin has stored.
+#[derive(Debug, Default)]
+pub struct TailsWatch {
+    /// By the stream's path and the epoch. The value is `None` while the edge keeps the frames.
+    lost: BTreeMap<(String, u64), Option<Held>>,
+}
+
+impl TailsWatch {
+    /// The edge keeps the frames for another origin.
+    pub fn note_waiting(&mut self, path: String, epoch: u64) {
+        self.lost.insert((path, epoch), None);
+    }
+
+    /// An origin has stored the frames.
+    pub fn note_stored(&mut self, path: String, epoch: u64) {
+        self.lost.remove(&(path, epoch));
+    }
+
+    /// The edge has dropped the frames.
+    pub fn note_lost(&mut self, path: String, epoch: u64) {
+        self.lost.insert((path, epoch), Some(Held::default()));
+    }
+
+    /// A loss is reported for [`remember`](crate::Settings::remember).
+    pub fn inspect(&mut self, inspection: &mut Inspection) {
+        self.lost.retain(|(path, _), lost| {
+            let cause = match lost.as_mut().map(|it| it.held_for(true, inspection)) {
+                None => "No origin has stored the last seconds of a publish yet. The edge keeps them for up to 10 minutes.",
+                Some(age) if age < inspection.settings.remember => {
+                    "No origin has confirmed the last seconds of a publish, and the edge has dropped them."
+                }
+                Some(_) => return false,
+            };
+            inspection.find(Code::RecordingTruncated, Subject::recording(path), cause);
+            true
+        });
+    }
 }
 
 impl Watch {

@@ -28,6 +28,7 @@
 mod catalog;
 mod content;
 mod continuation;
+mod ends;
 mod export;
 pub mod film;
 #[cfg(feature = "fuzzing")]
@@ -58,6 +59,7 @@ pub use catalog::{
 };
 pub use content::{Content, Damage};
 pub use continuation::Session;
+pub use ends::Ends;
 pub use export::{Body, EntityTag, Export, Exporter, File, Format, Plan, Reel, Version};
 pub use import::{ImportQueue, Imported, Importer};
 pub use names::{Named, name, read_name};

@@ -231,6 +231,12 @@ impl Writer {
         }
     }
 
+    /// The position after the newest frame.
+    #[must_use]
+    pub const fn position(&self) -> Option<Position> {
+        self.next
+    }
+
     /// Whether a piece is being made.
     #[must_use]
     pub const fn is_open(&self) -> bool {

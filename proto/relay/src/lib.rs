@@ -83,7 +83,7 @@ pub mod telemetry;
 
 pub use link::{LinkId, OnLink, Parting, Reason, Recording, Vacancy};
 pub use placement::Placement;
-pub use publication::{Health, Priority, PublicationId, ToPlacement, ToPublisher};
+pub use publication::{Health, Priority, PublicationId, Tail, ToPlacement, ToPublisher};
 pub use publisher::Publisher;
 pub use stream::{Event, Output, OutputId, Reach, Stream, SubscriptionId};
 pub use telemetry::Traces;

@@ -74,3 +74,13 @@ pub const LAPSE: Duration = Duration::from_secs(1);
 
 /// How long a free name is left to a better source that is marked as ready. After that, its edge is probably lost.
 pub const VACANCY_WAIT: Duration = Duration::from_secs(1);
+
+/// How long the tail of a recorded publish waits for an origin that stores it. The only origin of a cluster restarts in less time.
+pub const TAIL_KEEP: Duration = Duration::from_secs(600);
+
+/// How long an origin may take to answer for a tail, and how long it is passed over after a failure. Pings reveal a hung
+/// origin sooner, but not a hung disk.
+pub const TAIL_ANSWER: Duration = Duration::from_secs(15);
+
+/// Bytes of all tails at an edge: the last 12 s of 70 streams of 2.5 Mbit/s. Further tails are kept without their frames.
+pub const TAILS_BYTES: usize = 256 * 1024 * 1024;

@@ -10,6 +10,8 @@
 //!
 //! Origins that cannot store recordings are avoided while there are others: see the module `recordings`.
 //!
+//! The end of a recorded publish is kept until an origin has stored it: see the module `tails`.
+//!
 //! *A subscription* goes where the log says that the media is, or to the owner if the log says nothing.
 //! It stays where the stream is published, and is placed again when it is not, or no longer, published
 //! there.
@@ -20,6 +22,7 @@ mod interface;
 mod publications;
 mod recordings;
 mod subscriptions;
+mod tails;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,10 +30,10 @@ use std::time::{Duration, Instant};
 
 use model::{OriginId, StreamKey};
 
-pub use self::interface::{Action, Command, Notice, Request, Settings, ToLog};
+pub use self::interface::{Action, Command, Notice, Request, Settings, TailState, ToLog};
 use self::publications::Publication;
 use self::subscriptions::Subscription;
-
+use self::tails::Tails;
 use self::turns::Turns;
 use crate::link::LinkId;
 use crate::publication::PublicationId;
@@ -61,6 +64,7 @@ pub struct Placement<T: Traces> {
     by_key: BTreeMap<(StreamKey, Reach), SubscriptionId>,
     last_subscription: u64,
     turns: Turns,
+    tails: Tails,
     deadline: Option<Instant>,
     reachable: BTreeSet<OriginId>,
     /// No origin is reachable, and the operator has been notified.
@@ -95,6 +99,7 @@ impl<T: Traces> Placement<T> {
             by_key: BTreeMap::new(),
             last_subscription: 0,
             turns: Turns::new(),
+            tails: Tails::new(),
             deadline: None,
             reachable: BTreeSet::new(),
             is_cut_off: false,
@@ -174,7 +179,8 @@ impl<T: Traces> Placement<T> {
         let deadlines = settling.chain(self.subscription_deadlines());
         let deadlines = deadlines
             .chain(self.discovery_ends)
-            .chain(self.turn_deadlines());
+            .chain(self.turn_deadlines())
+            .chain(self.tails.deadlines());
         self.deadline = deadlines.filter(|at| *at > now).min();
     }
 
@@ -192,6 +198,7 @@ impl<T: Traces> Placement<T> {
 
     /// Places all streams again after the set of origins changed.
     fn place_all(&mut self, now: Instant) {
+        self.place_tails(now);
         if !self.is_open() {
             return;
         }

@@ -1,5 +1,6 @@
 //! What [`Placement`](crate::Placement) and a [`Publisher`](crate::Publisher) tell each other.
 
+use media::Backlog;
 use model::Epoch;
 
 use crate::link::{LinkId, Reason};
@@ -96,6 +97,15 @@ pub enum Challenger {
     SameAddress,
     /// Another client, or one of another edge.
     Other,
+}
+
+/// The replay of a recorded publish that has ended, or has left its turn to another source.
+#[derive(Debug)]
+pub struct Tail {
+    /// The last seconds of one epoch.
+    pub frames: Box<Backlog>,
+    /// The link on which an origin was told of the end, if one carried the publish.
+    pub ended_on: Option<LinkId>,
 }
 
 /// A message from the publisher.

@@ -41,7 +41,7 @@ use self::health::{Monitor, Situation};
 use self::liveness::Liveness;
 pub use self::uplink::{Demand, Grant, Outgoing, Uplink};
 use crate::link::{LinkId, Parting, Reason};
-use crate::publication::{Challenger, ToPlacement, ToPublisher};
+use crate::publication::{Challenger, Tail, ToPlacement, ToPublisher};
 
 /// How long a publisher waits, and is waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +132,7 @@ pub struct Publisher<U: Uplink> {
     cadence: Cadence,
     liveness: Liveness,
     monitor: Monitor,
+    tails: VecDeque<Tail>,
     actions: VecDeque<Action>,
 }
 
@@ -160,6 +161,7 @@ impl<U: Uplink> Publisher<U> {
             cadence: Cadence::default(),
             liveness: Liveness::new(now),
             monitor: Monitor::new(settings.return_after, now),
+            tails: VecDeque::new(),
             actions: VecDeque::new(),
         }
     }
@@ -202,6 +204,7 @@ impl<U: Uplink> Publisher<U> {
         if self.stage != Stage::Over {
             self.stage = Stage::Over;
             self.pump();
+            self.tails.extend(self.feed.tails());
             self.feed.end(how);
             self.report(ToPlacement::Unpublish);
         }
@@ -335,6 +338,7 @@ impl<U: Uplink> Publisher<U> {
             (ToPublisher::Standby, Stage::Requested) => self.accept(now),
             (ToPublisher::Standby, Stage::Accepted) => {
                 self.pump();
+                self.tails.extend(self.feed.tails());
                 self.feed.stand_by();
                 self.liveness = Liveness::new(now);
             }
@@ -415,6 +419,12 @@ impl<U: Uplink> Publisher<U> {
         }
     }
 
+    /// The next tail for [`Placement::keep_tail`](crate::Placement::keep_tail). Drain tails before [`Self::poll_output`],
+    /// because the placement ignores the tail of a publish that it has forgotten.
+    pub fn poll_tail(&mut self) -> Option<Tail> {
+        self.tails.pop_front()
+    }
+
     /// What the shell must do next.
     pub fn poll_output(&mut self) -> Option<Action> {
         self.actions.pop_front()
@@ -493,6 +503,7 @@ impl<U: Uplink> Publisher<U> {
 
     /// The publish is over, and not by its client.
     fn finish(&mut self, cause: Cause) {
+        self.tails.extend(self.feed.tails());
         // An origin may carry it that does not know why it ended.
         self.feed.end(Parting::Lost);
         let before = std::mem::replace(&mut self.stage, Stage::Over);

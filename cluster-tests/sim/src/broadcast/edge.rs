@@ -41,6 +41,8 @@ pub(super) struct Edge {
     outbox: Outbox,
     /// How often an origin has let a publisher drop frames early.
     pub(super) releases: u64,
+    /// Where recorded publishes have ended. A recording must have the frames before each of these positions.
+    pub(super) ends: Vec<(StreamKey, Position)>,
 }
 
 #[derive(Default)]
@@ -57,6 +59,7 @@ pub(super) struct Client {
     pub(super) is_accepted: bool,
     /// Its connection is dead, and the edge has not detected it.
     pub(super) is_dead: bool,
+    is_recorded: bool,
 }
 
 /// What the world does for an edge.
@@ -99,6 +102,7 @@ impl Edge {
             clients: BTreeMap::new(),
             outbox: Outbox::default(),
             releases: 0,
+            ends: Vec::new(),
         }
     }
 
@@ -115,6 +119,7 @@ impl Edge {
             publisher: Publisher::new(PUBLISHING, now),
             is_accepted: false,
             is_dead: false,
+            is_recorded: false,
         };
         self.clients.insert(publication, client);
         self.placement.publish(publication, request);
@@ -131,7 +136,14 @@ impl Edge {
     /// A client ends its publish, or the edge detects that its connection is lost.
     pub(super) fn leave(&mut self, publication: PublicationId, how: Parting, now: Instant) {
         if let Some(mut client) = self.clients.remove(&publication) {
+            let end = client.publisher.position();
+            if client.is_recorded && end.epoch > Epoch::default() && end.seq > 0 {
+                self.ends.push((client.key, end));
+            }
             client.publisher.end(how);
+            while let Some(tail) = client.publisher.poll_tail() {
+                self.placement.keep_tail(publication, tail, now);
+            }
             while let Some(action) = client.publisher.poll_output() {
                 if let publisher::Action::ToPlacement(message) = action {
                     self.placement.handle_publisher(publication, message, now);
@@ -216,7 +228,10 @@ impl Edge {
             }
             ToEdge::Draining(_) => self.placement.handle_draining(link, now),
             ToEdge::Store(store) => self.placement.handle_store(link, store.is_writable, now),
-            // Origins of this world have no recorder, and only say that they record.
+            ToEdge::TailAnswer(v1::TailAnswer { id, is_stored }) => {
+                self.placement
+                    .handle_tail_answer(OnLink { link, id }, is_stored, now);
+            }
             ToEdge::Recorded(v1::Recorded { id, .. }) => {
                 if let Some(&publication) = from.publications.get(&id) {
                     let at = OnLink { link, id };
@@ -321,6 +336,10 @@ impl Edge {
                 self.handle_placement(action, now, &mut effects);
             } else if let Some(output) = self.replica.poll_output() {
                 self.handle_log(output, now, &mut effects);
+            } else if let Some((publication, tail)) = (self.clients.iter_mut())
+                .find_map(|(id, it)| Some((*id, it.publisher.poll_tail()?)))
+            {
+                self.placement.keep_tail(publication, tail, now);
             } else {
                 let mut clients = self.clients.iter_mut();
                 let next =
@@ -346,11 +365,17 @@ impl Edge {
             }
             Action::ToLink { link, command } => {
                 if let Some(to) = self.links.get_mut(&link) {
-                    let message = to.message(command);
-                    self.send(link, message, effects);
+                    for message in to.messages(command) {
+                        self.send(link, message, effects);
+                    }
                 }
             }
-            Action::Recording(..) => {}
+            Action::Recording(publication, _) => {
+                if let Some(client) = self.clients.get_mut(&publication) {
+                    client.is_recorded = true;
+                    client.publisher.handle_recording();
+                }
+            }
             Action::Reachable(origins) => {
                 effects.push(Effect::Notice(format!("reaches {origins:?}")));
             }
@@ -437,9 +462,13 @@ impl Edge {
 }
 
 impl Link {
-    /// A command of the placement as a message. What the answer needs is noted.
-    fn message(&mut self, command: Command<()>) -> ToOrigin {
-        match command {
+    /// A command of the placement as messages. What the answer needs is noted.
+    fn messages(&mut self, command: Command<()>) -> Vec<ToOrigin> {
+        let message = match command {
+            Command::Tail { id, of, frames } => {
+                let messages = fabric::tail::messages(id, &of, frames.as_deref());
+                return messages.into_iter().map(ToOrigin::Tail).collect();
+            }
             Command::Publish {
                 id,
                 publication,
@@ -489,7 +518,8 @@ impl Link {
                 self.subscriptions.remove(&id);
                 ToOrigin::Unsubscribe(v1::Unsubscribe { id })
             }
-        }
+        };
+        vec![message]
     }
 }
 

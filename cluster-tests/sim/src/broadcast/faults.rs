@@ -60,7 +60,7 @@ impl World {
     }
 
     /// The folder for recordings of an origin fails or recovers. It may stay failed: live streams must not depend on it.
-    fn change_disk(&mut self, origin: usize, is_writable: bool) {
+    pub(super) fn change_disk(&mut self, origin: usize, is_writable: bool) {
         if self.origins[origin].is_up {
             self.note(format_args!("o{origin} can record: {is_writable}"));
             self.origins[origin].set_writable(is_writable);

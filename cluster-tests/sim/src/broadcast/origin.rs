@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fabric::tail::Received;
 use fabric::v1::{self, source};
-use fabric::{Owed, convert};
+use fabric::{Arrival, Owed, convert};
 use ledger::Ledger;
 use media::Cursor;
 use model::{EdgeLife, Epoch, Frame, LogIndex, OriginId, Position, Sequenced, StreamKey};
@@ -39,6 +40,8 @@ pub(super) struct Origin {
     links: BTreeMap<LinkId, Link>,
     /// When grace periods end.
     graces: BTreeSet<Instant>,
+    /// Stands in for the disk: the ends of the publishes whose last frames are recorded here.
+    pub(super) stored: BTreeSet<(StreamKey, Position)>,
 }
 
 struct Link {
@@ -48,11 +51,14 @@ struct Link {
     outbox: Arc<Outbox>,
     publications: BTreeMap<u32, Publication>,
     subscriptions: BTreeMap<u32, Arc<SharedStream>>,
+    tails: fabric::tail::Receiver,
 }
 
 struct Publication {
     stream: Arc<SharedStream>,
     owed: Owed,
+    /// The position after the newest frame that has arrived.
+    next: Position,
 }
 
 impl Origin {
@@ -64,6 +70,7 @@ impl Origin {
             hub: Hub::new(Limits::default(), GRACE),
             links: BTreeMap::new(),
             graces: BTreeSet::new(),
+            stored: BTreeSet::new(),
         }
     }
 
@@ -149,6 +156,7 @@ impl Origin {
                 outbox,
                 publications: BTreeMap::new(),
                 subscriptions: BTreeMap::new(),
+                tails: fabric::tail::Receiver::default(),
             },
         );
     }
@@ -195,7 +203,24 @@ impl Origin {
                         (false, true) => PublishEnd::Lost,
                         (false, false) => PublishEnd::Unpublished,
                     };
-                    self.hub.unpublish(&publication.stream, link.on(id), how);
+                    if self.hub.unpublish(&publication.stream, link.on(id), how) {
+                        self.stored
+                            .insert((publication.stream.key().clone(), publication.next));
+                    }
+                }
+                Ok(())
+            }
+            ToOrigin::Tail(part) => {
+                if let Some(Received { id, of, frames }) =
+                    link.tails.push(part).map_err(|it| it.to_string())?
+                {
+                    if let Some(Arrival::Numbered { seq, .. }) = frames.last() {
+                        let seq = seq + 1;
+                        self.stored
+                            .insert((of.key.clone(), Position { seq, ..of.end }));
+                    }
+                    let is_stored = self.stored.contains(&(of.key, of.end));
+                    self.hub.links().answer_tail(link.on(id), is_stored);
                 }
                 Ok(())
             }
@@ -256,10 +281,16 @@ impl Link {
             trace: None,
             shares_payloads: false,
         };
+        let epoch = claimed.frame_epoch();
         let answer = match hub.publish(self.on(id), key, claimed) {
             Ok((stream, grant)) => {
                 let owed = Owed::new(CREDIT);
-                self.publications.insert(id, Publication { stream, owed });
+                let next = Position {
+                    epoch,
+                    seq: grant.next,
+                };
+                self.publications
+                    .insert(id, Publication { stream, owed, next });
                 ToEdge::Granted(v1::Granted {
                     id,
                     epoch: grant.epoch.0,
@@ -294,6 +325,9 @@ impl Link {
         let bytes = convert::payload_bytes(&frames);
         if publication.owed.receive(bytes).is_err() {
             return Err(format!("{} exceeds its credit", self.edge.edge));
+        }
+        if let Some(last) = frames.iter().rfind(|it| !it.in_force) {
+            publication.next.seq = last.seq + 1;
         }
         let frames: Result<Vec<_>, _> = frames.into_iter().map(convert::arrival).collect();
         let frames = frames.map_err(|error| error.to_string())?;

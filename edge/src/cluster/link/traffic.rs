@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use super::subscription::{Debt, Subscription, deliver};
 use super::{
-    COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, reason,
+    COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, compat, reason,
 };
 use crate::cluster::origins::Origins;
 use crate::observe::trace::{DeliverySpan, SentSample};
@@ -60,6 +60,8 @@ pub(super) struct Ends {
     pub(super) address: node::link::Address,
     /// They are in one process, so payloads arrive in the memory of a backlog.
     pub(super) is_direct: bool,
+    /// The origin knows [`v1::Tail`].
+    pub(super) takes_tails: bool,
 }
 
 /// Frames that leave in one message.
@@ -117,6 +119,7 @@ pub(super) async fn write(
     routes: &Mutex<Routes>,
     link: &LinkHandle,
     ends: &Ends,
+    receivers: &Receivers,
 ) -> Result<(), Failure> {
     let mut ready = Vec::with_capacity(COMMAND_BATCH);
     loop {
@@ -144,6 +147,17 @@ pub(super) async fn write(
                         batch.send(out, &ends.origin, left + inbox.len()).await?;
                     }
                 }
+                Command::Tail(messages) if ends.takes_tails => {
+                    for message in messages {
+                        let body = Some(to_origin::Body::Tail(message));
+                        out.send(v1::ToOrigin { body }).await?;
+                    }
+                }
+                Command::Tail(messages) => {
+                    if let Some(answer) = compat::answer_tail(link.id(), &messages) {
+                        receivers.events.send(answer)?;
+                    }
+                }
                 other @ (Command::Publish { .. }
                 | Command::Unpublish { .. }
                 | Command::Subscribe { .. }
@@ -152,7 +166,7 @@ pub(super) async fn write(
                 | Command::Load(_)) => {
                     // Commands keep their order with frames.
                     batch.send(out, &ends.origin, left + inbox.len()).await?;
-                    let body = Some(control(other, routes, link, ends));
+                    let body = control(other, routes, link, ends);
                     out.send(v1::ToOrigin { body }).await?;
                 }
             }
@@ -161,14 +175,14 @@ pub(super) async fn write(
     }
 }
 
-/// A command in wire form. Registers what its number stands for.
+/// A command in wire form, or `None` if it has frames. Registers what its number stands for.
 fn control(
     command: Command,
     routes: &Mutex<Routes>,
     link: &LinkHandle,
     ends: &Ends,
-) -> to_origin::Body {
-    match command {
+) -> Option<to_origin::Body> {
+    Some(match command {
         Command::Publish {
             id,
             publication,
@@ -256,17 +270,8 @@ fn control(
         }
         Command::Credit(credit) => to_origin::Body::Credit(credit),
         Command::Load(load) => to_origin::Body::Load(load),
-        // `write` puts frames into batches.
-        Command::Frames {
-            frames,
-            ingest_micros,
-            traced: _,
-        } => to_origin::Body::Frames(v1::Frames {
-            frames,
-            ingest_micros,
-            traces: Vec::new(),
-        }),
-    }
+        Command::Frames { .. } | Command::Tail(_) => return None,
+    })
 }
 
 /// Passes on what the origin sends.
@@ -315,6 +320,13 @@ pub(super) async fn read(
                 let publication = lock(routes).publications.get(&refused.id).copied();
                 let link = link.id();
                 publication.map(|publication| LinkEvent::SegmentRefused { link, publication })
+            }
+            Some(to_edge::Body::TailAnswer(v1::TailAnswer { id, is_stored })) => {
+                let at = relay::OnLink {
+                    link: link.id(),
+                    id,
+                };
+                Some(LinkEvent::TailAnswer { at, is_stored })
             }
             Some(to_edge::Body::Granted(granted)) => handle_grant(granted, routes, link, receivers),
             Some(to_edge::Body::Refused(refused)) => handle_refusal(refused, routes, link.id()),

@@ -1,9 +1,12 @@
 //! Spans and log lines of decisions about streams.
 
+use std::sync::{Mutex, PoisonError};
+
 use ledger::replica::ClaimOutcome;
 use model::{OriginId, StreamKey};
 use node::telemetry::{Kind, Phase, SpanPlace};
-use relay::placement::{Command, Notice};
+use problems::recording::TailsWatch;
+use relay::placement::{Command, Notice, TailState};
 use tracing::{debug, info, warn};
 
 use crate::cluster::link;
@@ -48,6 +51,9 @@ pub(super) fn traced(command: Command<Spans>, origin: &OriginId) -> link::Comman
             }
         }
         Command::Unpublish { id, how } => link::Command::Unpublish { id, how },
+        Command::Tail { id, of, frames } => {
+            link::Command::Tail(fabric::tail::messages(id, &of, frames.as_deref()))
+        }
         Command::Subscribe {
             id,
             stream,
@@ -82,7 +88,8 @@ pub(super) fn end_claim(mut claim: Phase, outcome: &ClaimOutcome) {
     }
 }
 
-pub(super) fn log(notice: &Notice) {
+/// Logs a notice. `tails` gets those that may become problems.
+pub(super) fn report(notice: &Notice, tails: &Mutex<TailsWatch>) {
     match notice {
         Notice::OriginDrains(origin) => info!(%origin, "origin drains: moving its streams"),
         Notice::OriginRecords(origin, true) => {
@@ -102,6 +109,24 @@ pub(super) fn log(notice: &Notice) {
         Notice::NotPublished(key) => info!(stream = %key, "viewers wait: stream is not published"),
         Notice::Awaiting { key, lost, wait } => {
             info!(stream = %key, lost, wait = node::config::format_duration(*wait), "viewers wait for the next publisher");
+        }
+        Notice::Tail(of, state) => {
+            let mut tails = tails.lock().unwrap_or_else(PoisonError::into_inner);
+            let (stream, epoch) = (&of.key, of.end.epoch.0);
+            match state {
+                TailState::Waiting => {
+                    info!(%stream, epoch, "the end of a recording is not stored: sending it to an origin again");
+                    tails.note_waiting(stream.path(), epoch);
+                }
+                TailState::Stored => {
+                    info!(%stream, epoch, "an origin has stored the end of a recording");
+                    tails.note_stored(stream.path(), epoch);
+                }
+                TailState::Lost => {
+                    warn!(%stream, epoch, "no origin has confirmed the end of a recording: its last seconds may be lost");
+                    tails.note_lost(stream.path(), epoch);
+                }
+            }
         }
         Notice::Over(key) => {
             info!(stream = %key, "no publisher followed: viewers are notified of the end");

@@ -43,6 +43,7 @@ pub(super) struct Session {
     life: Option<EdgeLife>,
     publications: HashMap<u32, Publication>,
     subscriptions: HashMap<u32, Subscription>,
+    tails: fabric::tail::Receiver,
     /// Subscriptions that a limit has refused. Edges repeat each of them every second.
     refused: node::rate::Counter,
     withheld: Withheld,
@@ -71,6 +72,7 @@ impl Session {
             life: None,
             publications: HashMap::new(),
             subscriptions: HashMap::new(),
+            tails: fabric::tail::Receiver::default(),
             refused: node::rate::Counter::new(
                 "subscriptions refused by limits.streams or limits.subscriptions_per_link",
             ),
@@ -104,6 +106,12 @@ impl Session {
             Body::Frames(batch) => self.frames(batch, &life.edge),
             Body::Unpublish(unpublish) => {
                 self.unpublish(&unpublish);
+                Ok(())
+            }
+            Body::Tail(part) => {
+                if let Some(tail) = self.tails.push(part)? {
+                    self.recorder.take_tail(&self.hub, self.link, tail);
+                }
                 Ok(())
             }
             Body::Subscribe(subscribe) => self.subscribe(subscribe),
@@ -160,6 +168,7 @@ impl Session {
         self.send(to_edge::Body::Welcome(v1::Welcome {
             origin: self.id.to_string(),
             members: self.hub.links().members().filter(|_| hello.wants_members),
+            takes_tails: true,
         }));
         if hello.wants_members {
             self.hub.links().follow_members(self.link);

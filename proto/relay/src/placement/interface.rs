@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ledger::Replica;
+use media::{Backlog, TailOf};
 use model::{Epoch, OriginId, RecordMode, StreamKey};
 
 use crate::link::{LinkId, Parting, Recording};
@@ -105,6 +106,15 @@ pub enum Command<T: Traces> {
         id: u32,
         /// What viewers are told.
         how: Parting,
+    },
+    /// Has the origin store the tail of a recorded publish. Answered by [`handle_tail_answer`](super::Placement::handle_tail_answer).
+    Tail {
+        /// The number on the link.
+        id: u32,
+        /// The publish.
+        of: TailOf,
+        /// `None` for the origin that carried the publish, which should have the frames.
+        frames: Option<Arc<Backlog>>,
     },
     /// Subscribes to a stream. The link sends [`Stream::resume`] with it, and pushes into the stream
     /// what the origin sends.
@@ -211,4 +221,17 @@ pub enum Notice {
     },
     /// No publisher followed in time: viewers are told that the stream is over.
     Over(StreamKey),
+    /// The origin that carried a recorded publish has not stored its end.
+    Tail(TailOf, TailState),
+}
+
+/// The state of a tail that its first origin has not stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TailState {
+    /// The edge offers the tail to other origins.
+    Waiting,
+    /// An origin has stored the tail.
+    Stored,
+    /// The edge has dropped the tail.
+    Lost,
 }

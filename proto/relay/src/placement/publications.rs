@@ -33,14 +33,14 @@ pub(super) struct Publication<T: Traces> {
     pub(super) key: StreamKey,
     client: IpAddr,
     span: Option<T::Span>,
-    record: Option<RecordMode>,
+    pub(super) record: Option<RecordMode>,
     pub(super) recorded: Recorded,
     pub(super) turn: Turn,
     /// Span context of the origin that carries it, or did.
     owner: Option<T::Span>,
     claim: Claim,
     /// The epoch from which on viewers see one stream. The first grant of the log says it.
-    began: Option<Epoch>,
+    pub(super) began: Option<Epoch>,
     /// The origin that carries it.
     pub(super) granted: Option<OnLink>,
     /// The origin that was asked to carry it.

@@ -25,6 +25,8 @@ use crate::telemetry::Traces;
 pub(super) struct Recorded {
     /// An origin records the publish, or tries to.
     is_wanted: bool,
+    /// The publisher was last told that the publish is recorded.
+    pub(super) is_on: bool,
     /// The origins that have refused a segment, or the publish itself.
     refused_by: BTreeSet<OriginId>,
     /// A recording failure that is reported to the publisher only if no other origin takes the stream.
@@ -119,8 +121,10 @@ impl<T: Traces> Placement<T> {
     }
 
     pub(super) fn report_withheld(&mut self, publication: PublicationId) {
-        let entry = self.publications.get_mut(&publication);
-        if let Some(state) = entry.and_then(|entry| entry.recorded.withheld.take()) {
+        if let Some(entry) = self.publications.get_mut(&publication)
+            && let Some(state) = entry.recorded.withheld.take()
+        {
+            entry.recorded.is_on = state == Recording::On;
             self.actions
                 .push_back(Action::Recording(publication, state));
         }

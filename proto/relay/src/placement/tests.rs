@@ -6,6 +6,7 @@
 )]
 
 mod recordings;
+mod tails;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

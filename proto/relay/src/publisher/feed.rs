@@ -12,6 +12,7 @@ use crate::limits::{
     BOUNDARY_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX,
 };
 use crate::link::{LinkId, Parting};
+use crate::publication::Tail;
 
 pub(super) struct Feed<U: Uplink> {
     /// The position of the next frame. The epoch is 0 while the publisher stands by.
@@ -279,6 +280,20 @@ impl<U: Uplink> Feed<U> {
         if let Some(Attached { uplink, .. }) = self.attached.take() {
             uplink.unpublish(how);
         }
+    }
+
+    /// The frames that the recording would lack if the publish ended now and its origin failed.
+    pub(super) fn tails(&self) -> impl Iterator<Item = Tail> {
+        let earlier = self.earlier.as_ref();
+        let earlier = earlier.map(|it| (&it.replay, Some(it.uplink.link())));
+        let is_recorded = self.pieces.is_some() && self.next.epoch != Epoch::default();
+        let replays = earlier.into_iter().chain([(&self.replay, self.link())]);
+        replays
+            .filter(move |_| is_recorded)
+            .map(|(replay, ended_on)| Tail {
+                frames: Box::new(replay.share()),
+                ended_on,
+            })
     }
 
     /// As [`Self::end`], for a publish that waits for another origin.

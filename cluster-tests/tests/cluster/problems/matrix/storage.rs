@@ -105,6 +105,29 @@ pub(super) fn recorder(timeouts: Timeouts) {
         .until("/streams/live/rec", |it| it["recording"] == true);
 }
 
+pub(super) fn tail(timeouts: Timeouts) {
+    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    let camera = Camera::start(scene.site.public(0), "rec");
+    scene.api.until("/recordings/live/rec", |_| true);
+    // The origin is down while the publish ends, so it cannot report a running publish as `not_recorded`.
+    let origin = &mut scene.site.cluster.origins[0];
+    origin.process.kill();
+    drop(camera);
+    let blocked = Blocked::folder(&origin.data().join("recordings"));
+    let edge = &scene.site.cluster.edges[0].process;
+    until("the publish ends", SOON, || {
+        edge.stderr().contains("publish ended")
+    });
+    origin.start_again();
+    scene.fail();
+    scene.begins(
+        "recording_truncated recording live/rec",
+        "The edge keeps them",
+    );
+    drop(blocked);
+    scene.all_end();
+}
+
 pub(super) fn data(timeouts: Timeouts) {
     let mut scene = Scene::start(timeouts, Plan::of(1, 1));
     let data = scene.site.cluster.origins[0].data();

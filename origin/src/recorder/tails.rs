@@ -1,0 +1,70 @@
+//! Confirms or stores the last seconds of a publish that has ended. Its edge keeps them until then.
+//!
+//! A tail passes the reading thread, the storing thread and the copying, each time after the segments that were there before
+//! it. So its answer covers them.
+
+use fabric::Arrival;
+use fabric::tail::Received;
+use media::TailOf;
+use model::{Position, RecordMode, Sequenced};
+use recording::{Finished, Session, Writer};
+use tracing::info;
+
+use super::catalog::Note;
+use super::{Recorder, lock};
+use crate::hub::Hub;
+use crate::stream::{LinkId, OnLink};
+
+/// An edge's request about a tail.
+pub(super) struct Tail {
+    pub(super) of: TailOf,
+    pub(super) by: OnLink,
+    /// `None` if the edge only asks whether the tail is stored.
+    pub(super) segments: Option<Vec<Finished>>,
+}
+
+impl Recorder {
+    /// Answers a tail on its link, now or when it is stored.
+    pub(crate) fn take_tail(&self, hub: &Hub, link: LinkId, tail: Received) {
+        let Received { id, of, frames } = tail;
+        let (by, key, epoch) = (OnLink { link, id }, &of.key, of.end.epoch);
+        let is_stopped = self.sessions().stop_of(key, epoch, of.began).is_some()
+            || self.shared.orders.about(key) == Some(false);
+        if is_stopped {
+            return hub.links().answer_tail(by, true);
+        }
+        let session = (of.record).map(|wanted| Session::of(wanted, epoch, of.began));
+        let segments = match self.mode_for(key, session.map(|it| it.mode)) {
+            _ if frames.is_empty() => None,
+            // Another origin has recorded the publish, so this one lacks a rule or has not applied a command yet.
+            None => return hub.links().answer_tail(by, false),
+            Some(mode) => {
+                info!(stream = %key, %epoch, "recording the end of a publish, which its edge has kept");
+                if let Some(began) = session.and_then(|it| it.replaces)
+                    && let Some(notes) = self.shared.notes.upgrade()
+                {
+                    let _ = notes.try_send((key.clone(), Note::Replaced(began)));
+                }
+                Some(segments(frames, of.end, mode))
+            }
+        };
+        lock(&self.shared.tails).push(Tail { of, by, segments });
+        self.shared.wake_reader();
+    }
+}
+
+fn segments(frames: Vec<Arrival>, end: Position, mode: RecordMode) -> Vec<Finished> {
+    let (mut writer, mut segments) = (Writer::new(mode), Vec::new());
+    let now_ms = node::clock::now_ms();
+    for arrival in frames {
+        match arrival {
+            Arrival::InForce { frame, .. } => writer.prime(&frame),
+            Arrival::Numbered { seq, frame } => {
+                let at = Position { seq, ..end };
+                segments.extend(writer.push(&Sequenced { at, frame }, now_ms));
+            }
+        }
+    }
+    segments.extend(writer.end());
+    segments
+}

@@ -1,0 +1,16 @@
+//! The tail of a recorded publish is its replay at the moment when the publish ends.
+
+use model::{Epoch, Position, RecordMode, StreamKey};
+
+/// The publish that a tail belongs to. Any origin can record the tail with these facts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TailOf {
+    /// The stream.
+    pub key: StreamKey,
+    /// The position after the last frame.
+    pub end: Position,
+    /// The epoch from which on viewers have seen one stream.
+    pub began: Epoch,
+    /// The recording that the client has asked for.
+    pub record: Option<RecordMode>,
+}
