@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use model::prefetch::Footprint;
 use model::{Class, Frame, MediaTime, Position, RecordMode, StreamKey};
 use node::problems::Problems;
 use node::telemetry::frames::wall_micros;
@@ -380,6 +381,17 @@ impl Ingest {
 
     pub(crate) const fn id(&self) -> PublicationId {
         self.id
+    }
+
+    /// Adds the memory that [`Self::push`] touches.
+    pub(crate) fn footprint(&self, into: &mut Footprint) {
+        into.add(self);
+        into.add(self.tracks.all());
+        into.add(self.grant.stream());
+        into.add(self.grant.trace());
+        if let Some(session) = self.grant.trace().session() {
+            session.footprint(into);
+        }
     }
 
     /// The public name.

@@ -27,6 +27,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use model::prefetch::Footprint;
 use node::budget::Account;
 use rtmp::{Carrier, Message};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
@@ -224,6 +225,22 @@ impl Transport {
                 }
             }
             Self::Flows(flows) => flows.begin(),
+        }
+    }
+
+    /// Adds the heap memory that reading media touches.
+    pub(crate) fn reading_footprint(&self, into: &mut Footprint) {
+        if let Self::Bytes(stream) = self {
+            into.add(&**stream);
+            stream.carrier.footprint(into);
+        }
+    }
+
+    /// Adds the heap memory that writing media touches.
+    pub(crate) fn writing_footprint(&self, into: &mut Footprint) {
+        if let Self::Bytes(stream) = self {
+            into.add(&**stream);
+            stream.outbox.footprint(into);
         }
     }
 

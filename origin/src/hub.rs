@@ -364,6 +364,7 @@ impl Hub {
         ingest_micros: u64,
     ) -> Result<Taken, NotHolder> {
         let shed = self.bytes() > self.limits.backlog_total;
+        stream.lock().prefetch();
         self.with(stream, |stream| {
             if shed && stream.bytes() > self.limits.backlog_total / self.published().max(1) {
                 stream.shed();

@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric::v1::refused::Reason;
 use fabric::{Arrival, Credit};
+use model::prefetch::Footprint;
 use model::{EdgeId, EdgeLife, Epoch, Position};
 use node::telemetry::frames::Passing;
 use segment::Ending;
@@ -85,12 +86,13 @@ pub struct Stream {
     /// Frames and bytes that arrived.
     taken: (u64, u64),
     ending: Ending,
+    footprint: Footprint,
 }
 
 impl Stream {
     /// A stream without publisher and subscribers.
     #[must_use]
-    pub const fn new(limits: media::Limits) -> Self {
+    pub fn new(limits: media::Limits) -> Self {
         Self {
             limits,
             usual_ms: limits.time_ms,
@@ -101,6 +103,7 @@ impl Stream {
             subscribers: BTreeMap::new(),
             taken: (0, 0),
             ending: Ending::new(),
+            footprint: Footprint::default(),
         }
     }
 
@@ -228,6 +231,19 @@ impl Stream {
                 false
             }
         }
+    }
+
+    /// [Prefetches](model::prefetch) the heap memory that [`Self::append`] touches.
+    pub fn prefetch(&mut self) {
+        let Some(last) = self.incarnations.back() else {
+            return;
+        };
+        self.footprint.prefetch(|into| {
+            into.add(last);
+            into.add(last.tracks.tracks());
+            into.add_first(&self.subscribers);
+        });
+        last.prefetch();
     }
 
     /// Adds frames of a publication and wakes each subscriber once.

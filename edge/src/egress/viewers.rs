@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::StreamKey;
+use model::{StreamKey, prefetch};
 use node::budget::{Payer, Short};
 use node::moderation;
 use node::telemetry::SpanPlace;
@@ -39,6 +39,9 @@ use crate::runtime::mailbox::Mailbox;
 
 /// A client that plays streams.
 pub(crate) trait Viewer {
+    /// [Prefetches](prefetch) the memory that [`Self::flush`] touches.
+    fn prefetch(&self) {}
+
     /// Writes what its plays find, unless its socket is full.
     fn flush(self: Rc<Self>);
 
@@ -184,6 +187,13 @@ impl Viewers {
     }
 
     // ----- from the shard
+
+    /// [Prefetches](prefetch) the stream of an event that is about to be handled.
+    pub(crate) fn prefetch(&self, event: &Event) {
+        if let Some(stream) = self.by_watch.borrow().get(&event.watch) {
+            prefetch::value(&**stream);
+        }
+    }
 
     /// Takes an event of a stream. Frames are written by [`Self::flush`].
     pub(crate) fn handle(&self, event: Event) {

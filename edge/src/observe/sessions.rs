@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use access::channel::Role;
 use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
+use model::prefetch::Footprint;
 use model::{Epoch, Frame, Kind, StreamKey};
 use node::clock::now_ms;
 use problems::encoder::{Format, Progress};
@@ -363,6 +364,13 @@ impl Session {
         if let Some(measured) = &self.measured {
             lock(measured).progress.note(frame);
         }
+    }
+
+    /// Adds the memory that [`Self::note`] and [`Self::set_flow`] touch.
+    pub(crate) fn footprint(&self, into: &mut Footprint) {
+        into.add(&self.is_held);
+        into.add(&self.measured);
+        self.measured.iter().for_each(|it| into.add(&**it));
     }
 
     /// Sets whether a publish stands by, and whether its origin takes no more frames.

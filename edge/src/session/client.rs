@@ -9,6 +9,7 @@ mod admission;
 mod application;
 mod charging;
 mod figures;
+mod footprint;
 mod objects;
 mod pace;
 mod publishing;
@@ -78,6 +79,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a client until it has disconnected, and cleans up.
 pub(crate) async fn run(client: &Rc<Client>) {
+    let mut serving = std::pin::pin!(serve(client));
+    std::future::poll_fn(|cx| {
+        model::prefetch::value(&*serving);
+        client.prefetch_state();
+        serving.as_mut().poll(cx)
+    })
+    .await;
+    client.clean_up();
+    client.end_transport().await;
+}
+
+async fn serve(client: &Rc<Client>) {
     let mut turns = 0_u32;
     // Kept from turn to turn: most turns do not change what is due first.
     let timer = tokio::time::sleep(IDLE);
@@ -116,8 +129,6 @@ pub(crate) async fn run(client: &Rc<Client>) {
             }
         }
     }
-    client.clean_up();
-    client.end_transport().await;
 }
 
 impl Client {
@@ -472,6 +483,10 @@ impl Client {
 }
 
 impl Viewer for Client {
+    fn prefetch(&self) {
+        self.prefetch_state();
+    }
+
     fn flush(self: Rc<Self>) {
         if self.is_blocked.get() {
             return;

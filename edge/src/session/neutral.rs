@@ -21,6 +21,7 @@ use std::time::Instant;
 
 use access::{Network, Peer};
 use futures_util::future::LocalBoxFuture;
+use model::prefetch::Footprint;
 use relay::PublicationId;
 use tokio::sync::Notify;
 use tracing::debug;
@@ -53,6 +54,8 @@ pub(crate) struct Client<A> {
     /// What it has sent and received.
     pub(super) meter: Meter,
     pub(super) state: RefCell<A>,
+    /// The memory that the client's media touches.
+    pub(super) footprint: RefCell<Footprint>,
     pub(super) admitted: Admitted,
     /// The client was asked for a sign of life.
     is_asked: Cell<bool>,
@@ -186,6 +189,7 @@ impl<A: Adapter> Client<A> {
             is_blocked: Cell::new(false),
             meter: Meter::default(),
             state: RefCell::new(state),
+            footprint: RefCell::default(),
             admitted,
             is_asked: Cell::new(false),
             heard: Notify::new(),

@@ -194,6 +194,11 @@ impl Shard {
                 () = self.until_empty(), if self.context.is_closing.get() => return,
             }
             let began = Instant::now();
+            for event in &ready {
+                if let ToShard::Stream(event) = event {
+                    viewers.prefetch(event);
+                }
+            }
             for event in ready.drain(..) {
                 self.handle(event);
             }

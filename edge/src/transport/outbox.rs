@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
+use model::prefetch::Footprint;
 
 use super::pages::Pages;
 use crate::limits::WRITE_SLICES;
@@ -48,6 +49,10 @@ impl Outbox {
     /// Whether the queue fills one vectored write.
     pub(super) fn fills_a_write(&self) -> bool {
         self.queue.len() >= WRITE_SLICES
+    }
+
+    pub(super) fn footprint(&self, into: &mut Footprint) {
+        into.add_slots(&self.queue, 1);
     }
 
     /// Queues bytes.
@@ -110,6 +115,8 @@ impl Outbox {
             written -= taken;
             self.queue.pop_front();
         }
+        // The next bytes use the first slot, which `footprint` names.
+        self.queue.clear();
         // Joining takes slots for a whole group of pictures; most viewers need a handful afterwards.
         if self.queue.capacity() > WRITE_SLICES {
             self.queue.shrink_to(8);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use fabric::Arrival;
 use media::{Backlog, Cursor, Marks, Pushed};
-use model::{Epoch, Position};
+use model::{Epoch, Position, prefetch};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 use segment::Ending;
@@ -77,6 +77,13 @@ impl Incarnation {
         self.backlog
             .head()
             .map_or(0, |head| head.seq.saturating_add(1))
+    }
+
+    pub(super) fn prefetch(&self) {
+        self.backlog.prefetch();
+        if let Some(newest) = self.ingest.back() {
+            prefetch::array(std::ptr::from_ref(newest), 2);
+        }
     }
 
     pub(super) fn append(

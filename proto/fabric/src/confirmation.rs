@@ -1,4 +1,4 @@
-//! Credits and confirmations in wire form.
+//! Credits, confirmations and demands in wire form.
 
 use model::{Epoch, Position};
 
@@ -33,6 +33,17 @@ impl From<v1::Resume> for Position {
         Self {
             epoch: Epoch(resume.epoch),
             seq: resume.next,
+        }
+    }
+}
+
+impl From<v1::Demand> for media::Demand {
+    fn from(wire: v1::Demand) -> Self {
+        let (epoch, seq) = (Epoch(wire.epoch), wire.seq);
+        Self {
+            from: Position { epoch, seq },
+            is_unwatched: wire.is_unwatched,
+            is_only_origin: wire.is_only_origin,
         }
     }
 }

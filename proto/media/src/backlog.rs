@@ -5,7 +5,7 @@ mod reading;
 use std::collections::VecDeque;
 use std::fmt;
 
-use model::{Class, Epoch, Frame, Kind, Position, Sequenced, Slot};
+use model::{Class, Epoch, Frame, Kind, Position, Sequenced, Slot, prefetch};
 
 pub use self::reading::Read;
 use crate::clock::Clock;
@@ -380,6 +380,17 @@ impl Backlog {
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// [Prefetches](prefetch) the heap memory that the next video frame and its audio touch.
+    pub fn prefetch(&self) {
+        if let (Some(oldest), Some(newest)) = (self.ring.front(), self.ring.back()) {
+            prefetch::array(std::ptr::from_ref(newest), 4);
+            prefetch::value(oldest);
+        }
+        if let Payloads::Own(room) = &self.payloads {
+            prefetch::array(room.as_ptr(), room.capacity().min(1024));
+        }
     }
 
     fn entry(&self, at: Position) -> Option<&Entry> {

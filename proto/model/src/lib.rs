@@ -17,6 +17,7 @@ pub mod id;
 pub mod key;
 pub mod name;
 pub mod object;
+pub mod prefetch;
 pub mod recording;
 pub mod secret;
 pub mod time;

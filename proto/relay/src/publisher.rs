@@ -33,13 +33,15 @@ mod waiting;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+pub use media::Demand;
 use model::{Epoch, Frame, Position};
 
 use self::cadence::Cadence;
 use self::feed::Feed;
 use self::health::{Monitor, Situation};
 use self::liveness::Liveness;
-pub use self::uplink::{Demand, Grant, Outgoing, Uplink};
+pub use self::uplink::{Grant, Outgoing, Uplink};
+use crate::limits::{SOUND_WAIT, UNWATCHED_WAIT};
 use crate::link::{LinkId, Parting, Reason};
 use crate::publication::{Challenger, Tail, ToPlacement, ToPublisher};
 
@@ -55,7 +57,7 @@ pub struct Settings {
     /// How long a source must have been healthy on standby before it replaces a worse encoder that is healthy, too.
     pub return_after: Duration,
     /// How long frames are collected before they leave for the origin. With `None`, only sound waits: for the
-    /// next picture, and for up to [`SOUND_WAIT`](crate::limits::SOUND_WAIT).
+    /// next picture, and for up to [`SOUND_WAIT`].
     pub coalesce: Option<Duration>,
 }
 
@@ -194,6 +196,8 @@ impl<U: Uplink> Publisher<U> {
 
     /// Something was read from the client.
     pub fn handle_traffic(&mut self, now: Instant) {
+        // The frames follow when the input is parsed.
+        self.feed.prefetch();
         if self.liveness.handle_traffic(now) {
             self.report(ToPlacement::Affirm);
         }
@@ -217,16 +221,16 @@ impl<U: Uplink> Publisher<U> {
     }
 
     /// Everything that the client has sent is read. Returns until when only sound is expected, which waits for
-    /// the next video frame anyway: a driver that `may_pause` need not read before then. The client of an [unwatched](Self::is_unwatched) stream
-    /// gets longer pauses.
+    /// the next video frame anyway: a driver that `may_pause` need not read before then. The pauses are longer if the stream is
+    /// [unwatched](Self::is_unwatched), or if its frames are [collected](Settings::coalesce) anyway.
     pub fn pause_reading(&mut self, may_pause: bool, now: Instant) -> Option<Instant> {
         if !may_pause {
             self.cadence.go_on();
             return None;
         }
-        match self.is_unwatched() {
-            true => self.cadence.pause_unwatched(now),
-            false => self.cadence.pause(now),
+        match self.feed.collects_for().filter(|time| *time > SOUND_WAIT) {
+            Some(time) => self.cadence.pause_collecting(time.min(UNWATCHED_WAIT), now),
+            None => self.cadence.pause(now),
         }
     }
 

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
-use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey};
+use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey, prefetch};
 use segment::Ending;
 
 use self::parameter_sets::ParameterSets;
@@ -325,14 +325,17 @@ impl<T: Traces> Stream<T> {
     /// the frames.
     pub fn push(
         &self,
-        items: Vec<Item>,
+        items: impl IntoIterator<Item = Item>,
         mut traced: Vec<(Position, T::Frame)>,
         ingest_micros: u64,
         credit: &Arc<dyn Send + Sync>,
         now: Instant,
     ) {
         let mut state = self.lock();
-        let mut taken = Vec::with_capacity(items.len());
+        state.backlog.prefetch();
+        prefetch::value(&state.outputs[..]);
+        let items = items.into_iter();
+        let mut taken = Vec::with_capacity(items.size_hint().0);
         for item in items {
             for config in state.configs_before(&item) {
                 taken.extend(state.take(config, now));

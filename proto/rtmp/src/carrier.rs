@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use model::prefetch::Footprint;
 
 use crate::aggregate::Aggregate;
 use crate::chunk::{RawMessage, Reader, Writer};
@@ -130,6 +131,12 @@ impl Carrier {
         result
     }
 
+    /// Adds the heap memory that reading a video frame and its audio touches.
+    pub fn footprint(&self, into: &mut Footprint) {
+        into.add_slots(&self.incoming, 3);
+        self.reader.footprint(into);
+    }
+
     /// Sets the stamp of messages that start in later input, such as a time. 0 means none.
     pub const fn stamp(&mut self, stamp: u64) {
         self.reader.set_stamp(stamp);
@@ -148,6 +155,8 @@ impl Carrier {
         loop {
             match self.incoming.front_mut() {
                 None => {
+                    // The next messages use the same slots, which `footprint` names.
+                    self.incoming.clear();
                     self.incoming.shrink_to(limits::QUEUE_KEPT);
                     return None;
                 }

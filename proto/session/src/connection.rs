@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use amf::Value;
+use model::prefetch::Footprint;
 use model::{AppInstance, Kind};
 use rtmp::{Message, MessageKind, StreamId, UserControl};
 
@@ -225,6 +226,11 @@ impl Connection {
             Some(MediaResult::Dropped) | None => Ok(false),
             Some(MediaResult::Stray) => Err(Error::PeerMisbehaved(Misbehaviour::DoesNotListen)),
         }
+    }
+
+    pub(crate) fn footprint(&self, into: &mut Footprint) {
+        into.add(self);
+        into.add_first(&self.streams);
     }
 
     /// NetConnection's commands are accepted on any message stream, because clients differ in

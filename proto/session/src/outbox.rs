@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use amf::Value;
+use model::prefetch::Footprint;
 use rtmp::{Message, MessageKind, StreamId, UserControl};
 
 use crate::command::{self, Transaction};
@@ -28,7 +29,15 @@ impl Outbox {
         }
     }
 
+    pub(crate) fn footprint(&self, into: &mut Footprint) {
+        into.add_slots(&self.queue, 1);
+    }
+
     pub(crate) fn pop(&mut self) -> Option<Output> {
+        if self.queue.is_empty() {
+            // The next output uses the first slot, which `footprint` names.
+            self.queue.clear();
+        }
         self.queue.pop_front()
     }
 

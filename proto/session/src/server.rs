@@ -7,6 +7,7 @@ mod setup;
 use std::time::Instant;
 
 use amf::Value;
+use model::prefetch::Footprint;
 use rtmp::{Message, MessageKind, StreamId};
 
 use crate::command::{Transaction, is_command};
@@ -63,6 +64,14 @@ impl ServerSession {
             objects: object::Objects::default(),
             dropped: 0,
             is_dismissed: false,
+        }
+    }
+
+    /// Adds the heap memory that a media message of a publisher touches.
+    pub fn footprint(&self, into: &mut Footprint) {
+        self.out.footprint(into);
+        if let Phase::Connected(connection) = &self.phase {
+            connection.footprint(into);
         }
     }
 

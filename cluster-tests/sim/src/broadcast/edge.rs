@@ -199,16 +199,10 @@ impl Edge {
                 }
             }
             ToEdge::Demand(wire) => {
-                let (epoch, seq) = (Epoch(wire.epoch), wire.seq);
-                let demand = publisher::Demand {
-                    from: Position { epoch, seq },
-                    is_unwatched: wire.is_unwatched,
-                    is_only_origin: wire.is_only_origin,
-                };
                 let client = from.publications.get(&wire.id);
                 if let Some(client) = client.and_then(|id| self.clients.get_mut(id)) {
-                    client.publisher.handle_demand(link, demand);
-                    self.releases += u64::from(seq > 0);
+                    client.publisher.handle_demand(link, wire.into());
+                    self.releases += u64::from(wire.seq > 0);
                 }
             }
             ToEdge::Source(source) => self.handle_source(link, &source, now),

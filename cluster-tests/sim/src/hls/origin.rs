@@ -31,7 +31,7 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) const fn new(limits: Limits) -> Self {
+    pub(super) fn new(limits: Limits) -> Self {
         Self {
             stream: Stream::new(limits),
             paused_until: Duration::ZERO,

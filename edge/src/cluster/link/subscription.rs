@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fabric::limits::BATCH_TRACES_MAX;
 use fabric::v1;
 use fabric::{Arrival, Owed};
-use model::{Epoch, Position, Sequenced};
+use model::{Epoch, Position, Sequenced, prefetch};
 use node::failure::Failure;
 use node::moderation;
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
 use relay::stream::Item;
 
-use super::traffic::{Ends, Routes, lock};
+use super::traffic::{Ends, Routes};
 use super::{Command, LinkHandle, Stream};
 
 /// A subscription on this link.
@@ -26,11 +26,7 @@ pub(super) struct Subscription {
 }
 
 /// Splits a batch by subscription, and pushes each part into its stream.
-pub(super) fn deliver(
-    batch: v1::Frames,
-    routes: &Mutex<Routes>,
-    ends: &Ends,
-) -> Result<(), Failure> {
+pub(super) fn deliver(batch: v1::Frames, routes: &Routes, ends: &Ends) -> Result<(), Failure> {
     let v1::Frames {
         frames,
         ingest_micros,
@@ -40,13 +36,19 @@ pub(super) fn deliver(
     let arrived = arrived(traces, frames.len(), ends);
     let now = tokio::time::Instant::now().into();
     // Origins send the frames of one subscription together.
-    let mut frames = frames.into_iter().peekable();
+    for run in frames.chunk_by(|one, next| one.id == next.id) {
+        if let Some(route) = routes.subscriptions.get(&run[0].id) {
+            prefetch::value(&*route.stream);
+            prefetch::value(&*route.debt);
+        }
+    }
+    let (mut frames, mut items) = (frames.into_iter().peekable(), Vec::new());
     while let Some(id) = frames.peek().map(|frame| frame.id) {
-        let route = lock(routes)
+        let route = routes
             .subscriptions
             .get(&id)
-            .map(|s| (s.stream.clone(), s.epoch, s.debt.clone()));
-        let mut items = Vec::new();
+            .map(|it| (&it.stream, it.epoch, it.debt.clone()));
+        items.clear();
         let mut bytes = 0;
         while let Some(wire) = frames.next_if(|frame| frame.id == id) {
             bytes += wire.payload.len();
@@ -74,7 +76,13 @@ pub(super) fn deliver(
                 let at = Position { epoch, seq: *seq };
                 (at, *passing)
             });
-            stream.push(items, traced.collect(), ingest_micros, &credit, now);
+            stream.push(
+                items.drain(..),
+                traced.collect(),
+                ingest_micros,
+                &credit,
+                now,
+            );
         }
     }
     Ok(())

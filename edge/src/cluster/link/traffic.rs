@@ -13,7 +13,7 @@ use node::moderation;
 use node::telemetry::frames::wall_micros;
 use node::telemetry::{Kind, Phase, SpanPlace};
 use relay::limits::PAST_MS;
-use relay::publisher::{Demand, Grant};
+use relay::publisher::Grant;
 use relay::{LinkId, Parting, PublicationId, Reach, Vacancy};
 use tokio::sync::mpsc;
 
@@ -138,6 +138,12 @@ pub(super) async fn write(
                 } => {
                     if batch.frames.frames.is_empty() {
                         batch.frames.ingest_micros = ingest_micros;
+                        // The other commands have about as many frames each.
+                        let expected = frames.len() * (left + 1);
+                        batch
+                            .frames
+                            .frames
+                            .reserve(expected.min(fabric::BATCH_FRAMES_MAX));
                     }
                     moderation::count(frames.len());
                     batch.bytes += fabric::convert::payload_bytes(&frames);
@@ -293,7 +299,7 @@ pub(super) async fn read(
     while let Some(message) = incoming.try_next().await? {
         let event = match message.body {
             Some(to_edge::Body::Frames(frames)) => {
-                deliver(frames, routes, ends)?;
+                deliver(frames, &lock(routes), ends)?;
                 None
             }
             Some(to_edge::Body::Credit(v1::Credit { id, bytes, .. })) => {
@@ -302,13 +308,7 @@ pub(super) async fn read(
                 None
             }
             Some(to_edge::Body::Demand(wire)) => {
-                let (epoch, seq) = (Epoch(wire.epoch), wire.seq);
-                let demand = Demand {
-                    from: Position { epoch, seq },
-                    is_unwatched: wire.is_unwatched,
-                    is_only_origin: wire.is_only_origin,
-                };
-                tell_publisher(wire.id, PublishEvent::Demand(link.id(), demand));
+                tell_publisher(wire.id, PublishEvent::Demand(link.id(), wire.into()));
                 None
             }
             Some(to_edge::Body::Recorded(recorded)) => handle_recorded(recorded, routes, link.id()),

@@ -123,6 +123,11 @@ impl OutputCharge {
         }
     }
 
+    /// [Prefetches](model::prefetch) the memory that [`Self::keep`] usually touches.
+    pub(crate) fn prefetch(&self) {
+        model::prefetch::value(&self.stream.paid);
+    }
+
     /// Charges the media that the output keeps.
     ///
     /// # Errors

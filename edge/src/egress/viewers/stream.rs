@@ -6,7 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use media::limits::MARKS_MAX;
 use media::{Backlog, Bookmark, Bookmarks, Marks};
-use model::{Position, StreamKey};
+use model::{Position, StreamKey, prefetch};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
 use relay::stream::Item;
@@ -139,6 +139,13 @@ impl WatchedStream {
             self.ingest_micros.set(ingest_micros);
         }
         let store = &mut *self.store.borrow_mut();
+        store.backlog.prefetch();
+        self.charge.prefetch();
+        prefetch::array(store.bursts.as_ptr(), store.bursts.capacity().min(1));
+        self.viewers
+            .borrow()
+            .last()
+            .inspect(|it| prefetch::value(*it));
         store.bookmarks.release(&mut store.backlog);
         for item in items {
             item.add_to(&mut store.backlog);
@@ -291,7 +298,13 @@ impl WatchedStream {
     /// Visits every viewer, from the last to the first: one that leaves during its visit is replaced by
     /// one that was visited before.
     pub(super) fn visit(&self, visit: impl Fn(Rc<dyn Viewer>)) {
+        self.viewers.borrow().last().inspect(|it| it.prefetch());
         for index in (0..self.viewers()).rev() {
+            // The state of the next viewer arrives while the kernel writes to this one.
+            self.viewers
+                .borrow()
+                .get(index.wrapping_sub(1))
+                .inspect(|it| it.prefetch());
             let viewer = self.viewers.borrow().get(index).cloned();
             if let Some(viewer) = viewer {
                 visit(viewer);

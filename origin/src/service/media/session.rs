@@ -15,7 +15,7 @@ use fabric::v1::source::State;
 use fabric::v1::{self, ToOrigin, to_edge, to_origin};
 use fabric::{Arrival, Invalid, LinkError, Owed, convert};
 use media::Cursor;
-use model::{EdgeId, EdgeLife, Epoch, OriginId, StreamKey};
+use model::{EdgeId, EdgeLife, Epoch, OriginId, StreamKey, prefetch};
 use node::moderation;
 use node::telemetry::frames::{KeyValue, Passing, figure, wall_micros};
 use node::telemetry::{Kind, Phase, SpanPlace};
@@ -331,6 +331,11 @@ impl Session {
         // once. The sort is stable and keeps the order within a publication.
         if !frames.is_sorted_by_key(|frame| frame.id) {
             frames.sort_by_key(|frame| frame.id);
+        }
+        for run in frames.chunk_by(|one, next| one.id == next.id) {
+            if let Some(publication) = self.publications.get(&run[0].id) {
+                prefetch::value(&*publication.stream);
+            }
         }
         let mut arrivals = Vec::new();
         for run in frames.chunk_by_mut(|one, next| one.id == next.id) {

@@ -203,7 +203,8 @@ impl Assembly {
 
     fn close_batch(&mut self) {
         if !self.frames.is_empty() {
-            let frames = std::mem::take(&mut self.frames);
+            // The open batch keeps its memory, so that it need not grow again.
+            let frames = self.frames.drain(..).collect();
             let ingest_micros = std::mem::take(&mut self.ingest_micros);
             self.counted.batches += 1;
             self.out.push_back(Body::Frames(v1::Frames {

@@ -6,13 +6,13 @@
 //! A picture that is found after a pause has waited for an unknown time, so each pause ends earlier than the
 //! one before. When one ends too early, the picture is read as it arrives, which gives the phase again.
 //!
-//! Latency does not matter for a stream without viewers, so one read of it takes several video frames.
+//! One read takes several video frames if the stream has no viewers, or if the operator has set a time for collecting frames.
 
 use std::time::{Duration, Instant};
 
 use model::{Frame, Kind, MediaTime};
 
-use crate::limits::{SOUND_WAIT, UNWATCHED_WAIT};
+use crate::limits::SOUND_WAIT;
 
 /// How long after its expected arrival a picture is read at first.
 const MARGIN: Duration = Duration::from_millis(1);
@@ -24,7 +24,7 @@ const LEAD: Duration = Duration::from_micros(50);
 /// must not close.
 const BYTES_MAX: usize = 32 * 1024;
 
-/// How much longer each pause of an unwatched stream is than the one before, while reads stay below [`BYTES_MAX`].
+/// How much longer each pause of [`Cadence::pause_collecting`] is than the one before, while reads stay below [`BYTES_MAX`].
 const GROWTH: Duration = Duration::from_millis(10);
 
 /// See the [module](self).
@@ -94,14 +94,14 @@ impl Cadence {
         self.pause.map(|pause| pause.until)
     }
 
-    /// As [`Self::pause`], for a stream without viewers. A read of more than [`BYTES_MAX`] halves the pause, so that pauses never
+    /// As [`Self::pause`], for frames that may wait for up to `longest`. A read of more than [`BYTES_MAX`] halves the pause, so that pauses never
     /// limit the bit rate.
-    pub(super) fn pause_unwatched(&mut self, now: Instant) -> Option<Instant> {
+    pub(super) fn pause_collecting(&mut self, longest: Duration, now: Instant) -> Option<Instant> {
         let last = self.pause.take();
         let last = last.map_or(Duration::ZERO, |it| it.until - it.from);
         let length = match std::mem::take(&mut self.read).bytes {
             0 => return None,
-            1..=BYTES_MAX => (last + GROWTH).min(UNWATCHED_WAIT),
+            1..=BYTES_MAX => (last + GROWTH).min(longest),
             _ => last / 2,
         };
         self.pause = (length >= GROWTH).then_some(Pause {

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use media::{Backlog, Credit, Cursor, Marks, Read};
+use media::{Backlog, Credit, Cursor, Demand, Marks, Read};
 use model::{Class, Epoch, Frame, MediaTime, Position};
 
 use super::pieces::Pieces;
-use super::uplink::{Demand, Grant, Outgoing, Uplink};
+use super::uplink::{Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
 use crate::limits::{
     BOUNDARY_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX,
@@ -110,6 +110,10 @@ impl<U: Uplink> Feed<U> {
         let at = self.replay.append(self.next.epoch, frame);
         self.next.seq = at.seq + 1;
         at
+    }
+
+    pub(super) fn prefetch(&self) {
+        self.replay.prefetch();
     }
 
     pub(super) fn trace(&mut self, at: Position, sample: U::Sample) {
@@ -250,6 +254,11 @@ impl<U: Uplink> Feed<U> {
             self.replay.release(demand.from);
         }
         self.waiting.is_unwatched = demand.is_unwatched;
+    }
+
+    /// For how long frames wait for later ones; `None` if they leave with each video frame.
+    pub(super) fn collects_for(&self) -> Option<Duration> {
+        self.waiting.collects_for()
     }
 
     pub(super) const fn is_unwatched(&self) -> bool {

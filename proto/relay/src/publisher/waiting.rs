@@ -60,7 +60,7 @@ impl Waiting {
         Some(self.since? + self.collects_for().unwrap_or(SOUND_WAIT))
     }
 
-    fn collects_for(&self) -> Option<Duration> {
+    pub(super) fn collects_for(&self) -> Option<Duration> {
         self.coalesce
             .max(self.is_unwatched.then_some(UNWATCHED_WAIT))
     }

@@ -5,6 +5,7 @@
 //! processed once, however the stream is split.
 
 use bytes::{Buf, Bytes, BytesMut};
+use model::prefetch::Footprint;
 
 use super::header::{Basic, Fields, Format};
 use crate::{Error, limits};
@@ -122,6 +123,10 @@ impl Reader {
     /// Bytes of incomplete messages.
     pub(crate) const fn held(&self) -> usize {
         self.held
+    }
+
+    pub(crate) fn footprint(&self, into: &mut Footprint) {
+        into.add(&self.streams[..self.streams.len().min(8)]);
     }
 
     /// Reads a chunk header, if it is complete.

@@ -85,3 +85,27 @@ fn pauses_of_an_unwatched_encoder_keep_its_reads_small() {
         assert!(is_silent, "a silent client is read as soon as it sends");
     }
 }
+
+#[test]
+fn an_encoder_is_read_once_for_each_collected_batch_without_further_delay() {
+    let (time, mut now) = (Duration::from_millis(60), accepted().2);
+    let (coalesce, link) = (Some(time), Link::new(1));
+    let mut publisher = Publisher::new(
+        Settings {
+            coalesce,
+            ..SETTINGS
+        },
+        now,
+    );
+    publisher.handle_grant(link.clone(), grant(1, 0, 1 << 20), now);
+    for turn in 0..20 {
+        publisher.push(frame(Class::Key, 0), 0);
+        publisher.send(now);
+        let (sent, until) = (link.take(), publisher.pause_reading(true, now).unwrap());
+        assert!(
+            turn < 10 || (sent.len(), until - now) == (1, time),
+            "{sent:?}"
+        );
+        now = until;
+    }
+}
