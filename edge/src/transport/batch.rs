@@ -12,14 +12,6 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// An empty batch with capacity for these bytes, up to the size limit of a batch.
-    pub(crate) fn with_room(bytes: usize) -> Self {
-        Self {
-            bytes: Vec::with_capacity(bytes.min(BATCH)),
-            ..Self::default()
-        }
-    }
-
     /// Adds datagrams until the batch has `most`, or cannot go on. `next` appends one, and returns its length.
     /// Returns the batch and the length of its datagrams, or `None` if it is empty.
     pub(crate) fn fill(

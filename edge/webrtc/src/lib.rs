@@ -19,10 +19,12 @@ mod crypto;
 pub mod fuzzing;
 mod identity;
 mod offer;
+mod order;
 mod peer;
 pub mod stun;
 
 pub use self::answer::{Answer, Endpoint};
 pub use self::identity::Identity;
 pub use self::offer::{OFFER_BYTES_MAX, Offer, Refusal, Role, ice_user};
+pub use self::order::order_for_offload;
 pub use self::peer::{Call, Closed, Media, Output, Peer};

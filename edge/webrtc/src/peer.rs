@@ -12,18 +12,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+use model::prefetch::Footprint;
 use model::{FourCc, Kind};
 use str0m::bwe::{Bitrate, BweKind};
 use str0m::media::{Frequency, KeyframeRequestKind, MediaTime, Mid};
 use str0m::net::{Protocol, Receive};
-use str0m::{Event, Input, Rtc, RtcError};
+use str0m::{Event, Input, Reason, Rtc, RtcError};
 
 pub use self::call::Call;
 use self::negotiation::{Track, fourcc, negotiate};
 use self::payloads::Payloads;
 use self::unwritten::Unwritten;
 use crate::offer::index;
-use crate::{Answer, Endpoint, Identity, Offer, Refusal};
+use crate::{Answer, Endpoint, Identity, Offer, Refusal, Role};
 
 /// A placeholder for the local address of every packet. Behind NAT or a load balancer, the real one would not match a candidate.
 const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
@@ -35,6 +36,9 @@ const IDLE_TIMEOUTS_MAX: usize = 8;
 /// apart, and would otherwise measure the exactness of the caller's timer.
 const CAUGHT_UP: Duration = Duration::from_millis(20);
 
+/// How much later a sender report may leave. It then goes with the next frame, and needs no wake-up of its own.
+const REPORT_SLACK: Duration = Duration::from_millis(100);
+
 /// See the [crate]. Drain [`Self::poll`] after every other call. A panic of `str0m` closes only this connection.
 pub struct Peer {
     /// `None` once the connection is closed.
@@ -44,6 +48,8 @@ pub struct Peer {
     numberings: [Option<Numbering>; 2],
     unwritten: VecDeque<Unwritten>,
     deadline: Instant,
+    /// Whether this is a viewer without a pacer, so that no urgent timeout can hide behind that of a report.
+    may_report_late: bool,
     /// The time that `str0m` was last told, and the real time then.
     told: (Instant, Instant),
     /// Not yet returned by [`Self::poll`].
@@ -126,7 +132,11 @@ impl Peer {
         let negotiated = catch_unwind(AssertUnwindSafe(|| negotiate(offer, identity, now)));
         let (rtc, tracks, answer) =
             negotiated.map_err(|_| Refusal::Invalid("The offer cannot be read."))??;
-        Ok((Self::of(rtc, tracks, now), answer))
+        let peer = Self {
+            may_report_late: offer.role == Role::Viewer && !identity.is_adaptive,
+            ..Self::of(rtc, tracks, now)
+        };
+        Ok((peer, answer))
     }
 
     fn of(rtc: Rtc, tracks: [Option<Track>; 2], now: Instant) -> Self {
@@ -136,6 +146,7 @@ impl Peer {
             numberings: [None; 2],
             unwritten: VecDeque::new(),
             deadline: now,
+            may_report_late: false,
             told: (now, now),
             closed: None,
         }
@@ -226,6 +237,20 @@ impl Peer {
         self.unwritten.extend(self.rtc.is_some().then_some(frame));
     }
 
+    /// Adds the heap memory that sending a frame touches, as far as `str0m` shows it.
+    pub fn footprint(&mut self, into: &mut Footprint) {
+        let Some(rtc) = &mut self.rtc else { return };
+        into.add_slots(&self.unwritten, 3);
+        into.add(&**rtc);
+        for Track { mid, formats } in self.tracks.iter().flatten() {
+            into.add(&formats[..]);
+            if let Some(stream) = rtc.direct_api().stream_tx_by_mid(*mid, None) {
+                into.add(stream);
+            }
+            rtc.media(*mid).inspect(|it| into.add(*it));
+        }
+    }
+
     /// Whether video has begun as H.264. It cannot change its codec then.
     #[must_use]
     pub const fn keeps_to_h264(&self) -> bool {
@@ -301,7 +326,9 @@ impl Peer {
                 }
                 str0m::Output::Timeout(due) => {
                     if self.unwritten.is_empty() {
-                        self.deadline = due.max(now + Duration::from_millis(1));
+                        // The next frames use the first slots, which `footprint` names.
+                        self.unwritten.clear();
+                        self.deadline = (due + self.slack()).max(now + Duration::from_millis(1));
                         return None;
                     }
                     let mut frames = std::mem::take(&mut self.unwritten);
@@ -315,6 +342,16 @@ impl Peer {
             }
         }
         self.closed.take().map(Output::Closed)
+    }
+
+    /// How much later than `str0m` asks its next timeout may be handled.
+    fn slack(&self) -> Duration {
+        let is_report =
+            |rtc: &Rtc| rtc.is_connected() && rtc.last_timeout_reason() == Reason::Feedback;
+        match self.may_report_late && self.rtc.as_deref().is_some_and(is_report) {
+            true => REPORT_SLACK,
+            false => Duration::ZERO,
+        }
     }
 
     fn translate(&self, event: Event) -> Option<Output> {

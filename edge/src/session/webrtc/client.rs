@@ -1,6 +1,7 @@
 //! The task of a WebRTC client, from its offer to its end.
 
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use access::Verb;
@@ -36,6 +37,9 @@ use crate::transport::permits::Permit;
 /// How often a session looks at its timeouts and its conversions, and at a socket that is full.
 const TICK: Duration = Duration::from_millis(500);
 const BLOCKED_RETRY: Duration = Duration::from_millis(2);
+
+/// The timer for a [`TICK`] is this much later, so that a frame usually wakes the task first.
+const TICK_SLACK: Duration = Duration::from_millis(100);
 
 /// Packets that wait for the task: a large key frame of a publisher, or the reports of a viewer.
 const PUBLISHER_PACKETS: usize = 2_048;
@@ -321,15 +325,29 @@ impl Session {
             }
             let Some(due) = tend(client, now) else { return };
             let ready_at = self.ready_at(client);
-            let due = ready_at.filter(|at| *at > now).unwrap_or(tick).min(due);
-            // A timer that is early only costs a turn, and most deadlines move later.
-            if timer.is_elapsed() || due < timer.deadline().into_std() {
-                timer.as_mut().reset(due.into());
+            let due = ready_at
+                .filter(|at| *at > now)
+                .unwrap_or(tick + TICK_SLACK)
+                .min(due);
+            let set_for = timer.deadline().into_std();
+            // A publisher's deadline moves with most packets, so an early timer is cheaper for it than a new one.
+            if timer.is_elapsed() || due < set_for || due > set_for && self.viewing.is_some() {
+                // After `reset` to a later time, tokio would still wake the thread at the earlier one.
+                timer.set(tokio::time::sleep_until(due.into()));
             }
             let viewing = self.viewing.as_mut();
             let viewing = viewing.filter(|_| ready_at.is_some_and(|at| at <= now));
+            // `select!` polls this branch first after each wake-up. It never completes.
+            let mut is_woken = false;
+            let prefetch = std::future::poll_fn(|_| {
+                if std::mem::replace(&mut is_woken, true) {
+                    client.prefetch_state();
+                }
+                Poll::<()>::Pending
+            });
             tokio::select! {
                 biased;
+                () = prefetch => {}
                 () = client.wake.notified() => {}
                 Some(command) = self.commands.recv() => self.obey(client, command),
                 1.. = self.inbox.packets.recv_many(&mut packets, 64) => self.receive(client, &mut packets),

@@ -190,6 +190,18 @@ impl State {
     }
 }
 
+impl Client {
+    /// [Prefetches](model::prefetch) the state of the connection. The state must not be borrowed.
+    pub(super) fn prefetch_state(&self) {
+        self.footprint.borrow_mut().prefetch(|into| {
+            let state = &mut *self.state.borrow_mut();
+            into.add(self);
+            state.wire.footprint(into);
+            state.peer.footprint(into);
+        });
+    }
+}
+
 fn millis(began: Instant, now: Instant) -> i64 {
     let passed: Duration = now.saturating_duration_since(began);
     i64::try_from(passed.as_millis()).unwrap_or(i64::MAX)

@@ -287,6 +287,7 @@ impl Viewing {
 
     /// Sends what was found, and what else is there and may leave.
     pub(super) fn send(&mut self, first: Found, state: &mut State, now: Instant) {
+        model::prefetch::value(self);
         let (since_begin, mut found) = (now.saturating_duration_since(state.began), Some(first));
         while let Some((from, next)) = found {
             match (from, next) {

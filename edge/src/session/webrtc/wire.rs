@@ -1,9 +1,10 @@
 //! Sends the packets of one session by the ways that its checks have come.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use model::prefetch::Footprint;
 use webrtc::Endpoint;
 
 use crate::transport::batch::Batch;
@@ -15,6 +16,11 @@ const LINKS_MAX: usize = 64;
 
 /// The shard's UDP socket for WebRTC, once it is served.
 pub(crate) type SharedSocket = Rc<OnceCell<Rc<Socket>>>;
+
+thread_local! {
+    /// An empty batch that the sessions of a shard use in turn, so that its memory stays in the cache.
+    static SPARE: Cell<Batch> = Cell::default();
+}
 
 pub(super) struct Wire {
     pub(super) socket: SharedSocket,
@@ -61,18 +67,24 @@ impl Wire {
     }
 
     pub(super) fn held(&self) -> usize {
-        self.unsent.iter().map(|it| it.1.len()).sum()
+        let refused = self.refused.iter().map(|it| it.1.capacity());
+        self.unsent.iter().map(|it| it.1.len()).chain(refused).sum()
     }
 
     /// Sends until nothing is left, or until a socket is full. Returns the bytes that have left.
     pub(super) fn flush(&mut self) -> usize {
+        webrtc::order_for_offload(self.unsent.make_contiguous());
         let mut sent = 0;
         loop {
             let (path, batch) = match (self.refused.take(), self.unsent.front()) {
                 (Some(refused), _) => refused,
-                (None, None) => return sent,
+                (None, None) => {
+                    // The next packets use the first slots, which `footprint` names.
+                    self.unsent.clear();
+                    return sent;
+                }
                 (None, Some(&(to, _))) => match self.link(to).cloned() {
-                    Some(Link::Udp(path)) => (path, Batch::with_room(self.held())),
+                    Some(Link::Udp(path)) => (path, SPARE.take()),
                     Some(Link::Tcp(_, writes)) if writes.capacity() == 0 && !writes.is_closed() => {
                         return sent;
                     }
@@ -110,12 +122,19 @@ impl Wire {
         while let Some((datagrams, segment)) = batch.fill(most, &mut next) {
             if socket.is_some_and(|it| !it.try_send(path, datagrams, segment)) {
                 self.refused = Some((path, batch));
-                break;
+                return sent;
             }
             sent += datagrams.len();
             batch.take();
         }
+        SPARE.set(batch);
         sent
+    }
+
+    /// Adds the heap memory that sending a frame touches.
+    pub(super) fn footprint(&self, into: &mut Footprint) {
+        into.add(&self.links[..]);
+        into.add_slots(&self.unsent, 16);
     }
 
     fn link(&self, endpoint: Endpoint) -> Option<&Link> {
