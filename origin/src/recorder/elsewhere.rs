@@ -5,10 +5,10 @@ use std::time::Duration;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::{PieceQuery, RecordingQuery};
 use futures_util::future::join_all;
-use model::StreamKey;
+use model::{Epoch, StreamKey};
 use node::link::Address;
 use node::metrics::Timed;
-use recording::{Piece, Timeline};
+use recording::{Catalog, Piece, Timeline};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -59,6 +59,30 @@ impl Elsewhere {
     /// The pieces of a stream. Those of origins that do not answer are missing.
     pub(crate) async fn pieces(&self, key: &StreamKey) -> Vec<Piece> {
         self.lists(key, false).await.0
+    }
+
+    /// The segments of one publish that were neither deleted nor replaced.
+    pub(super) async fn of_publish(&self, key: &StreamKey, epoch: Epoch) -> Timeline {
+        let (mut pieces, catalog) = tokio::join!(self.pieces(key), self.current_catalog(key));
+        pieces.retain(|piece| piece.epoch == epoch);
+        Timeline::new(match catalog {
+            Some(catalog) => catalog.kept(pieces),
+            None => pieces,
+        })
+    }
+
+    /// Whether one of these segments of a publish was deleted or replaced.
+    pub(super) async fn has_deleted(&self, key: &StreamKey, pieces: &[Piece]) -> bool {
+        let catalog = self.current_catalog(key).await;
+        catalog.is_some_and(|it| it.kept(pieces.iter().copied()).len() < pieces.len())
+    }
+
+    /// The catalog after a read barrier, because an origin that was paused has missed deletions. Without a majority, this
+    /// origin's own state must do.
+    async fn current_catalog(&self, key: &StreamKey) -> Option<Catalog> {
+        let _lacks_majority = tokio::time::timeout(PATIENCE, self.0.barrier()).await;
+        let row = tokio::time::timeout(PATIENCE, super::catalog::read(&self.0, key)).await;
+        Some(row.ok()?.ok()??.catalog)
     }
 
     /// The recording segments, and whether they are those of a VOD file.

@@ -163,8 +163,7 @@ impl Writer {
 
     /// The pieces of each file of a publish. They depend on the recording alone.
     async fn parts(&self, key: &StreamKey, epoch: Epoch) -> BTreeMap<u64, Vec<Piece>> {
-        let pieces = self.elsewhere.pieces(key).await;
-        let timeline = Timeline::new(pieces.into_iter().filter(|piece| piece.epoch == epoch));
+        let timeline = self.elsewhere.of_publish(key, epoch).await;
         let length_ms = self.rules.of(key).files.length_ms();
         let mut parts: BTreeMap<u64, Vec<Piece>> = BTreeMap::new();
         for entry in timeline.entries() {
@@ -182,11 +181,16 @@ impl Writer {
         if let Err(error) = noted {
             warn!(stream = %key, %error, "cannot note that a file is written");
         }
-        let written = self.write_all(key, epoch, pieces).await;
-        let cause = |why| format!("The last file of a recording could not be written: {why}.");
-        self.error.set(written.as_ref().err().map(cause));
-        if let Err(error) = written {
-            warn!(stream = %key, %error, "cannot write a file of a recording");
+        match self.write_all(key, epoch, pieces).await {
+            Ok(()) => self.error.set(None),
+            Err(_) if self.elsewhere.has_deleted(key, pieces).await => {
+                info!(stream = %key, "a recording was deleted or replaced before its file was written");
+            }
+            Err(error) => {
+                warn!(stream = %key, %error, "cannot write a file of a recording");
+                let cause = format!("The last file of a recording could not be written: {error}.");
+                self.error.set(Some(cause));
+            }
         }
         let _ = fs::remove_file(note);
     }

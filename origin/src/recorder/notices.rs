@@ -127,12 +127,15 @@ async fn length(path: Arc<Path>) -> u64 {
 
 impl Server {
     async fn tell(&self, key: &StreamKey, epoch: Epoch, event: &Event) {
-        let pieces = match event {
-            Event::Begin | Event::Done => self.elsewhere.pieces(key).await,
-            Event::File(_) => Vec::new(),
+        let recorded = match event {
+            // This check must not wait for the Raft log, or it would find the first segment of this origin.
+            Event::Begin => {
+                let pieces = self.elsewhere.pieces(key).await;
+                Timeline::new(pieces.into_iter().filter(|piece| piece.epoch == epoch))
+            }
+            Event::Done => self.elsewhere.of_publish(key, epoch).await,
+            Event::File(_) => Timeline::default(),
         };
-        let of_publish = pieces.into_iter().filter(|piece| piece.epoch == epoch);
-        let recorded = Timeline::new(of_publish);
         let stream = key.path();
         let notice = match event {
             // Another origin has begun it.

@@ -68,9 +68,14 @@ impl Orders {
 
     /// Whether a stream is recorded, if there is a command about it.
     pub(super) fn about(&self, key: &StreamKey) -> Option<bool> {
+        self.newest(key).map(|order| order.is_on)
+    }
+
+    /// The command that applies to a stream.
+    pub(super) fn newest(&self, key: &StreamKey) -> Option<Order> {
         let filed = lock(&self.filed).get(key).copied();
         let row = self.raft.tables().get::<Order>(&key.to_string()).row;
-        row.max(filed).map(|order| order.is_on)
+        row.max(filed)
     }
 
     /// Whether a stream has a channel. Not recording is an ordinary setting there, and no problem.

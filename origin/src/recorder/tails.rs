@@ -28,26 +28,21 @@ impl Recorder {
     pub(crate) fn take_tail(&self, hub: &Hub, link: LinkId, tail: Received) {
         let Received { id, of, frames } = tail;
         let (by, key, epoch) = (OnLink { link, id }, &of.key, of.end.epoch);
+        // An origin was recording the publish, so only a stop from before its last frame excludes the tail.
+        let command = self.shared.orders.newest(key);
         let is_stopped = self.sessions().stop_of(key, epoch, of.began).is_some()
-            || self.shared.orders.about(key) == Some(false);
+            || command.is_some_and(|it| !it.is_on && it.at_ms < of.read_micros / 1000);
         if is_stopped {
             return hub.links().answer_tail(by, true);
         }
-        let session = (of.record).map(|wanted| Session::of(wanted, epoch, of.began));
-        let segments = match self.mode_for(key, session.map(|it| it.mode)) {
-            _ if frames.is_empty() => None,
-            // Another origin has recorded the publish, so this one lacks a rule or has not applied a command yet.
-            None => return hub.links().answer_tail(by, false),
-            Some(mode) => {
-                info!(stream = %key, %epoch, "recording the end of a publish, which its edge has kept");
-                if let Some(began) = session.and_then(|it| it.replaces)
-                    && let Some(notes) = self.shared.notes.upgrade()
-                {
-                    let _ = notes.try_send((key.clone(), Note::Replaced(began)));
-                }
-                Some(segments(frames, of.end, mode))
+        let segments = (!frames.is_empty()).then(|| {
+            info!(stream = %key, %epoch, "recording the end of a publish, which its edge has kept");
+            let session = Session::of(of.record.unwrap_or(RecordMode::Append), epoch, of.began);
+            if let Some((began, notes)) = session.replaces.zip(self.shared.notes.upgrade()) {
+                let _ = notes.try_send((key.clone(), Note::Replaced(began)));
             }
-        };
+            segments(frames, of.end, session.mode)
+        });
         lock(&self.shared.tails).push(Tail { of, by, segments });
         self.shared.wake_reader();
     }

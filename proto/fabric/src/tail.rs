@@ -34,6 +34,7 @@ pub fn messages(id: u32, of: &TailOf, frames: Option<&Backlog>) -> Vec<v1::Tail>
             epoch: of.end.epoch.0,
             next: of.end.seq,
         }),
+        read_micros: of.read_micros,
         began: of.began.0,
         requested: convert::record(of.record).into(),
         frames,
@@ -81,6 +82,7 @@ impl Receiver {
         let of = TailOf {
             key: convert::key(message.key, "Tail.key")?,
             end: end.into(),
+            read_micros: message.read_micros,
             began: Epoch(message.began),
             record,
         };
@@ -119,6 +121,7 @@ mod tests {
                 next: frames,
             }
             .into(),
+            read_micros: 9,
             began: Epoch(5),
             record: Some(RecordMode::Replace),
         };

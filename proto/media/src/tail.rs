@@ -9,6 +9,8 @@ pub struct TailOf {
     pub key: StreamKey,
     /// The position after the last frame.
     pub end: Position,
+    /// When the edge read the last frame, in microseconds since 1970.
+    pub read_micros: u64,
     /// The epoch from which on viewers have seen one stream.
     pub began: Epoch,
     /// The recording that the client has asked for.

@@ -104,6 +104,8 @@ pub enum Challenger {
 pub struct Tail {
     /// The last seconds of one epoch.
     pub frames: Box<Backlog>,
+    /// See [`media::TailOf::read_micros`].
+    pub read_micros: u64,
     /// The link on which an origin was told of the end, if one carried the publish.
     pub ended_on: Option<LinkId>,
 }

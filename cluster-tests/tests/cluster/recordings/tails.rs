@@ -4,25 +4,66 @@ use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::feed::{Feed, video_frames};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, http, until, until_costly};
-use tempfile::NamedTempFile;
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, http, ports, until, until_costly,
+};
+use tempfile::TempDir;
 
 use super::outage::{RATE, owner};
 
 struct Studio {
     cluster: Cluster,
-    _config: NamedTempFile,
+    /// Has the configuration, and the files of `record.files`.
+    folder: TempDir,
 }
 
 impl Studio {
     fn start(origins: usize) -> Self {
-        let config = NamedTempFile::with_suffix(".toml").unwrap();
-        std::fs::write(&config, "[record]\nstreams = ['live/*']\n").unwrap();
-        let args = ["--config", config.path().to_str().unwrap()];
-        Self {
-            cluster: Cluster::start_configured(origins, &args, 2, &[]),
-            _config: config,
-        }
+        let folder = tempfile::tempdir().unwrap();
+        let (config, files) = (folder.path().join("origin.toml"), folder.path());
+        std::fs::write(
+            &config,
+            format!("[record]\nstreams = ['live/*']\nfiles.folder = {files:?}\n"),
+        )
+        .unwrap();
+        let args = ["--config", config.to_str().unwrap()];
+        let cluster = Cluster::start_configured(origins, &args, 2, &["--admin", &ports::any()]);
+        Self { cluster, folder }
+    }
+
+    /// Repeats `selvage record VERB live/a` until it succeeds: the hung origin may have been the leader.
+    fn command(&mut self, verb: &str) {
+        let admin = self.cluster.edges[1].process.listening("edge-1", "admin");
+        let args = ["record", verb, "live/a", "--admin", &admin.to_string()];
+        until("the command succeeds", PLAYER, || {
+            Process::selvage(verb, args).wait(PLAYER).status.success()
+        });
+    }
+
+    /// Ends a publish while its origin hangs. Returns the index of that origin, and all video frames.
+    fn end_at_hung_origin(&mut self) -> (usize, Vec<Vec<u8>>) {
+        let (feed, frames) = self.publish();
+        let origin = owner(&mut self.cluster);
+        origin.process.freeze();
+        let hung = origin.id.clone();
+        feed.finish();
+        let hung = self.cluster.origins.iter().position(|it| it.id == hung);
+        (hung.unwrap(), frames)
+    }
+
+    /// Lets a hung origin continue. It stores its part of the last segment then.
+    fn wake(&mut self, index: usize) {
+        let origin = &mut self.cluster.origins[index];
+        origin.process.thaw();
+        until("the publish has ended there", PLAYER, || {
+            http::metric(origin.http, "selvage_origin_streams_published") == Some(0)
+        });
+    }
+
+    fn files(&self) -> usize {
+        let all = std::fs::read_dir(self.folder.path().join("live/a")).into_iter();
+        let paths = all.flatten().map(|it| it.unwrap().path());
+        paths.filter(|it| it.extension().unwrap() == "mp4").count()
     }
 
     /// Publishes 7 of 10 s, of which a part is stored. Also returns all video frames of the file.
@@ -48,23 +89,33 @@ fn recorded(edge: SocketAddr) -> Option<Vec<Vec<u8>>> {
 }
 
 #[test]
-fn another_origin_stores_the_end_that_a_hung_one_has_taken() {
+fn another_origin_stores_the_end_that_a_hung_one_has_taken_despite_a_later_stop() {
     let mut studio = Studio::start(3);
-    let (feed, frames) = studio.publish();
-    let origin = owner(&mut studio.cluster);
-    origin.process.freeze();
-    let hung = origin.id.clone();
-    feed.finish();
+    let (hung, frames) = studio.end_at_hung_origin();
+    studio.command("stop");
     studio.until_recorded(&frames);
+    studio.wake(hung);
+    studio.until_recorded(&frames);
+}
 
-    // The hung origin stores its part of the same segment when it continues.
-    let mut origins = studio.cluster.origins.iter_mut();
-    let origin = origins.find(|it| it.id == hung).unwrap();
-    origin.process.thaw();
-    until("the publish has ended there", PLAYER, || {
-        http::metric(origin.http, "selvage_origin_streams_published") == Some(0)
-    });
-    studio.until_recorded(&frames);
+#[test]
+fn an_origin_that_continues_writes_no_file_of_a_deleted_recording() {
+    let mut studio = Studio::start(3);
+    let (hung, _) = studio.end_at_hung_origin();
+    until("the file is written", PLAYER, || studio.files() == 1);
+    studio.command("delete");
+    std::fs::remove_dir_all(studio.folder.path().join("live/a")).unwrap();
+    studio.wake(hung);
+    // An origin writes its last files before it exits.
+    let origin = &mut studio.cluster.origins[hung].process;
+    origin.terminate();
+    until("the origin has ended", PLAYER, || origin.ended().is_some());
+    assert!(
+        !origin.stderr().contains("cannot write a file"),
+        "{}",
+        origin.tail()
+    );
+    assert_eq!(studio.files(), 0);
 }
 
 #[test]

@@ -119,7 +119,7 @@ pub(super) fn report(notice: &Notice, tails: &Mutex<TailsWatch>) {
                     tails.note_waiting(stream.path(), epoch);
                 }
                 TailState::Stored => {
-                    info!(%stream, epoch, "an origin has stored the end of a recording");
+                    info!(%stream, epoch, "an origin has confirmed the end of a recording");
                     tails.note_stored(stream.path(), epoch);
                 }
                 TailState::Lost => {

@@ -89,6 +89,7 @@ impl<T: Traces> Placement<T> {
         let of = TailOf {
             key: entry.key.clone(),
             end: Position { seq, ..last },
+            read_micros: tail.read_micros,
             began: entry.began.unwrap_or(last.epoch),
             record: entry.record,
         };

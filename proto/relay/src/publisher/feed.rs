@@ -29,6 +29,8 @@ pub(super) struct Feed<U: Uplink> {
     detached_since: Option<Instant>,
     /// When the oldest unsent frame was read: microseconds since 1970.
     ingest_micros: u64,
+    /// When the newest frame was read, in the same unit.
+    read_micros: u64,
     /// Traces of frames in the replay.
     samples: Marks<U::Sample>,
     waiting: Waiting,
@@ -71,6 +73,7 @@ impl<U: Uplink> Feed<U> {
             attached: None,
             detached_since: None,
             ingest_micros: 0,
+            read_micros: 0,
             samples: Marks::new(),
             waiting: Waiting::new(coalesce),
             pieces: None,
@@ -97,6 +100,7 @@ impl<U: Uplink> Feed<U> {
         if self.unsent == 0 {
             self.ingest_micros = now_micros;
         }
+        self.read_micros = now_micros;
         self.unsent += frame.payload.len() as u64;
         self.waiting.note(&frame);
         if let Some(pieces) = &mut self.pieces {
@@ -301,6 +305,7 @@ impl<U: Uplink> Feed<U> {
             .filter(move |_| is_recorded)
             .map(|(replay, ended_on)| Tail {
                 frames: Box::new(replay.share()),
+                read_micros: self.read_micros,
                 ended_on,
             })
     }

@@ -36,7 +36,12 @@ impl Edge {
         replay.append(Epoch(1), frame);
         for _ in 0..tails {
             let (frames, ended_on) = (Box::new(replay.share()), Some(at.link));
-            (edge.placement).keep_tail(publication, Tail { frames, ended_on }, now);
+            let tail = Tail {
+                frames,
+                read_micros: 0,
+                ended_on,
+            };
+            edge.placement.keep_tail(publication, tail, now);
         }
         edge.report(ToPlacement::Unpublish);
         edge
