@@ -22,6 +22,8 @@ pub(super) struct AudioConverter {
     audio: Audio,
     ffmpeg: Option<Converter>,
     failure: Option<Failure>,
+    /// FFmpeg was given up because it hung, and the job does not know that yet.
+    has_hung: bool,
 }
 
 /// A running FFmpeg. It is killed when this is dropped.
@@ -47,13 +49,14 @@ impl AudioConverter {
             audio: Audio::new(treatment, u64::from_be_bytes(client::random_bytes())),
             ffmpeg: None,
             failure: None,
+            has_hung: false,
         }
     }
 
     /// Takes the stream's next frame, of any kind. An FFmpeg that hangs is noticed here.
     pub(super) fn push(&mut self, frame: Frame) {
         let now = Instant::now();
-        self.audio.handle_tick(now);
+        self.has_hung |= self.audio.handle_tick(now);
         self.audio.push(frame, now);
     }
 
@@ -99,6 +102,9 @@ impl AudioConverter {
                 AudioAction::Lost(why) => {
                     self.failure.clone_from(&why);
                     job.set_lost_audio(why);
+                    if std::mem::take(&mut self.has_hung) {
+                        job.note_audio_hang();
+                    }
                 }
             }
         }

@@ -101,6 +101,8 @@ struct Progress {
     timeout: Option<u64>,
     /// See [`problems::job::Progress::lost_audio`].
     lost_audio: Option<String>,
+    /// See [`problems::job::Progress::audio_hangs`].
+    audio_hangs: u64,
 }
 
 /// One attempt. It is dropped when the job may not go on, which closes its connections and ends its processes.
@@ -185,6 +187,7 @@ impl Job {
                 has_begun: false,
                 timeout: None,
                 lost_audio: None,
+                audio_hangs: 0,
             }),
             bytes: AtomicU64::new(0),
             is_behind: AtomicBool::new(false),
@@ -447,6 +450,7 @@ impl Job {
             is_destination_busy: error.is_some_and(|it| it.code == BUSY),
             is_on_fallback: self.is_on_fallback.load(Ordering::Relaxed),
             lost_audio: progress.lost_audio.as_deref(),
+            audio_hangs: progress.audio_hangs,
             is_unproven: about.is_pulled_by_name(),
             skips: status.skips,
             failures: status.failures,
@@ -609,6 +613,11 @@ impl Job {
         if let Some(why) = why {
             self.report(why);
         }
+    }
+
+    /// The FFmpeg that converts the audio has hung, and is replaced.
+    pub(super) fn note_audio_hang(&self) {
+        self.progress().audio_hangs += 1;
     }
 
     /// Whether it aligns another publish with its source, and needs no FFmpeg.

@@ -198,7 +198,10 @@ impl Session<'_> {
                 Ok(Exit::Concluded) => {}
                 Err(failure) => {
                     let has_worked = self.working_since.is_some_and(|it| it.elapsed() >= WORKED);
-                    if failure.code != "ffmpeg" || !has_worked {
+                    // WebRTC viewers have heard the audio of the missed frames, so the next attempt begins at the live point.
+                    let is_late =
+                        self.outputs.is_for_webrtc && self.transcoder.lag_ms() >= BEHIND_MS;
+                    if failure.code != "ffmpeg" || !has_worked || is_late {
                         return Err(failure);
                     }
                     self.job.fail(failure);

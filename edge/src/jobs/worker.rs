@@ -23,7 +23,7 @@ use problems::Inspection;
 use problems::job::Watch;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -78,6 +78,8 @@ pub(crate) struct Worker {
     plan: Option<Plan>,
     /// When FFmpeg was last checked.
     ffmpeg_checked: Option<Instant>,
+    /// The running check of FFmpeg, which returns the name of a rule that needs FFmpeg, and why FFmpeg cannot be used.
+    ffmpeg_check: JoinSet<(String, Option<String>)>,
 }
 
 type Rules = Arc<BTreeMap<String, About>>;
@@ -227,6 +229,7 @@ impl Worker {
             rules: Rules::default(),
             plan: None,
             ffmpeg_checked: None,
+            ffmpeg_check: JoinSet::new(),
         };
         worker.configure(rules);
         worker
@@ -282,7 +285,10 @@ impl Worker {
         drain: Drain,
     ) {
         let directory = self.context.streams.jobs().clone();
-        self.check_ffmpeg(&directory.catalog().rules).await;
+        self.check_ffmpeg(&directory.catalog().rules);
+        if let Some(Ok((rule, lacks))) = self.ffmpeg_check.join_next().await {
+            self.note_ffmpeg(&rule, lacks);
+        }
         let reports = watch::Sender::new(self.report());
         let (commands, mut commanded) = mpsc::channel(1);
         let inbox = Inbox {
@@ -321,6 +327,7 @@ impl Worker {
                         self.follow(plan).await;
                     }
                 }
+                Some(Ok((rule, lacks))) = self.ffmpeg_check.join_next() => self.note_ffmpeg(&rule, lacks),
                 () = links.changed() => links.update(attend),
                 () = directory.notified() => tokio::time::sleep(COLLECT).await,
                 () = tokio::time::sleep(REPORT_EVERY), if has_rules => {}
@@ -329,7 +336,7 @@ impl Worker {
                     self.keep(Vec::new()).await;
                 }
             }
-            self.check_ffmpeg(&directory.catalog().rules).await;
+            self.check_ffmpeg(&directory.catalog().rules);
             reports.send_replace(self.report());
         }
     }
@@ -353,7 +360,6 @@ impl Worker {
             ..
         } = plan;
         self.context.gate.learn_suffixes(Catalog::suffixes(&rules));
-        self.check_ffmpeg(&rules).await;
         self.context.streams.jobs().set_catalog(Catalog {
             cluster,
             rules,
@@ -452,20 +458,29 @@ impl Worker {
         }
     }
 
-    /// Looks at FFmpeg when a rule first needs it, and again for as long as it cannot be used.
-    async fn check_ffmpeg(&mut self, rules: &[About]) {
+    /// Looks at FFmpeg when a rule first needs it, and again for as long as it cannot be used. The check runs in a task, because
+    /// a worker that stops reporting loses all its jobs.
+    fn check_ffmpeg(&mut self, rules: &[About]) {
         let is_due =
             |at: Instant| self.report.lacks_ffmpeg.is_some() && at.elapsed() >= FFMPEG_AGAIN;
-        if !self.report.is_worker || !self.ffmpeg_checked.is_none_or(is_due) {
+        if !self.report.is_worker
+            || !self.ffmpeg_check.is_empty()
+            || !self.ffmpeg_checked.is_none_or(is_due)
+        {
             return;
         }
         let Some(rule) = rules.iter().find(|it| it.needs_ffmpeg) else {
             return;
         };
-        let lacks = ffmpeg::check(&self.context.settings).await.err();
+        let (context, rule) = (self.context.clone(), rule.name.clone());
+        let check = async move { (rule, ffmpeg::check(&context.settings).await.err()) };
+        self.ffmpeg_check.spawn(node::task::boxed(check));
+    }
+
+    fn note_ffmpeg(&mut self, rule: &str, lacks: Option<String>) {
         if let Some(why) = lacks.as_ref().filter(|_| lacks != self.report.lacks_ffmpeg) {
             warn!(
-                name = rule.name,
+                name = rule,
                 "this edge runs no job that needs FFmpeg: {why}"
             );
         }

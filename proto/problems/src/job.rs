@@ -53,6 +53,8 @@ pub struct Progress<'a> {
     pub is_on_fallback: bool,
     /// Why a pull publishes its stream without the source's audio.
     pub lost_audio: Option<&'a str>,
+    /// How often the FFmpeg that converts its audio was replaced because it hung.
+    pub audio_hangs: u64,
     /// Whether a viewer has chosen its stream, so that the name may not exist.
     pub is_unproven: bool,
     /// SRT handshakes that have failed for a wrong or missing passphrase.
@@ -84,6 +86,7 @@ pub struct Watch {
     starting: Held,
     behind: Held,
     running: Held,
+    audio_hangs: Counted,
     is_stalled: bool,
 }
 
@@ -119,6 +122,11 @@ impl Watch {
         let lost_audio = progress
             .lost_audio
             .filter(|_| progress.activity == Activity::Running);
+        // The next FFmpeg may work before the loss is confirmed, although listeners have had a long silence.
+        let since_hang = self.audio_hangs.still_for(progress.audio_hangs, inspection);
+        let has_hung = progress.audio_hangs > 0 && since_hang < inspection.settings.stall;
+        let hang = "The audio was missing for 10 s, because the FFmpeg that converts it hung.";
+        let lost_audio = lost_audio.or(has_hung.then_some(hang));
         let found = [
             self.judge_encoder(progress, inspection),
             self.judge_failures(progress, still, inspection),

@@ -199,6 +199,29 @@ fn conversions_are_stalled_while_their_encoder_is() {
 }
 
 #[test]
+fn hung_conversions_are_reported_and_continue_at_the_live_point() {
+    let (file, site) = (like_obs(), site(1, 1, ""));
+    let _encoder = publish_by_rtmp(&file, site.public(0), "a");
+    let mut viewer = until_answered(site.public(0), "/live/a/whep").connect();
+    viewer.until_more(100, 200);
+    for pid in site.children().into_keys() {
+        rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
+    }
+    let edge = &site.cluster.edges[0].process;
+    for rule in ["webrtc.h264", "webrtc.opus"] {
+        let is_problem = |line: &str| line.contains("problem begins") && line.contains(rule);
+        viewer.until("the hang is a problem", |_| {
+            edge.stderr().lines().any(is_problem)
+        });
+    }
+    viewer.until_more(25, 50);
+    // A rendition that is continued instead gets all frames that the hung FFmpeg has missed.
+    let log = edge.stderr();
+    let is_start = |line: &&str| line.contains("publishing") && line.contains("webrtc.h264");
+    assert!(log.lines().filter(is_start).count() >= 2, "{log}");
+}
+
+#[test]
 fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     // Encoding the file takes longer than a viewer may be silent.
     let with_b_frames = like_obs();

@@ -212,13 +212,15 @@ impl Audio {
         self.actions.extend([AudioAction::Stop, lost]);
     }
 
-    /// Gives up an FFmpeg that hangs.
-    pub fn handle_tick(&mut self, now: Instant) {
+    /// Gives up an FFmpeg that hangs. Returns whether it has.
+    pub fn handle_tick(&mut self, now: Instant) -> bool {
         let awaited = self.process.as_ref().and_then(|it| it.awaited);
-        if awaited.is_some_and(|since| now >= since + STALL) {
+        let hangs = awaited.is_some_and(|since| now >= since + STALL);
+        if hangs {
             let why = format!("FFmpeg has written nothing for {} s", STALL.as_secs());
             self.handle_exit(&Failure::new("ffmpeg", &why), now);
         }
+        hangs
     }
 
     /// The next thing to do.
