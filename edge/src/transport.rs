@@ -232,7 +232,9 @@ impl Transport {
     pub(crate) fn reading_footprint(&self, into: &mut Footprint) {
         if let Self::Bytes(stream) = self {
             into.add(&**stream);
-            stream.carrier.footprint(into);
+            stream
+                .carrier
+                .footprint(|address, bytes| into.add_range(address, bytes));
         }
     }
 

@@ -69,7 +69,8 @@ impl Footprint {
         }
     }
 
-    fn add_range(&mut self, address: usize, bytes: usize) {
+    /// Adds so many bytes from an address on.
+    pub fn add_range(&mut self, address: usize, bytes: usize) {
         for line in lines(address, bytes) {
             let block = line - line % BLOCK;
             if let Some(entry) = (self.blocks.iter_mut()).find(|it| it.0 == block || it.1 == 0) {

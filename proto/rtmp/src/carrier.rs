@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use model::prefetch::Footprint;
 
 use crate::aggregate::Aggregate;
 use crate::chunk::{RawMessage, Reader, Writer};
@@ -131,10 +130,14 @@ impl Carrier {
         result
     }
 
-    /// Adds the heap memory that reading a video frame and its audio touches.
-    pub fn footprint(&self, into: &mut Footprint) {
-        into.add_slots(&self.incoming, 3);
-        self.reader.footprint(into);
+    /// Calls `add` with the address and the length of the heap memory that reading a video frame and its audio touches.
+    pub fn footprint(&self, mut add: impl FnMut(usize, usize)) {
+        let first = self.incoming.as_slices().0.as_ptr();
+        add(
+            first.addr(),
+            self.incoming.capacity().min(3) * size_of::<Incoming>(),
+        );
+        self.reader.footprint(add);
     }
 
     /// Sets the stamp of messages that start in later input, such as a time. 0 means none.

@@ -5,7 +5,6 @@
 //! processed once, however the stream is split.
 
 use bytes::{Buf, Bytes, BytesMut};
-use model::prefetch::Footprint;
 
 use super::header::{Basic, Fields, Format};
 use crate::{Error, limits};
@@ -125,8 +124,9 @@ impl Reader {
         self.held
     }
 
-    pub(crate) fn footprint(&self, into: &mut Footprint) {
-        into.add(&self.streams[..self.streams.len().min(8)]);
+    pub(crate) fn footprint(&self, add: impl FnOnce(usize, usize)) {
+        let usual = &self.streams[..self.streams.len().min(8)];
+        add(usual.as_ptr().addr(), size_of_val(usual));
     }
 
     /// Reads a chunk header, if it is complete.
