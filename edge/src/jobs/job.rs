@@ -156,6 +156,7 @@ impl Job {
             role,
             via,
             memo,
+            rungs,
             ..
         } = offer;
         let stream = StreamKey::at_path(VhostName::default_vhost(), &id.stream).ok()?;
@@ -175,6 +176,7 @@ impl Job {
                     id,
                     role,
                     memo,
+                    rungs,
                     since: node::clock::since_1970().as_secs(),
                     ..Status::default()
                 },
@@ -516,6 +518,11 @@ impl Job {
         if std::mem::replace(&mut self.progress().status.memo, memo) != memo {
             self.context.streams.jobs().notify();
         }
+    }
+
+    /// See [`Status::rungs`].
+    pub(super) fn set_rungs(&self, rungs: Vec<String>) {
+        self.progress().status.rungs = rungs;
     }
 
     pub(super) fn set_lag(&self, ms: u64) {

@@ -87,8 +87,8 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             &job.context.streams,
             &Grant::play_as_server(job.stream.clone()),
         );
-        let mut before = Outputs::default();
         loop {
+            let before = Outputs::with_rungs(&job.rule.about.renditions, &job.status().rungs);
             let wanted = |backlog: &media::Backlog| {
                 let source = inventory(backlog)?;
                 let outputs = outputs_of(job, &before, &source);
@@ -99,6 +99,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             let size = declared_size(&source);
             // A stream that is refused must not get empty renditions.
             drop(permit(job, &outputs, size)?);
+            job.set_rungs(outputs.rungs.iter().map(|it| it.name.clone()).collect());
             job.enter(State::Connecting);
             let renditions = try_join_all(
                 outputs
@@ -126,7 +127,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 tap: &tap,
                 next: start.at,
                 transcoder: Transcoder::new(outputs.clone(), &source, &start),
-                outputs: outputs.clone(),
+                outputs,
                 source,
                 size,
                 renditions,
@@ -143,9 +144,9 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 }
             }
             if end? == End::Over {
+                job.set_rungs(Vec::new());
                 return Ok(());
             }
-            before = outputs;
         }
     })
 }

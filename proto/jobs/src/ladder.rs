@@ -181,7 +181,7 @@ impl Renditions {
             .map_or(Ok(()), |(_, field, expected)| Err((field, expected)))
     }
 
-    fn all_rungs(&self) -> Vec<Rung> {
+    pub(crate) fn all_rungs(&self) -> Vec<Rung> {
         let usual = DEFAULT_LADDER.into_iter().filter(|_| self.default_ladder);
         let usual = usual.map(|(height, bitrate)| Rung::new(None, height, bitrate));
         usual.chain(self.rungs.iter().cloned()).collect()

@@ -81,6 +81,7 @@ struct Job {
     /// Whether it is a pull on demand under a pattern.
     is_named_by_viewer: bool,
     has_delivered: bool,
+    rungs: Vec<String>,
     /// For a [trial](trials): the trials that a worker may have, this one included.
     trial: Option<usize>,
 }
@@ -513,6 +514,7 @@ impl Scheduler {
                             is_for_viewers: about.on_demand,
                             is_named_by_viewer: about.is_pulled_by_name(),
                             has_delivered,
+                            rungs: self.rungs(&id, reported),
                             trial: None,
                             worker: Err(String::new()),
                             standby: None,

@@ -113,6 +113,17 @@ const SPARSE_MS: u64 = 1_500;
 const REPLAY_BYTES: usize = 32 << 20;
 
 impl Outputs {
+    /// The rungs of an earlier attempt, as far as the rule still has them.
+    #[must_use]
+    pub fn with_rungs(rule: &Renditions, names: &[String]) -> Self {
+        let all = rule.all_rungs();
+        let named = |name: &String| all.iter().find(|it| it.name == *name).cloned();
+        Self {
+            rungs: names.iter().filter_map(named).collect(),
+            ..Self::default()
+        }
+    }
+
     /// What a rule makes of a source. These rungs stay, because players do not read the multivariant playlist again.
     #[must_use]
     pub fn for_source(&self, rule: &Renditions, source: &Inventory) -> Self {

@@ -110,6 +110,9 @@ pub struct Status {
     /// Set while a fallback has a broadcast to cover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memo: Option<Memo>,
+    /// The rungs of the present broadcast. The next attempt keeps them, even if the source has become smaller.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rungs: Vec<String>,
 }
 
 /// The network path of an SRT connection. The fields are those of [`srt::Stats`].
@@ -236,6 +239,9 @@ pub struct Offer {
     /// The last [`Status::memo`] of the job, from any worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memo: Option<Memo>,
+    /// The last [`Status::rungs`] of the job, from any worker.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rungs: Vec<String>,
 }
 
 impl State {

@@ -15,6 +15,9 @@ use super::stage::{
 const RULE: &str = "[[renditions]]\nname = 'all'\nstreams = 'live/*'\n\
     transcode = [{ height = 1080, bitrate = '5M' }, { height = 120, bitrate = '100k' }, { name = 'tiny', height = 60, bitrate = '40k' }]\n";
 
+/// A source that is smaller than the rung `120p`.
+const SMALL: &str = "-re -f lavfi -i testsrc=s=96x96:r=25 -f lavfi -i sine -c:v libx264 -preset ultrafast -g 25 -pix_fmt yuv420p -c:a aac";
+
 fn only_child(site: &Site, other_than: i32) -> i32 {
     until_some("exactly one FFmpeg runs", PLAYER, || {
         match site.children().into_keys().collect::<Vec<_>>()[..] {
@@ -51,8 +54,7 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
     // The aligned segment may be the source's oldest, which leaves its playlist at any moment.
     let (_, newest) = segments(edge, &folders[0]).pop_last().unwrap();
     publisher.kill();
-    let small = "-re -f lavfi -i testsrc=s=96x96:r=25 -f lavfi -i sine -c:v libx264 -preset ultrafast -g 25 -pix_fmt yuv420p -c:a aac";
-    let publisher = encoder(Ffmpeg::Legacy, &format!("{small} -f flv {url}"));
+    let publisher = encoder(Ffmpeg::Legacy, &format!("{SMALL} -f flv {url}"));
     let is_new = |(_, it): &(u64, Segment)| it.discontinuity > newest.discontinuity;
     let (number, _) = until_some("the next publish has a segment", PLAYER, || {
         segments(edge, &folders[0]).into_iter().find(is_new)
@@ -91,6 +93,37 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
         it["recordings"][0]["stream"] == "live/rec"
     });
     assert_eq!(all["recordings"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn rungs_above_a_smaller_source_outlast_a_failed_attempt_and_their_worker() {
+    let mut site = Site::start_with(1, 2, &format!("{}{RULE}", with_ffmpeg()));
+    let mut first = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let lost = site.until_running("all");
+    let (edge, url) = (
+        site.public(1 - lost),
+        site.cluster.url(1 - lost, "live", "a"),
+    );
+    let (_, folders) = variants(edge, "live/a", 3);
+    first.kill();
+    let _second = encoder(Ffmpeg::Legacy, &format!("{SMALL} -f flv {url}"));
+    until("the rung has the source's size", PLAYER, || {
+        (variants(edge, "live/a/@120p", 1).0).contains("RESOLUTION=96x96")
+    });
+    let until_all_continue = || {
+        let (newest, _) = segments(edge, &folders[0]).pop_last().unwrap();
+        until_aligned(&[edge], &folders, newest + 2);
+    };
+
+    // The second FFmpeg ends before it has worked, which fails the attempt.
+    let mut child = 0;
+    for _ in 0..2 {
+        child = only_child(&site, child);
+        kill_process(Pid::from_raw(child).unwrap(), Signal::KILL).unwrap();
+    }
+    until_all_continue();
+    site.cluster.edges[lost].process.kill();
+    until_all_continue();
 }
 
 #[test]

@@ -2,13 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Job, Scheduler};
+use super::{Job, Reported, Scheduler};
 use crate::Kind;
 use crate::limits::WAITING_MAX;
 use crate::memory::{NO_MEMORY, TOO_LARGE};
 use crate::wire::{JobId, Offer, Plan, Role, State, Status};
 
 impl Scheduler {
+    /// See [`Offer::rungs`]. They outlast the report of a lost worker.
+    pub(super) fn rungs(&self, id: &JobId, reported: &Reported<'_>) -> Vec<String> {
+        let reported = reported.get(id).map(|(_, status)| &status.rungs);
+        let known = self.jobs.get(id).map(|job| &job.rungs);
+        reported.or(known).cloned().unwrap_or_default()
+    }
+
     /// What an edge is told.
     #[must_use]
     pub fn plan(&self, edge: &str, cluster: u64) -> Plan {
@@ -55,6 +62,7 @@ impl Scheduler {
                 is_for_viewers: job.is_for_viewers,
                 is_trial: job.trial.is_some(),
                 memo: self.memo(id),
+                rungs: job.rungs.clone(),
             })
         });
         let demand = known.iter().flat_map(|it| it.report.demand.keys());
