@@ -181,7 +181,17 @@ impl Route {
         let fetch = |path: &str| get(path).map(|_| Session::Requests);
         let opened = match self {
             Self::Publish(_) | Self::Play(_) | Self::Objects(_) | Self::RtmpRecording => {
-                let opened = RUNTIME.block_on(self.open_rtmp(edge, visitor));
+                // The client gives an RTMFP handshake 1.8 s, whatever its patience. That timeout is no decision about access.
+                let opened =
+                    until_costly("the RTMFP handshake is answered", PLAYER, || match RUNTIME
+                        .block_on(self.open_rtmp(edge, visitor))
+                    {
+                        Err(client::Error::Timeout {
+                            step: "the RTMFP handshake",
+                            ..
+                        }) => None,
+                        opened => Some(opened),
+                    });
                 return opened.map_err(|error| format!("{error}: {error:?}"));
             }
             Self::SrtPublish | Self::SrtPlay => return self.open_srt(edge, visitor),
@@ -310,6 +320,9 @@ impl Route {
                 &options,
             )
             .await;
+            if let Err(timeout @ client::Error::Timeout { .. }) = asked {
+                return Err(timeout);
+            }
             app = log_in(&format!("{:?}", asked.err()), password);
         }
         let target = target(scheme, addr, &app);
@@ -351,6 +364,12 @@ impl Route {
         };
         let mut player = connection.play(&visitor.at(name), request).await?;
         while !matches!(player.next().await?, Item::Message(_)) {}
+        // The recording would otherwise end by itself while slower routes open, and leave no play to end.
+        if self == Self::RtmpRecording {
+            let stream = player.stream();
+            player.connection().session().pause(stream, true, 0.0)?;
+            player.connection().flush().await?;
+        }
         Ok(Session::Player(Box::new(player)))
     }
 }
@@ -449,6 +468,7 @@ fn target(scheme: Scheme, addr: SocketAddr, app: &str) -> Target {
 
 /// The application with an encoder's answer to the challenge in a rejection.
 fn log_in(rejection: &str, password: &str) -> String {
+    assert!(rejection.contains("salt="), "no challenge: {rejection}");
     let script = "import base64, hashlib, re, sys
 salt, opaque = (re.search(name + '=(\\\\w+)', sys.argv[1])[1] for name in ('salt', 'opaque'))
 digest = lambda text: base64.b64encode(hashlib.md5(text.encode()).digest()).decode()
