@@ -206,7 +206,7 @@ pub(crate) enum LinkEvent {
     },
     /// The origin answers for a tail.
     TailAnswer {
-        /// The link, and the number on it.
+        /// The link, and the ID of the answered request.
         at: OnLink,
         /// Whether the edge may drop the tail.
         is_stored: bool,

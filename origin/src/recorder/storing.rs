@@ -25,7 +25,7 @@ const TIDY_AFTER: Duration = Duration::from_secs(60);
 pub(super) enum Work {
     /// Writes a piece.
     Piece(StreamKey, Finished, Ending, SegmentTrace),
-    /// Tells that all pieces of a publish are written, up to this position.
+    /// Reports that a publish has ended at this position, after its last segment.
     End(StreamKey, Position),
     /// Writes the segments of a tail, and answers its edge.
     Tail(Tail),

@@ -15,7 +15,7 @@ use super::{Recorder, lock};
 use crate::hub::Hub;
 use crate::stream::{LinkId, OnLink};
 
-/// An edge's request about a tail.
+/// An edge's request to confirm or to store the end of a publish.
 pub(super) struct Tail {
     pub(super) of: TailOf,
     pub(super) by: OnLink,

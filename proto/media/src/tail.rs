@@ -11,7 +11,7 @@ pub struct TailOf {
     pub end: Position,
     /// When the edge read the last frame, in microseconds since 1970.
     pub read_micros: u64,
-    /// The epoch from which on viewers have seen one stream.
+    /// The first epoch of what viewers have seen as one continuous stream.
     pub began: Epoch,
     /// The recording that the client has asked for.
     pub record: Option<RecordMode>,

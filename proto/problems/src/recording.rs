@@ -48,17 +48,17 @@ pub struct TailsWatch {
 }
 
 impl TailsWatch {
-    /// The edge keeps the frames for another origin.
+    /// The edge keeps the last seconds of this publish for another origin.
     pub fn note_waiting(&mut self, path: String, epoch: u64) {
         self.lost.insert((path, epoch), None);
     }
 
-    /// An origin has stored the frames.
+    /// An origin has stored the last seconds of this publish.
     pub fn note_stored(&mut self, path: String, epoch: u64) {
         self.lost.remove(&(path, epoch));
     }
 
-    /// The edge has dropped the frames.
+    /// The edge has dropped the last seconds of this publish.
     pub fn note_lost(&mut self, path: String, epoch: u64) {
         self.lost.insert((path, epoch), Some(Held::default()));
     }

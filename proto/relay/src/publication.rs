@@ -102,7 +102,7 @@ pub enum Challenger {
 /// The replay of a recorded publish that has ended, or has left its turn to another source.
 #[derive(Debug)]
 pub struct Tail {
-    /// The last seconds of one epoch.
+    /// The last seconds of the publish. All frames have the same epoch.
     pub frames: Box<Backlog>,
     /// See [`media::TailOf::read_micros`].
     pub read_micros: u64,

@@ -57,7 +57,7 @@ pub struct Settings {
     /// How long a source must have been healthy on standby before it replaces a worse encoder that is healthy, too.
     pub return_after: Duration,
     /// How long frames are collected before they leave for the origin. With `None`, only sound waits: for the
-    /// next picture, and for up to [`SOUND_WAIT`].
+    /// next video frame, and for up to [`SOUND_WAIT`].
     pub coalesce: Option<Duration>,
 }
 

@@ -125,7 +125,7 @@ impl<T: Traces> Placement<T> {
                 let kept = self.tails.waiting.remove(index).kept;
                 self.end_tail(kept, TailState::Stored);
             } else {
-                // A refusal counts as a timeout.
+                // An expired deadline makes `place_tails` skip the refusing origin, like a silent one.
                 self.tails.waiting[index].sent = Some((at, now));
             }
         }
@@ -206,7 +206,7 @@ impl<T: Traces> Placement<T> {
         });
     }
 
-    /// Returns `None` if the link is down.
+    /// Queues the request for a tail. Returns its ID, or `None` if the link is down.
     fn send_tail(
         &mut self,
         link: LinkId,

@@ -181,7 +181,7 @@ impl Route {
         let fetch = |path: &str| get(path).map(|_| Session::Requests);
         let opened = match self {
             Self::Publish(_) | Self::Play(_) | Self::Objects(_) | Self::RtmpRecording => {
-                // The client gives an RTMFP handshake 1.8 s, whatever its patience. That timeout is no decision about access.
+                // The client's RTMFP handshake times out after at most 1.8 s. That timeout neither grants nor refuses access.
                 let opened =
                     until_costly("the RTMFP handshake is answered", PLAYER, || match RUNTIME
                         .block_on(self.open_rtmp(edge, visitor))
