@@ -53,11 +53,14 @@ const PORTABLE: &[&str] = &[
     "curl", "ffmpeg", "ffprobe", "node", "npm", "openssl", "python3",
 ];
 
+/// The programs that keep a core busy.
+const GRAPHICAL: &[&str] = &["chromium", "chromium-headless-shell", "firefox-esr", "obs"];
+
 /// A third-party program: from the target folder if it is portable, else from the Debian package
 /// `package`.
 ///
 /// # Panics
-/// It is not installed, or the test's tier does not allow system packages.
+/// It is not installed, or the test's tier or group does not allow it.
 #[track_caller]
 pub fn program(name: &str, package: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -76,6 +79,9 @@ pub fn program(name: &str, package: &str) -> Command {
         return command;
     }
     tier::needs_system(name);
+    if GRAPHICAL.contains(&name) {
+        tier::needs_core(name);
+    }
     // Folders of administrators' programs are often missing in `PATH`.
     let folders = system.chain(["/usr/sbin".into()]);
     let found = folders

@@ -22,6 +22,20 @@ pub fn needs_system(what: &str) {
     );
 }
 
+/// Declares that the running test starts a program that keeps a core busy, such as a browser. Two of those at a time
+/// starve each other, and video then stands still for a minute.
+///
+/// # Panics
+/// nextest may run the test beside another such test.
+#[track_caller]
+pub fn needs_core(program: &str) {
+    let group = std::env::var("NEXTEST_TEST_GROUP").unwrap_or_default();
+    assert!(
+        group == "graphical" || is_in(&["timed"]),
+        "this test starts {program}: add it to the group `graphical` in .config/nextest.toml"
+    );
+}
+
 /// Checks that an action took at most `limit`.
 ///
 /// # Panics
