@@ -218,9 +218,12 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(QUANTUM > 0 && QUANTUM <= fabric::BATCH_BYTES);
 
-/// How long the last frames of a publish are accepted after the log has ended it. The log and the
-/// link are separate paths between an edge and its origin, and the log may be faster.
-pub const LAST_FRAMES_GRACE: Duration = Duration::from_secs(1);
+/// How long the last frames of a publish are accepted after the log has freed its name. The log and the
+/// link are separate paths between an edge and its origin, and a congested link is seconds behind.
+pub const LAST_FRAMES_GRACE: Duration = Duration::from_secs(10);
+
+/// As [`LAST_FRAMES_GRACE`], once the log has a later publish of the name: viewers are waiting for that one.
+pub const SUPERSEDED_GRACE: Duration = Duration::from_secs(1);
 
 /// Traced commands in flight, each with some 200 bytes: as many as an edge has in flight for
 /// sixteen busy clients. Beyond, the traces of the oldest stay incomplete.

@@ -12,7 +12,7 @@
 //!
 //! The log may end a publish while its last frames are still in flight on the link. The publish is
 //! then `leaving` until its link ends it too, the next publish begins here, or
-//! [`LAST_FRAMES_GRACE`] is over.
+//! [`LAST_FRAMES_GRACE`] or [`SUPERSEDED_GRACE`] is over.
 //!
 //! Each publish is an [`Incarnation`] with its own backlog, which is kept until all subscribers
 //! have read it to the end. So a name can be published again at once without the loss of the last
@@ -40,7 +40,7 @@ use segment::Ending;
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
 
-use crate::limits::{HURRY_FRAMES, INCARNATIONS_MAX, LAST_FRAMES_GRACE};
+use crate::limits::{HURRY_FRAMES, INCARNATIONS_MAX, LAST_FRAMES_GRACE, SUPERSEDED_GRACE};
 
 pub use demand::Demand;
 pub use output::{Output, OutputId, Sink, SubscribeRequest, SubscriberId, Turn};
@@ -159,16 +159,20 @@ impl Stream {
 
     /// The newest publish of the name in the replicated log is `epoch`; `held` is whether it
     /// still has a holder. An older publish here, or one without holder, ends: at once if its link
-    /// is lost, else when its last frames have arrived. In the latter case it is returned, once.
+    /// is lost, else when its last frames have arrived. Returns the publication if its deadline is new or earlier.
     pub fn decided(&mut self, epoch: Epoch, held: bool, now: Instant) -> Option<Leaving> {
         self.epoch = self.epoch.max(epoch);
         let holder = self.holder.as_mut()?;
         if holder.epoch > epoch || (holder.epoch == epoch && held) {
             return None;
         }
+        let until = match holder.epoch < epoch {
+            true => now + SUPERSEDED_GRACE,
+            false => now + LAST_FRAMES_GRACE,
+        };
         match holder.state {
-            HolderState::Live => {
-                let until = now + LAST_FRAMES_GRACE;
+            HolderState::Leaving(before) if before <= until => None,
+            HolderState::Live | HolderState::Leaving(_) => {
                 holder.state = HolderState::Leaving(until);
                 Some(Leaving {
                     by: holder.by,
@@ -179,7 +183,6 @@ impl Stream {
                 self.end_by_log();
                 None
             }
-            HolderState::Leaving(_) => None,
         }
     }
 

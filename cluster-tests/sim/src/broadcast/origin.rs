@@ -12,7 +12,7 @@ use media::Cursor;
 use model::{EdgeLife, Epoch, Frame, LogIndex, OriginId, Position, Sequenced, StreamKey};
 use node::telemetry::SpanPlace;
 use origin::hub::Hub;
-use origin::limits::{LAST_FRAMES_GRACE, Limits, QUANTUM};
+use origin::limits::{LAST_FRAMES_GRACE, Limits, QUANTUM, SUPERSEDED_GRACE};
 use origin::outbox::{Next, Outbox};
 use origin::stream::{
     Claimed, LinkId as HubLink, OnLink, PublishEnd, SharedStream, Sink, SubscribeRequest, Turn,
@@ -125,7 +125,8 @@ impl Origin {
     pub(super) fn apply(&mut self, index: LogIndex, changes: &Changes, now: Instant) {
         for (key, state) in changes {
             self.hub.ledger_changed(key, state, now);
-            self.graces.insert(now + LAST_FRAMES_GRACE);
+            self.graces
+                .extend([now + SUPERSEDED_GRACE, now + LAST_FRAMES_GRACE]);
         }
         self.hub.ledger_reached(index);
     }
