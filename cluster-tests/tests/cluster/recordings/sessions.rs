@@ -121,6 +121,12 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     };
     check_absent(edge, &[secret]);
     let again = leave(&site, begin(&site));
+    let ticket = api.must("POST /tickets?stream=live/rec")["ticket"].clone();
+    let ticket = ticket.as_str().unwrap();
+    let query = format!("?admin_ticket={ticket}");
+    until("the edge's cached list has the new publish", SOON, || {
+        shown(edge, &query) == json!([[public], [secret, again]])
+    });
     check_absent(edge, &[secret, again]);
     let mut player = NetStream::connect(edge);
     player.say("play", &[Amf::text("rec"), Amf::Number(0.0)]);
@@ -132,10 +138,6 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
         "{last}"
     );
 
-    let ticket = api.must("POST /tickets?stream=live/rec")["ticket"].clone();
-    let ticket = ticket.as_str().unwrap();
-    let query = format!("?admin_ticket={ticket}");
-    assert_eq!(shown(edge, &query), json!([[public], [secret, again]]));
     let opened = get(edge, &format!("{segment}{query}"));
     assert_eq!(opened.status, 200);
     assert!(opened.header("cache-control").unwrap().contains("private"));
