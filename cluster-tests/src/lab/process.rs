@@ -274,6 +274,7 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(5));
         };
+        super::until::note_close_call(&self.name, started, patience);
         // The reading threads end with the output.
         until(
             &format!("the output of {} has been read", self.name),

@@ -45,7 +45,10 @@ pub fn until_ok<T>(patience: Duration, mut check: impl FnMut() -> Result<T, Stri
     let started = Instant::now();
     loop {
         match check() {
-            Ok(value) => return value,
+            Ok(value) => {
+                note_close_call(std::panic::Location::caller(), started, patience);
+                return value;
+            }
             Err(why) => assert!(started.elapsed() < patience, "after {patience:?}: {why}"),
         }
         std::thread::sleep(LOOK_RARELY);
@@ -62,6 +65,7 @@ fn poll<T>(
     let started = Instant::now();
     loop {
         if let Some(value) = look() {
+            note_close_call(what, started, patience);
             return value;
         }
         assert!(
@@ -69,6 +73,16 @@ fn poll<T>(
             "waited {patience:?} in vain until {what}"
         );
         std::thread::sleep(pause);
+    }
+}
+
+/// Prints a wait that took more than half of its timeout. Its test would fail on a machine that is half as fast.
+pub(super) fn note_close_call(what: impl std::fmt::Display, started: Instant, patience: Duration) {
+    let waited = started.elapsed();
+    if waited > patience / 2 {
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or_default();
+        eprintln!("close call: {waited:.0?} of {patience:?} in {test}: {what}");
     }
 }
 
@@ -102,6 +116,7 @@ pub async fn until_seen(what: &str, patience: Duration, mut holds: impl AsyncFnM
         );
         tokio::time::sleep(LOOK_EVERY).await;
     }
+    note_close_call(what, started, patience);
 }
 
 /// Checks that `holds` returns true throughout `period`: for tests that something does not happen.

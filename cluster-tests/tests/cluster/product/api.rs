@@ -314,7 +314,8 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
                    --phases examples,coverage,fuzzing --max-examples 5 --seed 35 --request-timeout 60 \
                    --suppress-health-check all --generation-database none --no-color";
     python.args(options.split_whitespace());
-    let done = Process::spawn("schemathesis", &python).wait(PLAYER * 4);
+    // Schemathesis computes for more than a minute, and gets a quarter of a core beside other tests.
+    let done = Process::spawn("schemathesis", &python).wait(PLAYER * 12);
     assert!(
         done.status.success() && done.stdout.contains("Tested: 73"),
         "{}{}",
