@@ -62,6 +62,7 @@ use self::journal::Journal;
 pub(crate) use self::library::Library;
 use self::memory::{Charge, Prices};
 use self::objects::Objects;
+pub(crate) use self::objects::REPLICA_PREFIX;
 use self::pipes::Pipes;
 use self::room::SharedRoom;
 use self::startup::Startup;

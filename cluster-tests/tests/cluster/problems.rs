@@ -5,4 +5,5 @@ mod events;
 mod matrix;
 mod quiet;
 mod reloading;
+mod restarts;
 mod scene;

@@ -25,6 +25,9 @@ use crate::limits::{ATTACHMENT_BYTES, ATTACHMENT_MESSAGES};
 use crate::now;
 use crate::raft::{Input, Queue, QueueEnd, RaftHandle};
 
+/// The Raft log lists the replica of an origin's scripts among the edges, under a name with this prefix.
+pub(crate) const REPLICA_PREFIX: &str = "apps@";
+
 /// How the sessions of scripts begin. The log keeps the session of the last write with each slot.
 pub(super) const SCRIPTS: u32 = u32::from_be_bytes(*b".asc");
 
@@ -182,7 +185,7 @@ impl Task {
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
         };
-        let Ok(name) = EdgeId::new(&format!("apps@{node}")) else {
+        let Ok(name) = EdgeId::new(&format!("{REPLICA_PREFIX}{node}")) else {
             return;
         };
         let mut setup = Setup::new(name, crate::chance());

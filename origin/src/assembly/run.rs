@@ -167,6 +167,7 @@ impl Origin {
             problems: problems.clone(),
             jobs: jobs.clone(),
             raft: raft.clone(),
+            lead: lead.clone(),
             hub: hub.clone(),
             witnesses,
             access: access.clone(),

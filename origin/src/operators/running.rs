@@ -1,5 +1,6 @@
 //! The parts of a running origin that operators use, and the way to the other origins.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +12,14 @@ use futures_util::future::join_all;
 use node::metrics::Timed;
 use node::problems::Problems;
 use node::task::Boxed;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::apps::REPLICA_PREFIX;
 use crate::fms::Witnesses;
 use crate::hub::Hub;
-use crate::raft::{DiskFault, RaftHandle};
+use crate::raft::{DiskFault, Leadership, MemberState, RaftHandle};
 use crate::service;
 
 /// How long another origin may take to report. One that is frozen delays an answer by this much.
@@ -27,6 +30,7 @@ pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Running {
     pub(crate) raft: RaftHandle,
+    pub(crate) lead: watch::Receiver<Leadership>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) witnesses: Witnesses,
     pub(crate) access: service::access::Service,
@@ -40,23 +44,34 @@ pub(crate) struct Running {
 impl Running {
     /// The problems of the cluster, and the nodes that report none.
     pub(super) async fn known(&self) -> Known {
-        let members = self
-            .raft
-            .status(false)
-            .await
-            .map(|it| it.members)
-            .unwrap_or_default();
-        let edges = self
-            .hub
-            .links()
-            .edges()
-            .into_keys()
-            .map(|it| it.to_string());
-        let nodes = members.into_iter().map(|it| it.name).chain(edges);
-        self.problems.with(|node, now| Known {
+        let nodes = self.node_names().await;
+        let mut known = self.problems.with(|node, now| Known {
             problems: node.problems(now),
-            unreported: nodes.filter(|it| !node.knows(it, now)).collect(),
-        })
+            unreported: nodes
+                .into_iter()
+                .filter(|it| !node.knows(it, now))
+                .collect(),
+        });
+        // Only a leader finds the cluster-wide problems, and an outdated log may lack nodes.
+        let lead = *self.lead.borrow();
+        let is_current = matches!(lead.state, MemberState::UpToDate | MemberState::Learner);
+        if !is_current || lead.leader.is_none() {
+            known.unreported.push("origins".to_owned());
+        }
+        known
+    }
+
+    /// The names of all origins and edges. After a restart, only the Raft log has the edges that have not connected again.
+    async fn node_names(&self) -> BTreeSet<String> {
+        let members = self.raft.status(false).await.unwrap_or_default().members;
+        let registered = self.raft.read(|ledger| {
+            let names = ledger.edges().map(|it| it.edge.to_string());
+            names.filter(|it| !it.starts_with(REPLICA_PREFIX)).collect()
+        });
+        let mut nodes: BTreeSet<_> = registered.await.unwrap_or_default();
+        nodes.extend(members.into_iter().map(|it| it.name));
+        nodes.extend(self.hub.links().edges().keys().map(ToString::to_string));
+        nodes
     }
 
     /// Asks all edges at the same time.
