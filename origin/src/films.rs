@@ -103,18 +103,21 @@ impl Films {
         }))
     }
 
-    /// The film that a stream names.
+    /// The film that a stream names, or [`Found::Preparing`] after [`PATIENCE`].
     pub(crate) async fn find(&self, key: &StreamKey) -> Found {
+        let found = tokio::time::timeout(PATIENCE, self.wait_for(key));
+        found.await.unwrap_or(Found::Preparing)
+    }
+
+    /// The film that a stream names, however long its index takes.
+    async fn wait_for(&self, key: &StreamKey) -> Found {
         if self.0.apps.is_none() && name(&key.path()).is_none() {
             return Found::Nothing;
         }
-        // It goes on if the edge does not wait.
+        // The task finishes the index even if the edge does not wait.
         let (films, key) = (self.clone(), key.clone());
         let found = node::task::spawn(async move { films.open(key).await });
-        match tokio::time::timeout(PATIENCE, found).await {
-            Ok(found) => found.unwrap_or(Found::Nothing),
-            Err(_) => Found::Preparing,
-        }
+        found.await.unwrap_or(Found::Nothing)
     }
 
     async fn open(&self, key: StreamKey) -> Found {
@@ -155,7 +158,7 @@ impl Films {
 
     /// The file of a piece; `None` if it is not one of a film.
     pub(crate) async fn read(&self, key: &StreamKey, piece: Piece) -> Option<io::Result<Bytes>> {
-        let Found::Film(film) = self.find(key).await else {
+        let Found::Film(film) = self.wait_for(key).await else {
             return None;
         };
         let range = film.range(&piece)?;

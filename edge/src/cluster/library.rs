@@ -87,7 +87,7 @@ pub(crate) struct Found {
     pub(crate) is_growing: bool,
     /// There is a film or recording of this name that cannot be played, and why. The timeline is empty then.
     pub(crate) unplayable: Option<Arc<str>>,
-    /// The reason is a failure, and a later request may succeed.
+    /// A later request may succeed: `unplayable` names a failure, or no origin has answered.
     pub(crate) is_unavailable: bool,
 }
 
@@ -163,7 +163,7 @@ impl Found {
         match &self.unplayable {
             Some(why) if self.is_unavailable => Fault::new("unavailable", why.to_string()),
             Some(why) => Fault::new("unplayable", why.to_string()),
-            None if is_cut_off => Fault::CUT_OFF,
+            None if is_cut_off || self.is_unavailable => Fault::CUT_OFF,
             None => Fault::NOT_RECORDED,
         }
     }

@@ -182,6 +182,29 @@ fn turned_and_stretched(served: &Served) -> [(&'static str, &'static str); 6] {
 }
 
 #[test]
+fn a_file_is_unavailable_and_not_absent_while_its_origin_hangs_or_is_down() {
+    let mut served = Served::with_plain_file();
+    let edge = served.edge();
+    let status = |path| {
+        http::get(edge, &format!("/recordings/vod/{path}"))
+            .unwrap()
+            .0
+    };
+    served.cluster.origins[0].process.freeze();
+    assert_eq!(status("plain/index.m3u8"), 503);
+    served.cluster.origins[0].process.kill();
+    for path in ["plain.mp4", "plain.flv", "plain/sessions.json", "other.mp4"] {
+        assert_eq!(status(path), 503, "{path}");
+    }
+    served.cluster.origins[0].start_again();
+    until("the origin says which file exists", PLAYER, || {
+        let plain = status("plain/index.m3u8");
+        assert_ne!(plain, 404);
+        plain == 200 && status("other.mp4") == 404
+    });
+}
+
+#[test]
 fn rotation_and_pixel_aspect_reach_mp4_and_hls() {
     let served = Served::with_plain_file();
     let shape = |url: &str| {

@@ -19,6 +19,9 @@ use super::{Audience, Client, Found, Library, PATIENCE};
 /// How long other origins may take once the answers have what the catalog lists.
 pub(super) const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// How long the first answer may take if no earlier list can stand in for it. A busy origin needs more than [`PATIENCE`].
+const FIRST_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
 const LATE_MS: u64 = 60_000;
 
@@ -88,11 +91,22 @@ impl Library {
         } else {
             0
         };
-        let mut answers = self.collect(key, (since_ms, bytes), follows).await;
+        let query = |since_ms| RecordingQuery {
+            key: Some(key.into()),
+            since_ms,
+            follows,
+            packed: true,
+            ..RecordingQuery::default()
+        };
+        let timeout = match known.is_empty() {
+            true => FIRST_TIMEOUT,
+            false => PATIENCE,
+        };
+        let mut answers = self.collect(key, query(since_ms), bytes, timeout).await;
         if since_ms > 0 && answers.catalog.is_some() && answers.revision() != before.revision {
             // A new session may have any wall time.
             since_ms = 0;
-            answers = self.collect(key, (0, 0), follows).await;
+            answers = self.collect(key, query(0), 0, timeout).await;
         }
         // What was known counts unless all stores have said that it is gone.
         let still_there = match (answers.is_complete(), answers.head.oldest_ms) {
@@ -118,15 +132,14 @@ impl Library {
         answers.join()
     }
 
-    /// `known` has the time from which segments are asked for, and the bytes of those before.
-    async fn collect(&self, key: &StreamKey, known: (u64, u64), follows: bool) -> Answers {
-        let query = RecordingQuery {
-            key: Some(key.into()),
-            since_ms: known.0,
-            follows,
-            packed: true,
-            ..RecordingQuery::default()
-        };
+    /// `known_bytes` is the size of the segments before `query.since_ms`. `timeout` bounds the wait for the first answer.
+    async fn collect(
+        &self,
+        key: &StreamKey,
+        query: RecordingQuery,
+        known_bytes: u64,
+        timeout: Duration,
+    ) -> Answers {
         let asked = self
             .origins(key)
             .into_iter()
@@ -134,14 +147,16 @@ impl Library {
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut answers = Answers {
             unanswered: asked.len(),
-            bytes: known.1,
+            bytes: known_bytes,
             ..Answers::default()
         };
-        let mut until = Instant::now() + PATIENCE;
+        let began = Instant::now();
+        let mut until = began + timeout;
         while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
             match answer {
                 Ok(lists) => {
                     answers.add(lists);
+                    until = until.min((began + PATIENCE).max(Instant::now() + OTHERS_TIMEOUT));
                     if answers
                         .listed()
                         .is_none_or(|listed| answers.bytes >= listed.bytes)
@@ -256,6 +271,8 @@ impl Answers {
             Some("the object store with this recording is unavailable: try again")
         } else if self.unanswered > 0 && lacks && is_empty {
             Some("the origins with this recording do not answer: try again")
+        } else if is_empty && head.preparing {
+            Some("the file is still being written or read: try again")
         } else {
             None
         };
@@ -264,7 +281,7 @@ impl Answers {
             is_live: head.published,
             is_recorded: head.recording,
             last_publish: catalog.last,
-            is_unavailable: why.is_some(),
+            is_unavailable: why.is_some() || !self.has_answer,
             unplayable: why
                 .or(Some(&*head.unplayable).filter(|it| !it.is_empty()))
                 .map(Arc::from),

@@ -10,10 +10,12 @@ use crate::http::refusal::{because, refuse, short};
 /// Why there is nothing to play.
 pub(super) fn nothing(found: &Found) -> Response {
     let why = found.unplayable.as_deref();
-    let why = why.unwrap_or("nothing is recorded of this stream");
     let response = match found.is_unavailable {
-        true => unavailable(why),
-        false => refuse(StatusCode::NOT_FOUND, why),
+        true => unavailable(why.unwrap_or("no origin answers: try again")),
+        false => refuse(
+            StatusCode::NOT_FOUND,
+            why.unwrap_or("nothing is recorded of this stream"),
+        ),
     };
     because(response, found.why_nothing(false))
 }

@@ -151,7 +151,7 @@ impl State {
                         Some(why) => Refusal::Failed {
                             description: why.to_string(),
                         },
-                        None if own.is_cut_off() => Refusal::Failed {
+                        None if own.is_cut_off() || found.is_unavailable => Refusal::Failed {
                             description: CUT_OFF.to_owned(),
                         },
                         None => Refusal::StreamNotFound,
