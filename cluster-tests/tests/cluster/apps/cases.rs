@@ -15,7 +15,7 @@ use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
 use selvage_cluster_tests::lab::{
-    Cluster, Live, Pace, Process, SOON, Settings, Viewer, feed, http, until, until_some,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, feed, http, until, until_some,
 };
 
 use self::stage::{App, Case, folder_of};
@@ -499,7 +499,8 @@ fn streams_of_the_script_go_on_or_end(app: &App) {
     };
     check();
     app.lose_origin();
-    until("the end is reported", SOON, || {
+    // The viewer first waits 30 s for the lost publisher.
+    until("the end is reported", PLAYER, || {
         channel.was_told("NetStream.Play.UnpublishNotify")
     });
     check();

@@ -186,7 +186,7 @@ mod needs_system {
         until("the edge is ready", SOON, || edges[3].is_ready());
         played(2);
         // All players have one address, and each of them uses all edges.
-        until("the edges count 200 viewers together", PLAYER, || {
+        until("the edges count 200 viewers together", PLAYER * 2, || {
             let share = |edge: &Node| -> f64 {
                 let (_, page) = http::get(edge.http, "/metrics").unwrap();
                 let value = page

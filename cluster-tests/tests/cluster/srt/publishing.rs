@@ -175,6 +175,7 @@ fn a_second_encoder_stands_by_and_a_lost_one_frees_its_name() {
 mod needs_system {
     use selvage_cluster_tests::lab::obs::Obs;
     use selvage_cluster_tests::lab::peer::program;
+    use selvage_cluster_tests::lab::until_costly;
     use selvage_cluster_tests::lab::{Process, ports};
 
     use super::*;
@@ -224,7 +225,10 @@ mod needs_system {
             "live/k-7Qm4vT",
             Some(("", "ten-or-more-characters")),
         );
-        site.edges[0].until("/streams/live/amy", |it| it["video"]["width"] == 320);
+        until_costly("OBS has started and publishes", PLAYER, || {
+            let (_, stream) = site.edges[0].ask("GET /streams/live/amy");
+            (stream["video"]["width"] == 320).then_some(())
+        });
         let played = decode(
             Ffmpeg::Legacy,
             &format!("rtmp://{}/live/amy", site.public(1)),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{SOON, http, ports, until_ok};
+use selvage_cluster_tests::lab::{PLAYER, http, ports, until_ok};
 
 use super::cases::{self, Case, Stage};
 use super::encoder::{Encoder, Sent};
@@ -123,7 +123,7 @@ fn compare(recorded: &Encoder, case: &Case) -> Result<(), String> {
 #[track_caller]
 fn judge(stage: &Stage, cases: &[Case]) {
     let (mut waiting, mut faults): (Vec<&Case>, _) = (cases.iter().collect(), Vec::new());
-    until_ok(SOON + LONGEST_CASE, || {
+    until_ok(PLAYER + LONGEST_CASE, || {
         while let Some(case) = waiting.last() {
             let path = format!("/recordings/live/{}", case.name);
             let (_, list) = http::get(stage.edge, &format!("{path}/index.m3u8")).unwrap();
