@@ -385,7 +385,8 @@ mod tests {
             let [deleted, loaded] = answers(rules, requests).await;
             assert!(deleted.contains(" 403 "), "{rules}: {deleted}");
             assert!(deleted.contains("may = [\"delete\"]"), "{deleted}");
-            assert!(loaded.contains(" 404 "), "{rules}: {loaded}");
+            // The gate has allowed the download, and this edge has no origin.
+            assert!(loaded.contains(" 503 "), "{rules}: {loaded}");
         }
     }
 
