@@ -103,13 +103,13 @@ impl Films {
         }))
     }
 
-    /// The film that a stream names, or [`Found::Preparing`] after [`PATIENCE`].
+    /// Looks up the VOD file of a stream. Returns [`Found::Preparing`] if that takes longer than [`PATIENCE`].
     pub(crate) async fn find(&self, key: &StreamKey) -> Found {
         let found = tokio::time::timeout(PATIENCE, self.wait_for(key));
         found.await.unwrap_or(Found::Preparing)
     }
 
-    /// The film that a stream names, however long its index takes.
+    /// Looks up the VOD file of a stream, and waits for its index without a timeout.
     async fn wait_for(&self, key: &StreamKey) -> Found {
         if self.0.apps.is_none() && name(&key.path()).is_none() {
             return Found::Nothing;

@@ -87,7 +87,7 @@ pub(crate) struct Found {
     pub(crate) is_growing: bool,
     /// There is a film or recording of this name that cannot be played, and why. The timeline is empty then.
     pub(crate) unplayable: Option<Arc<str>>,
-    /// A later request may succeed: `unplayable` names a failure, or no origin has answered.
+    /// The lookup has failed, and may succeed later. `unplayable` has the reason, or is `None` if no origin has answered.
     pub(crate) is_unavailable: bool,
 }
 

@@ -19,7 +19,7 @@ use super::{Audience, Client, Found, Library, PATIENCE};
 /// How long other origins may take once the answers have what the catalog lists.
 pub(super) const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How long the first answer may take if no earlier list can stand in for it. A busy origin needs more than [`PATIENCE`].
+/// The timeout for the first origin's answer if the edge has no cached list. A busy origin can take several seconds.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
