@@ -163,6 +163,7 @@ fn a_member_that_loses_its_edge_stays_and_is_introduced_at_the_next_one() {
     let amy = Person::started("amy", &moving);
     let mut bob = Person::joins(&mut cluster, 1, &spec, "bob");
     amy.meets(&bob);
+    bob.meets(&amy);
     cluster.edges[0].process.kill();
     bob.process.say("still there?");
     until("the neighbours are still connected", SOON, || {

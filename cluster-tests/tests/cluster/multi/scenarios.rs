@@ -168,7 +168,8 @@ fn a_server_that_falls_silent_repeats_nothing(scene: &Scene) {
     amy.until(1, "primary 1");
     assert_eq!(amy.ask("update open/b", "update"), "updated 2");
     assert_eq!(amy.ask("call add", "add "), "add = 3");
-    assert_eq!(amy.lines("added"), ["added(1)", "added(2)", "added(3)"]);
+    // In Rust, different tasks report the result and the broadcast.
+    assert_eq!(amy.until(3, "added"), ["added(1)", "added(2)", "added(3)"]);
     // A switch without pending requests makes the client send the internal one.
     let before = amy.lines("up 0").len();
     first.hold(false);

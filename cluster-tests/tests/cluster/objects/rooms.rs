@@ -10,7 +10,7 @@ use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::object::Batch;
-use selvage_cluster_tests::lab::{Cluster, Settings, ports, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, Settings, ports, until};
 
 use crate::access::stage::{SIGNING_SECRET, token};
 
@@ -380,6 +380,10 @@ fn operations_begin_when_the_last_origin_is_updated() {
     let file = Settings::new("[objects]\nwrite_wait = '2s'\n");
     let edge = Node::edge(0, &addrs, &file.args());
     let old_edge = Node::lasting_edge_as(&earlier, 1, &addrs, &[]);
+    // The first election may take longer than a write waits.
+    for node in origins.iter().chain([&edge, &old_edge]) {
+        until("every node is ready", SOON, || node.is_ready());
+    }
     let (mut amy, mut flash) = (
         Guest::following(edge.addr, 1, ""),
         Guest::plain(old_edge.addr, "show"),

@@ -111,7 +111,8 @@ impl Watched {
         until("the edge has all links", SOON, || {
             edge.links() == origins.len()
         });
-        let live = Live::publish(edge.addr, "live", &edge.id, Pace::default());
+        // An edge can repeat 8 s of media, which a faster publisher uses up during a slow handover.
+        let live = Live::publish(edge.addr, "live", &edge.id, Pace::real());
         let viewer = Viewer::play(edge.addr, "live", &edge.id);
         until("the viewer watches", SOON, || viewer.count() > 5);
         Self { live, viewer, edge }

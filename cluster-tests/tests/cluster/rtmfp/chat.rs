@@ -175,8 +175,10 @@ fn only_clients_with_the_key_are_introduced_if_a_rule_says_so() {
     amy.is_with(&bob);
     bob.is_with(&amy);
     assert!(!eve.was_told(&format!("joined {}", amy.id)));
-    let said = cluster.edges[0].process.stderr();
-    assert!(said.contains("not introduced to others"), "{said}");
+    until("the edge logs the refusal", SOON, || {
+        let said = cluster.edges[0].process.stderr();
+        said.contains("not introduced to others")
+    });
 }
 
 #[test]

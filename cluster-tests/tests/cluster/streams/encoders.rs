@@ -159,7 +159,9 @@ fn media_that_follow_publish_without_waiting_reach_every_viewer() {
 
 #[test]
 fn an_encoder_that_ignores_its_refusal_is_disconnected() {
-    let cluster = Cluster::start(1, 1);
+    // The holder keeps its name even if it stalls while another client asks for it.
+    let settings = Settings::new("publish.timeout = '1h'");
+    let cluster = Cluster::start_with(1, 1, &settings.args());
     let _holder = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     let mut deaf = Raw::connect_from_elsewhere(cluster.edges[0].addr, "live").unwrap();
     let stream = deaf.create_stream().unwrap();
@@ -170,11 +172,10 @@ fn an_encoder_that_ignores_its_refusal_is_disconnected() {
         frames.tick();
         deaf.send(kind::AUDIO, stream, 0, &[0xaf, 1, 7]).is_err()
     });
-    let log = cluster.edges[0].process.stderr();
-    assert!(
-        log.contains("another publisher holds the name, and is alive"),
-        "{log}"
-    );
+    until("the log has the reason", SOON, || {
+        let log = cluster.edges[0].process.stderr();
+        log.contains("another publisher holds the name, and is alive")
+    });
 }
 
 #[test]
@@ -280,13 +281,17 @@ fn a_client_that_exceeds_a_limit_learns_which() {
     let told = description(&mut painter);
     assert!(told.contains("8388608"), "{told}");
     until_closed(painter.socket(), SOON);
-    let log = cluster.edges[0].process.stderr();
-    assert!(log.contains("262144") && log.contains("8388608"), "{log}");
+    until("the log names both limits", SOON, || {
+        let log = cluster.edges[0].process.stderr();
+        log.contains("262144") && log.contains("8388608")
+    });
 }
 
 #[test]
 fn the_log_explains_a_missing_picture() {
-    let cluster = Cluster::start(1, 1);
+    // The holder keeps its name even if it stalls while another client asks for it.
+    let settings = Settings::new("publish.timeout = '1h'");
+    let cluster = Cluster::start_with(1, 1, &settings.args());
     let edge = cluster.edges[0].addr;
     let log = || cluster.edges[0].process.stderr();
     let _viewer = Viewer::play(edge, "live", "nobody");
@@ -319,7 +324,8 @@ fn the_log_explains_a_missing_picture() {
 fn an_encoder_at_a_busy_edge_loses_nothing_and_its_end_is_noticed() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("edge.toml");
-    std::fs::write(&file, "shards = 1\n").unwrap();
+    // The holder keeps its name even if it stalls while another client asks for it.
+    std::fs::write(&file, "shards = 1\npublish.timeout = '1h'\n").unwrap();
     let cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
     let edge = cluster.edges[0].addr;
     let load = format!("bench publishers --addr {edge} --streams 40 --bits 150000");
@@ -408,11 +414,10 @@ mod needs_system {
         for encoder in &mut encoders {
             until("the encoder ends", PLAYER, || encoder.ended().is_some());
         }
-        let log = cluster.edges[0].process.stderr();
-        assert!(
-            log.contains("no origin has taken it for publish.keep"),
-            "{log}"
-        );
+        until("the log has the reason", SOON, || {
+            let log = cluster.edges[0].process.stderr();
+            log.contains("no origin has taken it for publish.keep")
+        });
     }
 
     #[test]
@@ -446,7 +451,9 @@ mod needs_system {
             until(&format!("{name} has ended"), PLAYER, || {
                 encoder.ended().is_some()
             });
-            assert!(viewer.count() > 0, "{name}: {}", encoder.tail());
+            // An encoder can end before its first frame has reached the other edge.
+            let what = format!("the viewer of {name} has media: {}", encoder.tail());
+            until(&what, SOON, || viewer.count() > 0);
             // An encoder that sends none of the commands counts as lost.
             if *name != "nothing" {
                 until(&format!("the viewer of {name} is told"), SOON, || {

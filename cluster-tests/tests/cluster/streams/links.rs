@@ -71,7 +71,9 @@ fn an_edge_reaches_an_origin_through_another_until_the_direct_path_works() {
         viewer.until_got(&live.newest());
     };
     plays_on();
-    assert!(says(&cluster.origins[1], "granted"));
+    until("the second origin has the stream", SOON, || {
+        says(&cluster.origins[1], "granted")
+    });
 
     drop(path);
     plays_on();

@@ -436,7 +436,9 @@ fn pace_of(key_bytes: u32) -> Pace {
 
 #[test]
 fn a_standby_with_the_same_token_takes_over_without_a_gap_for_viewers() {
-    let cluster = Cluster::start(3, 2);
+    // The holder keeps its name even if it stalls while another client asks for it.
+    let settings = Settings::new("publish.timeout = '1h'");
+    let cluster = Cluster::start_with(3, 2, &settings.args());
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     for (round, (first, second)) in [(0, 1), (0, 0), (1, 0)].into_iter().enumerate() {
         let name = format!("stood{round}");
