@@ -191,8 +191,9 @@ mod needs_system {
             Process::spawn("ffmpeg", &place.place(&ffmpeg))
         };
         refused(publish_from(&here, "live/a"), "A key is needed to publish");
-        let said = edge.stderr();
-        assert!(said.contains("access.open"), "{said}");
+        until("the log names the setting", SOON, || {
+            edge.stderr().contains("access.open")
+        });
 
         let key = until_costly("a key is issued", PLAYER, || {
             let issued = tell(host.place(&selvage()), "key new studio", admin);

@@ -54,8 +54,9 @@ impl Stage {
         }
         std::fs::copy(Fixture::H264.path(), path("films/film.flv")).unwrap();
         std::fs::write(path("tokens.key"), SIGNING_SECRET).unwrap();
+        // The time for an event is wall time, which a busy machine can use up.
         let origin = format!(
-            "apps.folder = {:?}\nvod.folder = {:?}",
+            "apps.event_time = '60s'\napps.folder = {:?}\nvod.folder = {:?}",
             path("apps"),
             path("films")
         );

@@ -634,8 +634,12 @@ mod needs_system {
 
         drop(renamed);
         drop(viewer);
-        for call in ["call=publish_done", "call=play_done", "call=record_done"] {
-            until(call, SOON, || back_end.has(0, call));
+        until("call=play_done", SOON, || back_end.has(0, "call=play_done"));
+        // The publish of "paid" has ended too, so the name matters.
+        for call in ["call=publish_done", "call=record_done"] {
+            until(call, SOON, || {
+                back_end.find(0, &[call, "name=old"]).is_some()
+            });
         }
 
         // nginx itself asks the same back end.

@@ -30,6 +30,8 @@ fn beside_a_stream(settings: &str, test: impl FnOnce(&Served)) {
     let edge = &served.cluster.edges[0];
     let live = Live::publish(edge.addr, "live", "a", Pace::real());
     let viewer = Viewer::play(edge.addr, "live", "a");
+    // A viewer that joins at a later key frame never gets the message that is newest now.
+    until("the viewer has joined", SOON, || viewer.count() > 0);
     viewer.until_got(&live.newest());
     test(&served);
     live.go_on(2);

@@ -215,6 +215,10 @@ fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
     let live = Live::publish(edges[0].addr, "live", "a", Pace::real());
     live.go_on(50);
     let viewers = [0, 1, 1].map(|edge| Viewer::play(edges[edge].addr, "live", "a"));
+    // Viewers begin at the newest key frame, so at first the three may have got less than was published.
+    until("each viewer has half of the stream", SOON, || {
+        viewers.iter().all(|it| 2 * it.count() > live.count())
+    });
     let last = live.sent().pop().expect("something was sent");
     for viewer in &viewers {
         viewer.until_got(&last);
@@ -409,9 +413,10 @@ fn consoles_call_over_rtmp() {
     until("the client is called", SOON, || caller.has("hear \"you\""));
     assert_eq!(answers[5]["code"], "NetConnection.Call.Failed");
     assert_eq!(answers[6]["data"]["instances"], 1);
-    // A reload leaves clients connected.
-    caller.call("version", []);
-    until("the script answers", SOON, || caller.has("version = 1"));
+    // A reload leaves clients connected. A call fails while the instance starts again.
+    until("the script answers", SOON, || {
+        super::served::ask(&caller, "version", &[]) == "version = 1"
+    });
     // An invalid script is named, and changes nothing.
     let script = administered.folder.path().join("apps/chat/main.asc");
     std::fs::write(script, "application.onConnect = ;").unwrap();

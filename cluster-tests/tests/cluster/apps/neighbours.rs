@@ -175,6 +175,8 @@ fn beside_wild_scripts() -> (Times, Times) {
     let calm = served.connect(0, "calm");
     let live = Live::publish(served.cluster.edges[0].addr, "live", "a", Pace::real());
     let viewer = Viewer::play(served.cluster.edges[1].addr, "live", "a");
+    // A viewer that joins at a later key frame never gets the message that is newest now.
+    until("the viewer has joined", SOON, || viewer.count() > 0);
     viewer.until_got(&live.newest());
 
     let mut first = 0;

@@ -375,8 +375,11 @@ fn a_second_dev_cluster_takes_free_ports_and_reports_them() {
     for (one, other) in addrs[0].iter().zip(&addrs[1]) {
         assert_ne!(one, other);
     }
-    let said = trials.each_ref().map(Process::stderr).concat();
-    assert!(said.contains("port 19350 is in use"), "{said}");
+    // The addresses come through another pipe, which may be read first.
+    until("the port in use is reported", SOON, || {
+        let said = trials.each_ref().map(Process::stderr).concat();
+        said.contains("port 19350 is in use")
+    });
     // A configured port is never replaced by another one.
     let port = addrs[0][0].port().to_string();
     let refused = run(&["dev", "--bind", &host, "--rtmp-port", &port]);

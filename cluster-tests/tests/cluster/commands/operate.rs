@@ -9,7 +9,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::Finished;
 use selvage_cluster_tests::lab::{
-    Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until_costly,
+    Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until, until_costly, until_ok,
 };
 
 #[test]
@@ -26,17 +26,19 @@ fn pages_of_a_cluster() -> Vec<String> {
         .map(|_| Viewer::play(cluster.edges[1].addr, "live", "a"))
         .collect();
     live.go_on(50);
+    // Viewers begin at the newest key frame, so at first the three may have got less than was published.
+    until("each viewer has half of the stream", SOON, || {
+        viewers.iter().all(|it| 2 * it.count() > live.count())
+    });
     let last = live.sent().pop().expect("something was sent");
     for viewer in &viewers {
         viewer.until_got(&last);
     }
 
-    let ingest = scrape(&cluster.edges[0]);
+    let ingest = scrape_with(&cluster.edges[0], "selvage_streams{role=\"published\"} 1");
     assert_eq!(sum(&ingest, "selvage_connections{protocol=\"rtmp\"}"), 1.0);
-    assert_eq!(sum(&ingest, "selvage_streams{role=\"published\"}"), 1.0);
     assert!(sum(&ingest, "selvage_media_frames_published_total") >= 50.0);
-    let playout = scrape(&cluster.edges[1]);
-    assert_eq!(sum(&playout, "selvage_viewers"), 3.0);
+    let playout = scrape_with(&cluster.edges[1], "selvage_viewers 3");
     assert_eq!(sum(&playout, "selvage_origins_reachable"), 3.0);
     let delivered = sum(&playout, "selvage_media_delivery_seconds_count");
     assert!(delivered >= 1.0, "{delivered} deliveries");
@@ -49,18 +51,17 @@ fn pages_of_a_cluster() -> Vec<String> {
     };
     assert!(bytes(&playout, "out") > bytes(&ingest, "in"), "fanned out");
 
-    // On a busy machine, there may be an election at any time.
-    let origins = until_costly("all origins know one leader", SOON, || {
-        let pages: Vec<_> = cluster.origins.iter().map(scrape).collect();
+    // On a busy machine, there may be an election at any time, and a follower may apply the claim late.
+    let with_claim = |origin| scrape_with(origin, "selvage_ledger_entries{kind=\"stream\"} 1");
+    let origins = until_costly("the origins have one leader and both edges", SOON, || {
+        let pages: Vec<_> = cluster.origins.iter().map(with_claim).collect();
         let all = |name: &str| pages.iter().map(|page| sum(page, name)).sum::<f64>();
         let counts = ["selvage_raft_leader", "selvage_raft_leader_known"].map(all);
-        (counts == [1.0, 3.0]).then_some(pages)
+        (counts == [1.0, 3.0] && all("selvage_edges_attached") == 2.0).then_some(pages)
     });
     let all = |name: &str| origins.iter().map(|page| sum(page, name)).sum::<f64>();
     assert_eq!(all("selvage_raft_members{role=\"voter\"}"), 9.0);
     assert_eq!(all("selvage_origin_streams_published"), 1.0);
-    assert_eq!(all("selvage_edges_attached"), 2.0);
-    assert_eq!(all("selvage_ledger_entries{kind=\"stream\"}"), 3.0);
     for disk in ["append", "sync"] {
         assert!(all(&format!("selvage_raft_{disk}_seconds_count")) >= 3.0);
     }
@@ -94,9 +95,12 @@ fn pages_with_streams() -> [String; 2] {
     let viewers = [watch("a"), watch("a"), watch("b")];
     for (live, viewer) in lives.iter().zip([&viewers[0], &viewers[2]]) {
         live.go_on(20);
+        // A viewer that joins at a later key frame never gets the message that is newest now.
+        until("the viewer has joined", SOON, || viewer.count() > 0);
         viewer.until_got(&live.sent().pop().expect("something was sent"));
     }
-    let page = scrape(&cluster.edges[1]);
+    let both = format!("selvage_stream_viewers{} 2", series("a"));
+    let page = scrape_with(&cluster.edges[1], &both);
     let viewing = |page: &str, name| sum(page, &format!("selvage_stream_viewers{}", series(name)));
     assert_eq!((viewing(&page, "a"), viewing(&page, "b")), (2.0, 1.0));
     let page = scrape(&cluster.origins[0]);
@@ -230,6 +234,15 @@ fn scrape(node: &Node) -> String {
     let (status, page) = http::get(node.http, "/metrics").expect("a page");
     assert_eq!(status, 200);
     page
+}
+
+/// Waits for a page with this line. A scrape does not update values that take more than a second to read.
+#[track_caller]
+fn scrape_with(node: &Node, line: &str) -> String {
+    until_ok(SOON, || match scrape(node) {
+        page if page.lines().any(|it| it == line) => Ok(page),
+        page => Err(format!("no {line} in {page}")),
+    })
 }
 
 /// The sum of all samples that start with this text.

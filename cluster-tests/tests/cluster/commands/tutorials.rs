@@ -32,12 +32,17 @@ mod needs_system {
         }
     }
 
+    /// Waits for the line, because the addresses on standard output may be read before standard error.
     fn printed(server: &Process, label: &str) -> String {
-        let said = server.stderr();
-        let value = said
-            .lines()
-            .find_map(|line| line.trim().strip_prefix(label));
-        value.unwrap().trim().to_owned()
+        until_ok(SOON, || {
+            let said = server.stderr();
+            let value = said
+                .lines()
+                .find_map(|line| line.trim().strip_prefix(label));
+            value
+                .map(|it| it.trim().to_owned())
+                .ok_or_else(|| format!("no {label} in {said}"))
+        })
     }
 
     fn plays(url: &str) -> String {

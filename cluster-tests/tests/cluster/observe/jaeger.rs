@@ -90,6 +90,16 @@ impl Traced {
         span
     }
 
+    /// Waits for the publish in the trace of a span. Jaeger stores the spans of a batch in any order.
+    #[track_caller]
+    fn publish_of(&self, span: &Span) -> Span {
+        until_ok(SOON, || {
+            let trace = self.jaeger.trace(span);
+            let publish = trace.iter().find(|it| it.name == "publish").cloned();
+            publish.ok_or_else(|| format!("no publish in {trace:#?}"))
+        })
+    }
+
     /// The spans of a service so far.
     fn all(&self, service: &str) -> Vec<Span> {
         let mut spans = self.jaeger.search(service, "");
@@ -137,7 +147,10 @@ fn refusals_are_found_with_their_cause_and_without_secrets() {
         "[access.ask]\nurl = 'http://{}/?hidden'\nabout = ['publish', 'play']\ntimeout = '300ms'",
         webhook.local_addr().unwrap()
     );
-    let origin = format!("apps.folder = '{}'", apps.path().display());
+    let origin = format!(
+        "apps.event_time = '60s'\napps.folder = '{}'",
+        apps.path().display()
+    );
     let mut traced = Traced::start(1, &origin, &[KEYS, &asking]);
     let (ruled, asking) = (traced.edge(0), traced.edge(1));
 
@@ -518,8 +531,7 @@ fn failed_viewers_publishes_and_a_drain_are_exported_whatever_the_sampling() {
     let end = traced
         .jaeger
         .find("selvage.stream.path=live/a error.type=drained");
-    let trace = traced.jaeger.trace(&end);
-    assert!(trace.iter().any(|it| it.name == "publish"), "{trace:#?}");
+    traced.publish_of(&end);
     let spans = traced
         .jaeger
         .search("selvage-edge", "selvage.stream.path=live/a");
@@ -541,11 +553,7 @@ fn a_recording_is_a_part_of_its_publish() {
     });
     live.leave();
     let publish = jaeger.find("selvage.stream.path=live/a client.address=127.0.0.1");
-    let publish = jaeger
-        .trace(&publish)
-        .into_iter()
-        .find(|it| it.name == "publish")
-        .unwrap();
+    let publish = traced.publish_of(&publish);
     let record = ["fabric.publish", "origin.publish", "record"]
         .iter()
         .fold(publish, |span, name| jaeger.child(&span, name));

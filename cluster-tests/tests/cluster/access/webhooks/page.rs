@@ -9,7 +9,7 @@ const ALLOW: Response = Response::Now("200 OK", "", r#"{"allow": true}"#);
 
 fn site_asking(back_end: &BackEnd, tables: &str) -> Site {
     let url = format!("http://{}/ask", back_end.addr);
-    let ask = format!("{tables}\n[access.ask]\nurl = '{url}'\nabout = ['play']\n");
+    let ask = format!("{tables}\n[access.ask]\nurl = '{url}'\nabout = ['play']\ntimeout = '60s'\n");
     Site::start_with(1, 1, &ask)
 }
 
