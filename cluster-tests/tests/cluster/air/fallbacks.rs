@@ -62,6 +62,7 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     let mut encoders = names.map(|name| publish(&site.cluster.url(0, "live", name)));
     let viewers = names.map(|name| Viewer::play(site.public(0), "live", name));
     for name in names {
+        site.until_fallback_is_ready(&format!("live/{name}"));
         until_on_air(&site.edges[0], &format!("live/{name}"), "main");
     }
     encoders[..2].iter_mut().for_each(Process::kill);
@@ -126,12 +127,13 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
     until_viewers_are_told(&site, other, false);
 
     site.cluster.edges[worker].process.kill();
-    let stream = until_on_air(&site.edges[other], "live/a", "fallback");
+    until_on_air(&site.edges[other], "live/a", "fallback");
     until_viewers_are_told(&site, other, true);
-    assert_eq!(
-        stream["video"],
-        json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000})
-    );
+    // The interval is known only after the second key frame, which is later than the frame rate.
+    let video = json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000});
+    until_stream(&site.edges[other], "live/a", |it| {
+        it["source"] == "fallback" && it["video"] == video
+    });
     until("no FFmpeg runs", PLAYER, || site.children().is_empty());
     assert_eq!(
         site.until_job("slate", |it| it["state"] == "running")["error"],
@@ -164,6 +166,7 @@ fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
     let site = Site::start_with(1, 1, &format!("{}{rule}", with_ffmpeg()));
     let (viewer, began) = (Viewer::play(site.public(0), "live", "a"), Instant::now());
     let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    site.until_fallback_is_ready("live/a");
     until_on_air(&site.edges[0], "live/a", "main");
     let until_fallback = |is_neutral: bool| {
         until_stream(&site.edges[0], "live/a", |it| {
@@ -190,6 +193,7 @@ fn the_fallback_stays_on_air_without_a_majority() {
     );
     let viewer = Viewer::play(site.public(0), "live", "a");
     let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    site.until_fallback_is_ready("live/a");
     until_on_air(&site.edges[0], "live/a", "main");
     encoder.kill();
     let carrier = until_on_air(&site.edges[0], "live/a", "fallback")["origin"].clone();
@@ -223,7 +227,8 @@ fn one_server_covers_a_stream_with_a_push() -> [Duration; 2] {
     until_stream(&server.api, "live/pushed", |it| {
         it["seconds"].as_u64() >= Some(6)
     });
-    assert_eq!(len(&server.api.must("GET /jobs")["rules"]), 1);
+    // The default fallback is listed while it covers a pause of the encoder.
+    server.api.until("/jobs", |it| len(&it["rules"]) == 1);
 
     other.kill();
     let pauses = [Process::freeze, Process::kill].map(|fail| {

@@ -6,7 +6,7 @@ use std::path::Path;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode, publish};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Finished, PLAYER, Process, numbered, until};
+use selvage_cluster_tests::lab::{Finished, PLAYER, Process, SOON, numbered, until, until_ok};
 use serde_json::{Value, json};
 
 use super::{poster_file, view};
@@ -92,7 +92,12 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
             .is_empty()
     );
     assert_eq!(view(server.rtmp, "/live/choir/@120p/live.m3u8").status, 403);
-    let shown = tell("show choir");
+    // The fallback goes on air whenever the camera pauses for 1.3 s.
+    let shown = until_ok(SOON, || {
+        let shown = tell("show choir");
+        let is_live = line(&shown, "Channel").contains("live");
+        if is_live { Ok(shown) } else { Err(shown) }
+    });
     for (label, expected) in [
         ("Channel", "private, live"),
         ("Camera", "running"),
@@ -160,9 +165,13 @@ fn a_channel_that_plays_its_fallback_is_not_shown_as_live() {
     let until_state = |source: &str, state: &str| {
         let is_meant = |it: &Value| it["channels"][0]["source"] == source;
         server.api.until("/channels", is_meant);
-        assert!(line(&tell("list"), "choir").starts_with(state));
-        let shown = tell("show choir");
-        assert_eq!(line(&shown, "Channel"), format!("choir (public, {state})"));
+        // A pause of the encoder can put the fallback on air between two commands.
+        until_ok(SOON, || {
+            let (listed, shown) = (tell("list"), tell("show choir"));
+            let has_state = line(&listed, "choir").starts_with(state)
+                && line(&shown, "Channel") == format!("choir (public, {state})");
+            has_state.then_some(()).ok_or(format!("{listed}{shown}"))
+        });
     };
     let mut encoder = publish(Fixture::H264, &url);
     until_state("main", "live");

@@ -294,12 +294,14 @@ fn five_hundred_idle_rules_cross_a_link_once_while_jobs_come_and_go() {
     until("the edge is ready", SOON, || edge.is_ready());
     let _viewer = play(Raw::connect(edge.addr, "cams"), ["gone".to_owned()]);
     let refusals = || recorder.refusals.load(Ordering::Relaxed);
-    until("a plan has arrived", PLAYER, || refusals() == 1);
+    until("a plan has arrived", PLAYER, || refusals() >= 1);
 
     // The rules have about 150 kB.
-    let before = valve.passed();
+    let (before, refused) = (valve.passed(), refusals());
     assert!(before > 200_000, "{before}");
-    until("further plans have arrived", PLAYER, || refusals() == 2);
+    until("further plans have arrived", PLAYER, || {
+        refusals() > refused
+    });
     stays(
         "the rules are not sent again",
         Duration::from_secs(1),

@@ -10,7 +10,7 @@ use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until, until_ok};
 use serde_json::json;
 
 use super::platform::Platform;
@@ -201,12 +201,13 @@ fn a_push_follows_redirects_and_reconnect_requests_to_listed_hosts_without_losin
     );
     first.request(&format!("//{}/second", second.addr), false);
     until("the push has moved", SOON, || video(&second, 0).len() > 5);
-    let times = [video(&first, 0), video(&second, 0)].concat();
-    let steps: Vec<_> = times.windows(2).map(|it| it[1].time - it[0].time).collect();
-    assert!(
-        steps.iter().all(|it| (1..steps[0] * 3 / 2).contains(it)),
-        "{steps:?}"
-    );
+    // Each connection has its own thread, so the last frames of the first one may be noted later.
+    until_ok(SOON, || {
+        let times = [video(&first, 0), video(&second, 0)].concat();
+        let steps: Vec<_> = times.windows(2).map(|it| it[1].time - it[0].time).collect();
+        let is_whole = steps.iter().all(|it| (1..steps[0] * 3 / 2).contains(it));
+        is_whole.then_some(()).ok_or(format!("{steps:?}"))
+    });
 
     second.request("/third", true);
     until("the push has moved again", SOON, || {

@@ -78,6 +78,16 @@ impl Site {
         job["error"]["message"].as_str().unwrap().to_owned()
     }
 
+    /// Waits until the worker of a stream's fallback has seen the encoder. It does not cover an earlier failure.
+    #[track_caller]
+    pub(crate) fn until_fallback_is_ready(&self, stream: &str) {
+        self.observer().until("/jobs", |all| {
+            let rules = all["rules"].as_array().into_iter().flatten();
+            let mut jobs = rules.filter_map(|it| it["jobs"].as_array()).flatten();
+            jobs.any(|it| it["stream"] == stream && it["state"] == "idle")
+        });
+    }
+
     /// Waits until a rule has no job.
     #[track_caller]
     pub(super) fn until_no_job(&self, rule: &str) {

@@ -137,6 +137,7 @@ fn sources(timeouts: Timeouts) {
     let edge = scene.site.public(0);
     let cameras = ["a", "b"].map(|name| Camera::start(edge, name));
     let _backup = Camera::start(edge, "a?priority=2");
+    scene.site.until_fallback_is_ready("live/b");
     scene
         .api
         .until("/streams/live/b", |it| it["seconds"].as_u64() >= Some(3));

@@ -116,6 +116,8 @@ fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
         Live::publish(elsewhere, "live", "a", Pace::real()),
     );
     let [stays, goes] = [elsewhere, site.public(1)].map(|edge| Viewer::play(edge, "live", "a"));
+    // A viewer is listed before its first frame, and its line in the log must count bytes.
+    until("the viewer gets media", SOON, || goes.count() > 0);
     let all = api.until("/clients", |it| len(&it["clients"]) == 3);
     let (id, address) = (
         all["clients"][2]["id"].as_str().unwrap(),
@@ -143,6 +145,9 @@ fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
         !is_refused(0) && !is_refused(1)
     });
     assert_eq!(len(&api.must("GET /bans")["bans"]), 0);
+    until("the log has the end of the play", SOON, || {
+        site.cluster.edges[1].process.stderr().contains("play ends")
+    });
     let log = site.cluster.edges[1].process.stderr();
     let ended = log.lines().find(|line| line.contains("play ends")).unwrap();
     assert!(

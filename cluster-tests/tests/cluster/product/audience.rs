@@ -96,9 +96,7 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
         (&json!(true), &Value::Null)
     );
 
-    let nodes = api.must("GET /nodes");
-    let mut origins = nodes["origins"].as_array().unwrap().iter();
-    let leader = origins.position(|it| it["role"] == "leader").unwrap();
+    let leader = site.leader();
     site.cluster.origins[leader].process.kill();
     let seconds = |it: &Value| it["seconds"].as_u64().unwrap();
     let continued = eventually(&api, LATEST, |it| seconds(it) >= seconds(&counted) + 10);

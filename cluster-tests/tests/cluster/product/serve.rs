@@ -42,6 +42,10 @@ impl Server {
         let words = format!("serve --rtmp {any} --http {any} --admin {admin} {flags}");
         let mut process = start(folder, words.trim_end());
         let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
+        // The greeting precedes the addresses, but another thread reads its pipe. The token is its last field.
+        until("the greeting has arrived", SOON, || {
+            process.stderr().contains("\n  Token ")
+        });
         let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
         let token = token.trim().to_owned();
         Self {
@@ -185,7 +189,7 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
     assert!(file.len() as u64 > Fixture::H264.path().metadata().unwrap().len());
     let viewer = Viewer::play(edge.addr, "live", "main");
     publish(edge.addr, &key).well("ffmpeg");
-    assert!(viewer.count() > 0);
+    until("the viewer gets media", SOON, || viewer.count() > 0);
 }
 
 #[test]

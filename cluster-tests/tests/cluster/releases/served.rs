@@ -80,6 +80,10 @@ fn recorded() -> Vec<FrameId> {
 /// Lets a release fill a data folder. `written` gets that folder, and the stream key that only the first start prints.
 fn write_data(launch: Launch, written: &Path) {
     let server = Server::start(launch, tempfile::tempdir().unwrap());
+    // The key precedes the addresses, but another thread reads its pipe.
+    until("the key has arrived", SOON, || {
+        server.process.stderr().contains("Stream key")
+    });
     let printed = server.process.stderr();
     let mut lines = printed.lines().map(str::trim);
     let key = lines.find_map(|line| line.strip_prefix("Stream key"));
