@@ -41,6 +41,14 @@ fn get(edge: SocketAddr, path: &str) -> (u16, String) {
     http::get(edge, path).unwrap()
 }
 
+/// Waits until `live/a` has a playlist. A single request waits only 10 s for the publisher and its first segment.
+#[track_caller]
+fn until_listed(edge: SocketAddr) {
+    until("there is a playlist", PLAYER, || {
+        get(edge, "/live/a/index.m3u8").0 == 200
+    });
+}
+
 /// The segments of a playlist, and the lines that are about them.
 fn segments_of(playlist: &str) -> Vec<String> {
     let lines = playlist.lines().filter(|line| !line.starts_with('#'));
@@ -52,6 +60,7 @@ fn ffmpeg_plays_hls_at_every_edge_and_all_have_the_same_files() {
     let cluster = Cluster::start(1, 3);
     let edges: Vec<SocketAddr> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", edges[0]));
+    until_listed(edges[0]);
     plays(&format!("http://{}/live/a/index.m3u8", edges[0]), 100);
     // The second edge begins to read the stream now, and the third when the others have dropped its beginning.
     plays(&format!("http://{}/live/a/live.m3u8", edges[1]), 100);
@@ -239,6 +248,7 @@ fn players_may_use_http_2_over_tls() {
         Fixture::H264,
         &format!("rtmp://{}/live/a", cluster.edges[0].addr),
     );
+    until_listed(cluster.edges[0].addr);
     let mut curl = program("curl", "curl");
     curl.args(["--silent", "--show-error", "--insecure", "--http2"]);
     curl.args(["--write-out", "%{http_version} %{http_code}"]);

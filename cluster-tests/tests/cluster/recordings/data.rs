@@ -137,8 +137,13 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
                 && video_frames(file).len() >= 24
         });
         let path = format!("/recordings/live/{name}");
-        let (status, playlist) = http::get(edge, &format!("{path}/index.m3u8")).unwrap();
-        assert_eq!(status, 200, "{playlist}");
+        // The file includes the unfinished segment. The playlist has only finished ones.
+        let playlist = until_ok(SOON, || {
+            match http::get(edge, &format!("{path}/index.m3u8")).unwrap() {
+                (200, playlist) => Ok(playlist),
+                (status, why) => Err(format!("{path}: {status} {why}")),
+            }
+        });
         let segments: Vec<_> = playlist.lines().filter(|it| !it.starts_with('#')).collect();
         assert_eq!(segments.len(), 1, "{playlist}");
         http::get_bytes(edge, &format!("{path}/{}", segments[0])).unwrap();

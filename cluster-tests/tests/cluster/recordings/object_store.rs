@@ -241,7 +241,10 @@ fn recordings_move_to_a_bucket_that_was_away_and_are_played_from_there() {
     let mut delete = selvage();
     delete.args(["record", "delete", "live/кино", "--admin", &admin]);
     Process::spawn("delete", &delete).wait(SOON).well("delete");
-    assert_eq!(store.objects(), Vec::<String>::new());
+    // The command waits only 3 s for the store.
+    until_costly("the store has no segment", SOON, || {
+        store.objects().is_empty().then_some(())
+    });
     let said = origin.stderr();
     assert!(!said.contains(SECRET), "{said}");
 }

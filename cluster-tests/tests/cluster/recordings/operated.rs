@@ -50,7 +50,7 @@ impl Operated {
         let addrs: Vec<_> = origins.iter().map(|it| it.addr).collect();
         let mut edge = Node::lasting_edge_as(launch, 0, &addrs, &["--admin", &ports::any()]);
         until("all nodes are ready", SOON, || {
-            origins.iter().all(Node::is_ready) && edge.links() == origins.len()
+            origins.iter().all(Node::is_ready) && edge.links() >= origins.len()
         });
         Self {
             edge: edge.addr,

@@ -26,7 +26,10 @@ fn recordings_that_are_copied_in_after_a_deletion_are_played_and_go_with_the_nex
     let (recordings, trash) = (new.folders[0].join("recordings"), ".flv.removed");
     for (old, session) in olds.iter().zip(1..) {
         new.command(&["delete", "live/main"]).well("record delete");
-        until_ok(SOON, || has_no_copy(&new.folders, 3));
+        // The command may return before the files are removed.
+        until("the deleted session is removed", SOON, || {
+            frames_below(&new.folders[0]).is_empty()
+        });
         copy_into(&old.folders[0].join("recordings"), &recordings);
         until_ok(SOON, || {
             has_frames(new.edge, "main", &frames_of(session, SHORT))

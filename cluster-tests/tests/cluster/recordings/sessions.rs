@@ -228,7 +228,8 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     assert_eq!(shown(edge, ""), json!([[kept]]));
     assert_eq!(api.ask(&delete).0, 404);
     let bytes = api.must(&format!("GET {RECORDING}"))["bytes"].clone();
-    assert_eq!(api.must("GET /recordings")["recordings"][0]["bytes"], bytes);
+    // The list comes from the catalog of one origin, which may be behind the log.
+    api.until("/recordings", |it| it["recordings"][0]["bytes"] == bytes);
     site.cluster.origins[down].start_again();
     until("no origin has the session", PLAYER, || {
         let mut origins = site.cluster.origins.iter();

@@ -58,12 +58,15 @@ fn other_websites_cannot_kill_an_origin() {
             .well("curl")
             .stdout
     };
+    let seen = || http::get(edge, "/selvage/cluster").unwrap().1;
+    until("the console shows the origin", PLAYER, || {
+        seen().contains(r#""answers":true"#)
+    });
     let own = format!("localhost:{}", edge.port());
     assert_eq!(ask(&own, "https://evil.example"), "403");
     assert_eq!(ask("evil.example", "http://evil.example"), "403");
     assert_eq!(ask(&own, "null"), "403");
-    let seen = || http::get(edge, "/selvage/cluster").unwrap().1;
-    assert!(seen().contains(r#""answers":true"#));
+    // Only a running origin can be killed, so the refused requests had no effect.
     assert_eq!(ask(&own, &format!("http://{own}")), "200");
     // It cannot be killed twice.
     assert_eq!(ask(&own, &format!("http://{own}")), "404");
@@ -126,11 +129,12 @@ mod needs_system {
         until_said(&mut pages, "seen");
         let (code, _) = http::get(edges[0], "/selvage/pictures/secret/b").unwrap();
         assert_eq!(code, 403);
-        let (_, seen) = http::get(edges[1], "/selvage/cluster").unwrap();
-        assert!(
-            seen.contains("live/a") && !seen.contains("secret"),
-            "{seen}"
-        );
+        // The console leaves out the streams of an origin that does not answer within a second.
+        until("the console lists the public stream", PLAYER, || {
+            let (_, seen) = http::get(edges[1], "/selvage/cluster").unwrap();
+            assert!(!seen.contains("secret"), "{seen}");
+            seen.contains("live/a")
+        });
         cluster.origins[0].process.kill();
         pages.wait(PAGES).well("the pages");
     }
