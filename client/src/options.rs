@@ -56,7 +56,7 @@ pub enum Fallback {
     SameHost,
     /// Connect to this target.
     To(Target),
-    /// Fail.
+    /// Fail. Without [`Options::others`], the handshake may take all of [`Options::patience`].
     Never,
 }
 
@@ -173,6 +173,14 @@ impl Options {
         self.patience = patience;
         self.setup.patience = patience;
         self
+    }
+
+    /// The timeout of an RTMFP handshake. It is short only if there is something else to try.
+    pub(crate) fn handshake_timeout(&self) -> Duration {
+        if self.fallback == Fallback::Never && self.others.is_empty() {
+            return self.patience;
+        }
+        crate::limits::DATAGRAM_PATIENCE.min(self.patience)
     }
 
     /// The target to use if UDP to `target` is blocked.

@@ -23,9 +23,7 @@ use super::pipe::{Moved, Reading};
 use super::rejoin::ServerSearch;
 use super::udp::{UdpEndpoint, Wakeup, interface_to};
 use super::{EndReason, UdpOptions};
-use crate::limits::{
-    ASK_AFTER, CLOSE_PATIENCE, DATAGRAM_PATIENCE, DATAGRAMS_IN_A_ROW, KEEPALIVE_MIN, SILENCE_MAX,
-};
+use crate::limits::{ASK_AFTER, CLOSE_PATIENCE, DATAGRAMS_IN_A_ROW, KEEPALIVE_MIN, SILENCE_MAX};
 use crate::peers::{Peers, sessions_max};
 use crate::{Error, Options, PeerId, Target};
 
@@ -51,7 +49,7 @@ impl Datagrams {
     /// Opens a session with the server, at any of its addresses.
     ///
     /// # Errors
-    /// No answer within [`DATAGRAM_PATIENCE`], or closed ports at all addresses.
+    /// No answer within [`Options::handshake_timeout`], or closed ports at all addresses.
     pub(super) async fn open(
         target: &Target,
         addrs: &[SocketAddr],
@@ -75,7 +73,7 @@ impl Datagrams {
             addrs,
             probes: Vec::new(),
         };
-        let patience = DATAGRAM_PATIENCE.min(options.patience);
+        let patience = options.handshake_timeout();
         let (server, far_id) = timeout(patience, poll_fn(|cx| hello.poll(cx)))
             .await
             .map_err(|_| Error::Timeout {

@@ -200,6 +200,21 @@ async fn a_client_falls_back_at_once_if_the_udp_port_is_closed() {
     assert!(matches!(error, Error::Connect { .. }), "{error}");
 }
 
+#[tokio::test]
+async fn a_client_without_a_fallback_waits_for_a_slow_edge() {
+    let mut cluster = Cluster::start(1, 1);
+    let target = at(cluster.rtmfp(0));
+    let options = Options::player()
+        .with_fallback(Fallback::Never)
+        .with_patience(SOON);
+    cluster.edges[0].process.freeze();
+    let mut opening = Box::pin(Connection::open(&target, &options));
+    let early = timeout(2 * client::limits::DATAGRAM_PATIENCE, &mut opening).await;
+    assert!(early.is_err(), "the client has given up");
+    cluster.edges[0].process.thaw();
+    assert_eq!(opening.await.unwrap().scheme(), Scheme::Rtmfp);
+}
+
 /// The timed tier checks the three seconds.
 #[tokio::test]
 async fn a_client_falls_back_to_rtmp_within_three_seconds_if_udp_is_blocked() {

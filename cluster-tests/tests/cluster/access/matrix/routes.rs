@@ -181,17 +181,7 @@ impl Route {
         let fetch = |path: &str| get(path).map(|_| Session::Requests);
         let opened = match self {
             Self::Publish(_) | Self::Play(_) | Self::Objects(_) | Self::RtmpRecording => {
-                // The client's RTMFP handshake times out after at most 1.8 s. That timeout neither grants nor refuses access.
-                let opened =
-                    until_costly("the RTMFP handshake is answered", PLAYER, || match RUNTIME
-                        .block_on(self.open_rtmp(edge, visitor))
-                    {
-                        Err(client::Error::Timeout {
-                            step: "the RTMFP handshake",
-                            ..
-                        }) => None,
-                        opened => Some(opened),
-                    });
+                let opened = RUNTIME.block_on(self.open_rtmp(edge, visitor));
                 return opened.map_err(|error| format!("{error}: {error:?}"));
             }
             Self::SrtPublish | Self::SrtPlay => return self.open_srt(edge, visitor),
