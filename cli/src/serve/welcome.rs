@@ -28,8 +28,8 @@ pub(crate) const SHOWN: &str = "first-key-shown";
 /// A new log needs a moment to elect its only member, and its disk may be full.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// How long a later start waits for a list of the API.
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a later start waits for a list of the API. The API itself waits up to 3 s for the log.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most channels that the startup message lists.
 const PAGES_MAX: usize = 10;

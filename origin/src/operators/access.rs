@@ -14,13 +14,27 @@ use tonic::Request;
 use super::running::{CHANGE_TIMEOUT, Running, decided};
 use crate::fms::Witnesses;
 
-/// How long a list waits for the log. Without a majority it shows what this origin knows.
-const LOG_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long a list waits for the log. After that it shows what this origin knows.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The same without a leader or with a failing disk. Such an outage lasts, and operators need the lists during it.
+const OUTAGE_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Running {
     /// Waits until this origin knows the changes that were acknowledged, also by other origins.
     pub(super) async fn catch_up(&self) {
-        let _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()).await;
+        let (mut lead, mut disk) = (self.lead.clone(), self.raft.disk_fault());
+        let outage = async {
+            tokio::time::sleep(OUTAGE_TIMEOUT).await;
+            tokio::select! {
+                _ = lead.wait_for(|it| it.leader.is_none()) => {}
+                _ = disk.wait_for(Option::is_some) => {}
+            }
+        };
+        tokio::select! {
+            _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()) => {}
+            () = outage => {}
+        }
     }
 
     /// Refuses clients for a time. Unless `newcomers_only`, all edges disconnect them.
