@@ -194,6 +194,12 @@ async fn change(
     if !without.is_empty() {
         text += &format!("{app}: not at {without}, which may be of an earlier release\n");
     }
+    let silent = names("silent");
+    if !silent.is_empty() {
+        text += &format!(
+            "{app}: no answer from {silent}; an origin gets the version when it returns\n"
+        );
+    }
     if !is_reloaded {
         text += &format!("instances that run change with: selvage app reload {app}\n");
         return admin.print(&answer, &text);
@@ -238,10 +244,10 @@ fn show(line: &Value) -> String {
 fn table(answer: &Value) -> String {
     let apps = answer["applications"].as_array();
     let apps = apps.map_or(&[][..], Vec::as_slice);
-    if apps.is_empty() {
-        return "no application has a script\n".to_owned();
-    }
     let mut text = String::new();
+    if apps.is_empty() {
+        text.push_str("no application has a script\n");
+    }
     for app in apps {
         let name = app["name"].as_str().unwrap_or_default();
         match app["version"].as_str() {
@@ -257,6 +263,12 @@ fn table(answer: &Value) -> String {
             let (instance, origin) = (field("name"), field("origin"));
             text.push_str(&format!("  {instance}: {clients} clients, at {origin}\n"));
         }
+    }
+    let silent = answer["silent"].as_array().into_iter().flatten();
+    for origin in silent.filter_map(Value::as_str) {
+        text.push_str(&format!(
+            "{origin} does not answer: its instances are missing\n"
+        ));
     }
     text
 }

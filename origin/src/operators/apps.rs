@@ -23,27 +23,33 @@ const SPREAD_AGAIN: Duration = Duration::from_millis(200);
 
 impl Running {
     pub(super) async fn applications(&self) -> Value {
-        api::apps::list(&self.reports(&BTreeMap::new()).await)
+        let (reports, silent) = self.reports(&BTreeMap::new()).await;
+        api::apps::list(&reports, &silent)
     }
 
     pub(super) async fn app_log(&self, after: &str) -> Result<Value, Error> {
         let known = api::apps::places(after).map_err(Error::Invalid)?;
-        Ok(api::apps::log(&self.reports(&known).await))
+        Ok(api::apps::log(&self.reports(&known).await.0))
     }
 
-    /// The reports of the origins that answer, with the lines after those that are known.
-    async fn reports(&self, known: &BTreeMap<String, u64>) -> Vec<AppsReport> {
+    /// The reports of the origins that answer, with the lines after those that are known, and the names of the other origins.
+    async fn reports(&self, known: &BTreeMap<String, u64>) -> (Vec<AppsReport>, Vec<String>) {
         let query = api::apps::query(known);
         let others = self.others(REPORT_TIMEOUT, |channel| {
             let mut origin = AppsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
             boxed(async move { origin.report(query).await })
         });
-        let others = others.await.into_iter().map(|(_, report)| report);
-        let all = others
-            .chain([self.apps.report(Request::new(query)).await])
-            .flatten();
-        all.map(|report| api::apps::without_known(report.into_inner(), known))
-            .collect()
+        let mut answers = others.await;
+        let own = self.apps.report(Request::new(query)).await;
+        answers.push((self.raft.name().to_owned(), own));
+        let (mut reports, mut silent) = (Vec::new(), Vec::new());
+        for (origin, answer) in answers {
+            match answer {
+                Ok(report) => reports.push(api::apps::without_known(report.into_inner(), known)),
+                Err(_) => silent.push(origin),
+            }
+        }
+        (reports, silent)
     }
 
     pub(super) async fn reload(&self, app: String) -> Result<Value, Error> {
@@ -84,9 +90,9 @@ impl Running {
         let deployed = decided(DEPLOY_TIMEOUT, self.apps.deploy(deployment)).await?;
         let until = Instant::now() + CHANGE_TIMEOUT;
         loop {
-            let reports = self.reports(&BTreeMap::new()).await;
+            let (reports, silent) = self.reports(&BTreeMap::new()).await;
             let (answer, is_everywhere) =
-                api::apps::deployed(&reports, app, &deployed.get_ref().version);
+                api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
             if is_everywhere || Instant::now() >= until {
                 return Ok(answer);
             }

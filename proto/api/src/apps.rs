@@ -27,9 +27,14 @@ pub fn without_known(mut report: AppsReport, known: &BTreeMap<String, u64>) -> A
     report
 }
 
-/// The answer to a deployment, and whether all these origins have its version.
+/// The answer to a deployment, and whether all origins have its version. `silent` are those without a report.
 #[must_use]
-pub fn deployed(reports: &[AppsReport], app: &str, version: &str) -> (Value, bool) {
+pub fn deployed(
+    reports: &[AppsReport],
+    silent: &[String],
+    app: &str,
+    version: &str,
+) -> (Value, bool) {
     let (mut have, mut lack) = (Vec::new(), Vec::new());
     for report in reports {
         let known = report.apps.iter().find(|it| it.name == app);
@@ -40,13 +45,13 @@ pub fn deployed(reports: &[AppsReport], app: &str, version: &str) -> (Value, boo
     }
     have.sort();
     lack.sort();
-    let answer = json!({ "version": version, "origins": have, "without": lack });
-    (answer, lack.is_empty())
+    let answer = json!({ "version": version, "origins": have, "without": lack, "silent": silent });
+    (answer, lack.is_empty() && silent.is_empty())
 }
 
-/// The applications of these origins, and their instances.
+/// The applications of these origins, and their instances. `silent` are the origins without a report.
 #[must_use]
-pub fn list(reports: &[AppsReport]) -> Value {
+pub fn list(reports: &[AppsReport], silent: &[String]) -> Value {
     let mut apps: BTreeMap<&str, (Vec<Value>, Option<Value>)> = BTreeMap::new();
     let mut versions: BTreeMap<&str, &str> = BTreeMap::new();
     for report in reports {
@@ -75,7 +80,7 @@ pub fn list(reports: &[AppsReport]) -> Value {
             "failure": failure,
         })
     });
-    json!({ "applications": apps.collect::<Vec<_>>() })
+    json!({ "applications": apps.collect::<Vec<_>>(), "silent": silent })
 }
 
 /// The lines of all origins in order, and what to ask with next.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::caller::Caller;
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::Finished;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Settings, ports, until};
 use tempfile::TempDir;
@@ -16,6 +17,17 @@ struct Operated {
 }
 
 impl Operated {
+    fn start(config: &Settings) -> Self {
+        let mut cluster =
+            Cluster::start_configured(3, &config.args(), 2, &["--admin", &ports::any()]);
+        let edge = &mut cluster.edges[0];
+        Self {
+            admin: edge.process.listening(&edge.id, "admin"),
+            cluster,
+            folder: tempfile::tempdir().unwrap(),
+        }
+    }
+
     /// Writes a version of `chat` that answers with this number.
     fn write(&self, version: u32) {
         let script = "load('lib/version.asc');
@@ -64,13 +76,7 @@ fn answers(caller: &Caller, version: u32) {
 #[test]
 fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
     let config = Settings::new(APPS);
-    let mut cluster = Cluster::start_configured(3, &config.args(), 2, &["--admin", &ports::any()]);
-    let edge = &mut cluster.edges[0];
-    let mut operated = Operated {
-        admin: edge.process.listening(&edge.id, "admin"),
-        cluster,
-        folder: tempfile::tempdir().unwrap(),
-    };
+    let mut operated = Operated::start(&config);
     let first = operated.deploy(1);
     let expected = "chat: version 1 is at origin-0, origin-1, origin-2\n";
     assert!(first.stdout.starts_with(expected), "{}", first.stdout);
@@ -132,4 +138,24 @@ fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
         "{}",
         unknown.stderr
     );
+}
+
+#[test]
+fn a_deployment_and_the_list_name_an_origin_that_does_not_answer() {
+    let config = Settings::new(APPS);
+    let mut operated = Operated::start(&config);
+    let origins = &mut operated.cluster.origins;
+    until("all origins are ready", SOON, || {
+        origins.iter().all(Node::is_ready)
+    });
+    origins[2].process.kill();
+
+    let deployed = operated.deploy(1).stdout;
+    let silent = deployed.lines().find(|it| it.contains("no answer from"));
+    assert!(
+        silent.is_some_and(|it| it.contains("origin-2")),
+        "{deployed}"
+    );
+    let listed = operated.app(&["list"]).well("list").stdout;
+    assert!(listed.contains("origin-2 does not answer"), "{listed}");
 }

@@ -120,18 +120,23 @@ async fn deploy(
         files: files.unwrap_or_default(),
     };
     let deployed = AppsClient::new(origin.channel).deploy(deployment).await?;
-    let report = |(_, channel)| async move {
+    let report = |(address, channel)| async move {
         let mut origin = AppsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
         let report =
             tokio::time::timeout(TIMEOUT, origin.report(api::apps::query(&BTreeMap::new())));
-        Some(report.await.ok()?.ok()?.into_inner())
+        (address, report.await)
     };
     let until = Instant::now() + TIMEOUT;
     loop {
-        let reports = join_all(channels.all().into_iter().map(report)).await;
-        let reports: Vec<_> = reports.into_iter().flatten().collect();
+        let (mut reports, mut silent) = (Vec::new(), Vec::new());
+        for (address, answer) in join_all(channels.all().into_iter().map(report)).await {
+            match answer {
+                Ok(Ok(report)) => reports.push(report.into_inner()),
+                Ok(Err(_)) | Err(_) => silent.push(address.to_string()),
+            }
+        }
         let (answer, is_everywhere) =
-            api::apps::deployed(&reports, app, &deployed.get_ref().version);
+            api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
         if is_everywhere || Instant::now() >= until {
             return Ok(answer);
         }
