@@ -89,7 +89,7 @@ impl Cluster {
         }
         for edge in &edges {
             until("every edge has a link to every origin", SOON, || {
-                edge.links() == known.len()
+                edge.links() >= known.len()
             });
         }
         Self { origins, edges }

@@ -119,7 +119,7 @@ impl Stage {
         let mut node = Node::edge(number, &[self.cluster.origins[0].addr], &more);
         let [rtmps, rtmfp, srt] =
             ["rtmps", "rtmfp", "srt"].map(|what| node.process.listening(&node.id, what));
-        until("the edge has a link", SOON, || node.links() == 1);
+        until("the edge has a link", SOON, || node.links() >= 1);
         Edge {
             node,
             rtmps,

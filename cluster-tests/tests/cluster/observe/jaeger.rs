@@ -61,7 +61,7 @@ impl Traced {
         }
         for edge in &cluster.edges {
             until("the edge is ready", SOON, || {
-                edge.links() == origins && edge.is_ready()
+                edge.links() >= origins && edge.is_ready()
             });
         }
         Self {

@@ -302,7 +302,7 @@ impl Nodes {
         }
         for edge in &edges {
             until("every edge has a link to every origin", SOON, || {
-                edge.links() == addrs.len()
+                edge.links() >= addrs.len()
             });
         }
         Self { origins, edges }

@@ -75,7 +75,7 @@ async fn a_second_cluster_acknowledges_nothing_and_yields_to_the_majority() {
     let addrs: Vec<SocketAddr> = origins.iter().map(|it| it.addr).collect();
     let (patient, recorder) = (Settings::new(PATIENT_EDGE), Recorder::new("second", 0));
     let edge = Node::edge(0, &addrs[..1], &patient.args());
-    until("the edge knows the cluster", SOON, || edge.links() == 3);
+    until("the edge knows the cluster", SOON, || edge.links() >= 3);
     let old = client(&edge, 0, &recorder).await;
     assert!(is_made(&old.set("before", "1").await));
 

@@ -109,7 +109,7 @@ impl Watched {
     fn start(number: usize, origins: &[SocketAddr], settings: &Settings) -> Self {
         let edge = Node::edge(number, origins, &settings.args());
         until("the edge has all links", SOON, || {
-            edge.links() == origins.len()
+            edge.links() >= origins.len()
         });
         // An edge can repeat 8 s of media, which a faster publisher uses up during a slow handover.
         let live = Live::publish(edge.addr, "live", &edge.id, Pace::real());

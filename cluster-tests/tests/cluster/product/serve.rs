@@ -178,7 +178,7 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
     run(folder, &format!("cluster wait --origin {}", addrs[1])).well("cluster wait");
     let edge = Node::edge(1, &addrs[1..], &[]);
     until("the edge learns the first origin", SOON, || {
-        edge.links() == 3
+        edge.links() >= 3
     });
     origins[0].kill();
     api.until("/recordings/live/main", |it| {

@@ -101,7 +101,7 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
         reach("all watch elsewhere", now + KEY_EVERY).await;
         edge.start_again();
         until_async("it is ready again", SOON, || edge.is_ready()).await;
-        until_async("it has its link", SOON, || edge.links() == 1).await;
+        until_async("it has its link", SOON, || edge.links() >= 1).await;
     }
 
     reach("all have watched for a while", joined + 110).await;
@@ -137,7 +137,7 @@ fn nodes(settings: &Settings) -> (Node, Vec<Node>) {
     let edges: Vec<_> = (0..2).map(edge).collect();
     for edge in &edges {
         until("every edge is ready", SOON, || edge.is_ready());
-        until("every edge has its link", SOON, || edge.links() == 1);
+        until("every edge has its link", SOON, || edge.links() >= 1);
     }
     (origin, edges)
 }

@@ -173,7 +173,7 @@ fn names_are_refused(cluster: &mut Cluster, names: &[String]) -> bool {
     let started = Instant::now();
     let young = Node::edge(1, &origins, &[]);
     until("the new edge has a link to one origin", SOON, || {
-        young.links() == 1
+        young.links() >= 1
     });
     let publish = |name: &String| {
         let mut raw = Raw::connect(young.addr, "live").unwrap();

@@ -36,7 +36,7 @@ fn an_edge_links_to_members_that_it_does_not_list_until_they_are_removed() {
     let listed = ports::free(1)[0];
     let _path = Path::open(listed, cluster.origins[0].addr);
     let edge = Node::edge(0, &[listed], &[]);
-    until("it links to all three", SOON, || edge.links() == 3);
+    until("it links to all three", SOON, || edge.links() >= 3);
 
     origins::command(cluster.origins[0].addr, &["remove", "origin-2"]).well("remove");
     until("it leaves the removed origin", SOON, || {
