@@ -45,8 +45,11 @@ pub fn deployed(
     }
     have.sort();
     lack.sort();
-    let answer = json!({ "version": version, "origins": have, "without": lack, "silent": silent });
-    (answer, lack.is_empty() && silent.is_empty())
+    let answer = json!({ "version": version, "origins": have, "without": lack });
+    (
+        with_silent(answer, silent),
+        lack.is_empty() && silent.is_empty(),
+    )
 }
 
 /// The applications of these origins, and their instances. `silent` are the origins without a report.
@@ -80,7 +83,15 @@ pub fn list(reports: &[AppsReport], silent: &[String]) -> Value {
             "failure": failure,
         })
     });
-    json!({ "applications": apps.collect::<Vec<_>>(), "silent": silent })
+    with_silent(json!({ "applications": apps.collect::<Vec<_>>() }), silent)
+}
+
+/// The field is left out if all origins have answered, so that a healthy cluster responds as earlier releases do.
+fn with_silent(mut answer: Value, silent: &[String]) -> Value {
+    if !silent.is_empty() {
+        answer["silent"] = json!(silent);
+    }
+    answer
 }
 
 /// The lines of all origins in order, and what to ask with next.
