@@ -130,3 +130,10 @@ pub const SPANS_WAITING: usize = 16 * 1024;
 /// Interval of exports. Short, because streams are looked up while they are live; the default is
 /// five seconds.
 pub const SPANS_EVERY: Duration = Duration::from_secs(1);
+
+/// The pauses before a webhook's notice is sent again. After the last attempt, the notice is given up.
+pub const NOTICE_RETRIES: [Duration; 3] = [
+    Duration::from_secs(1),
+    Duration::from_secs(5),
+    Duration::from_secs(20),
+];

@@ -112,13 +112,6 @@ const NOTICES_MAX: u32 = 10_000;
 /// How long a question waits for notices about the publisher before.
 const NOTICES_WAIT: Duration = Duration::from_secs(1);
 
-/// Pauses before a notice is sent again to a back end that did not take it.
-const RETRIES: [Duration; 3] = [
-    Duration::from_secs(1),
-    Duration::from_secs(5),
-    Duration::from_secs(20),
-];
-
 /// How long origins may take to write the end of a recording.
 const RECORDED_AFTER: Duration = Duration::from_secs(2);
 
@@ -342,7 +335,7 @@ impl Inner {
         let Some(address) = self.addresses.told(question.verb, about) else {
             return;
         };
-        let mut pauses = RETRIES.iter();
+        let mut pauses = node::limits::NOTICE_RETRIES.iter();
         loop {
             let telling = self.send(address, question, about);
             let failure: Failure = match timeout(self.timeout, telling).await {

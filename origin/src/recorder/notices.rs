@@ -26,13 +26,6 @@ const SENT_AT_ONCE: usize = 16;
 /// How long the server may take.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pauses before a notice is sent again to a server that did not take it.
-const RETRIES: [Duration; 3] = [
-    Duration::from_secs(1),
-    Duration::from_secs(5),
-    Duration::from_secs(20),
-];
-
 /// What happens to the recording of a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
@@ -161,7 +154,7 @@ impl Server {
                 "bytes": recorded.bytes(),
             }),
         };
-        let mut pauses = RETRIES.iter();
+        let mut pauses = node::limits::NOTICE_RETRIES.iter();
         loop {
             let request = self.client.post(self.address.expose());
             let request = request.header(CONTENT_TYPE, "application/json");

@@ -24,7 +24,7 @@ mod pauses;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use model::{Frame, Kind};
+use model::{Backoff, Frame, Kind};
 
 pub use self::audio::{Audio, AudioAction, Treatment};
 use self::connection::{Connection, PATIENCE_MAX};
@@ -147,8 +147,8 @@ enum Purpose {
 /// A time that doubles up to a limit.
 #[derive(Clone, Copy, Debug)]
 struct Doubling {
-    value: Duration,
-    most: Duration,
+    backoff: Backoff,
+    doublings: usize,
 }
 
 impl Url {
@@ -167,15 +167,23 @@ impl Url {
 impl Doubling {
     const fn new(first_seconds: u64, most_seconds: u64) -> Self {
         Self {
-            value: Duration::from_secs(first_seconds),
-            most: Duration::from_secs(most_seconds),
+            backoff: Backoff {
+                first: Duration::from_secs(first_seconds),
+                longest: Duration::from_secs(most_seconds),
+            },
+            doublings: 0,
         }
+    }
+
+    fn value(&self) -> Duration {
+        self.backoff.after(self.doublings + 1)
     }
 
     /// Returns the value before it has doubled.
     fn double(&mut self) -> Duration {
-        let doubled = (2 * self.value).min(self.most);
-        std::mem::replace(&mut self.value, doubled)
+        let value = self.value();
+        self.doublings += 1;
+        value
     }
 }
 
@@ -440,7 +448,7 @@ impl Pull {
             return;
         };
         let (is_needed, limit) = match *purpose {
-            Purpose::Return => (true, self.trial_period.value + PATIENCE_MAX),
+            Purpose::Return => (true, self.trial_period.value() + PATIENCE_MAX),
             Purpose::Repair(kind) => (
                 self.standing() == Some(kind),
                 match probe.runs(kind, self.now) {
@@ -513,7 +521,7 @@ impl Pull {
         probe.keep_config(&frame);
         let is_better = match *purpose {
             Purpose::Return => {
-                self.published.is_none() || probe.age(now) >= self.trial_period.value
+                self.published.is_none() || probe.age(now) >= self.trial_period.value()
             }
             Purpose::Repair(kind) => standing == Some(kind) && probe.runs(kind, now),
         };

@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use model::ObjectName;
+use model::{Backoff, ObjectName};
 
 use crate::multi::limits::{ANSWER_PATIENCE, BACKOFF_MAX, BACKOFF_MIN, PING_AFTER, SILENCE_MAX};
 use crate::multi::mirror::Mirror;
+
+const PAUSES: Backoff = Backoff {
+    first: BACKOFF_MIN,
+    longest: BACKOFF_MAX,
+};
 
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) link: Link,
     /// Failed attempts and losses since the last stable connection.
-    pub(super) attempts: u32,
+    pub(super) attempts: usize,
     /// It has answered a ping, so its silence means something.
     pub(super) answers: bool,
     /// Whether the server supports operations, and keeps messages for a client that changes edges.
@@ -62,11 +67,10 @@ impl Server {
         {
             self.attempts = 0;
         }
-        let pause = BACKOFF_MIN
-            .saturating_mul(1 << self.attempts.min(8))
-            .min(BACKOFF_MAX);
         self.attempts = self.attempts.saturating_add(1);
-        self.link = Link::Down { again: now + pause };
+        self.link = Link::Down {
+            again: now + PAUSES.after(self.attempts),
+        };
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

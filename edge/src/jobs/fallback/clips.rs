@@ -13,7 +13,7 @@ use jobs::fallback_encoding::{self, Input};
 use jobs::limits::STALL;
 use jobs::memory::{Price, Size};
 use jobs::wire::{Failure, State};
-use model::MediaTime;
+use model::{Backoff, MediaTime};
 use node::task::{Boxed, boxed};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Mutex, watch};
@@ -27,8 +27,11 @@ use crate::observe::trace::Fault;
 
 /// Bytes of an image file.
 const IMAGE_BYTES_MAX: usize = 16 << 20;
-/// The first and the longest pause after a clip could not be made.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// The pauses after a clip could not be made.
+const PAUSES: Backoff = Backoff {
+    first: Duration::from_secs(2),
+    longest: Duration::from_secs(30),
+};
 
 /// The clips that the jobs of a worker hold. Each lock is held while a clip is made, so at most two FFmpegs run, and an image
 /// never waits for a long file.
@@ -74,7 +77,7 @@ pub(super) async fn keep_ready(
 }
 
 async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
-    let mut pause = PAUSES.0;
+    let mut failures = 0;
     while let Err(failure) = prepare(job, format, ready).await {
         if job.rule.about.name == DEFAULT_RULE {
             info!(
@@ -88,8 +91,8 @@ async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
             true => job.report(failure),
             false => job.fail(failure),
         }
-        sleep(pause).await;
-        pause = PAUSES.1.min(2 * pause);
+        failures += 1;
+        sleep(PAUSES.after(failures)).await;
     }
     if job.status().state == State::Waiting {
         job.enter(State::Idle);
