@@ -76,6 +76,7 @@ function graphs() {
     if (loaded?.seconds !== seconds || performance.now() - loaded.at > HISTORY_MS) {
       const now = (samples.at(-1)?.at_ms ?? Date.now()) / 1000;
       // An origin of 0.3.0 has no history.
+      // Last needed for release 0.3.0.
       const history = (await find(`/history?seconds=${seconds}`)) ?? { from: now - Number(seconds), to: now, step: 1, samples: [] };
       loaded = { seconds, at: performance.now(), history };
     }

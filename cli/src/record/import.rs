@@ -23,6 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Imports an FLV file; `-` is standard input.
 pub(super) async fn import(path: &Path, stream: &str, admin: &Admin) -> Result<(), Failure> {
     // A server of release 0.3.0 would replace it.
+    // Last needed for release 0.3.0.
     let is_in_the_way = |it: &serde_json::Value| it["stream"] == stream && it["importing"] != true;
     if items(&super::list(admin).await?).any(is_in_the_way) {
         let why = "there is a recording of it. To replace it, delete it first";

@@ -10,8 +10,8 @@ use access::channel::{ChannelName, Role};
 use api::channels::{
     self, CHANNELS_MAX, ChannelRequest, Row, Settings, View, name_rule, stream_key, unknown,
 };
+use api::compat::check_releases;
 use api::live::check_confirmed;
-use api::sessions::check_releases;
 use api::{Error, Page};
 use bytes::Bytes;
 use jobs::{Definition, Kind};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use api::Error;
+use api::compat::check_releases;
 use api::recordings::{incomplete, nothing};
-use api::sessions::{Reports, SessionRequest, check_releases, show, show_ticket};
+use api::sessions::{Reports, SessionRequest, show, show_ticket};
 use fabric::v1::RecordingQuery;
 use fabric::v1::recordings_client::RecordingsClient;
 use model::{LogIndex, StreamKey};

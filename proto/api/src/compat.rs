@@ -5,6 +5,9 @@
 use ::problems::Code;
 use ::problems::encoder::Format;
 use fabric::v1::Encoder;
+use serde_json::Value;
+
+use crate::Error;
 
 /// An encoder with older statistics is silent: its edge updates them each second while frames arrive.
 const SILENT_MS: u64 = 4_000;
@@ -35,5 +38,21 @@ pub(crate) fn version(reported: &str) -> &str {
     match reported {
         "" | "0.1.0" => "0.3.0",
         version => version,
+    }
+}
+
+/// Checks that no node in the response to `GET /nodes` would ignore a hidden, deleted or stopped session, or a channel.
+///
+/// # Errors
+/// A node runs release 0.3.0.
+pub fn check_releases(nodes: &Value) -> Result<(), Error> {
+    let lists = ["origins", "edges"].map(|kind| nodes[kind].as_array());
+    let mut all = lists.into_iter().flatten().flatten();
+    match all.find(|it| it["version"] == "0.3.0") {
+        Some(node) => Err(Error::Refused(format!(
+            "{} runs release 0.3.0, which would ignore this change: update all nodes first",
+            node["name"].as_str().unwrap_or_default()
+        ))),
+        None => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ pub mod audience;
 pub mod backup;
 pub mod channels;
 pub mod cluster;
-mod compat;
+pub mod compat;
 pub mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

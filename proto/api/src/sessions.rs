@@ -122,21 +122,3 @@ pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Value {
         "page": format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
     })
 }
-
-/// Checks that no node in the response to `GET /nodes` would ignore a hidden, deleted or stopped session, or a channel.
-///
-/// Last needed for release 0.3.0.
-///
-/// # Errors
-/// One would.
-pub fn check_releases(nodes: &Value) -> Result<(), Error> {
-    let lists = ["origins", "edges"].map(|kind| nodes[kind].as_array());
-    let mut all = lists.into_iter().flatten().flatten();
-    match all.find(|it| it["version"] == "0.3.0") {
-        Some(node) => Err(Error::Refused(format!(
-            "{} runs release 0.3.0, which would ignore this change: update all nodes first",
-            node["name"].as_str().unwrap_or_default()
-        ))),
-        None => Ok(()),
-    }
-}

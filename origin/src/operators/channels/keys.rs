@@ -7,8 +7,8 @@ use access::issued::{Hash, hash};
 use api::channels::{
     LINKS_MAX, Label, Link, PREVIEW_SECONDS, PREVIEWS_MAX, links, page_with, previews, stream_key,
 };
+use api::compat::check_releases;
 use api::live::check_confirmed;
-use api::sessions::check_releases;
 use api::{Error, KeyChange, NewKey};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use node::task::boxed;

@@ -62,6 +62,7 @@ impl Repair {
             .chain(is_leaving.then_some(own));
         let nodes: Vec<u64> = nodes.map(|node| node.0.get()).collect();
         // Release 0.3.0 does not tell its time, and cannot move its recordings.
+        // Last needed for release 0.3.0.
         let (able, unable): (Vec<&Peer>, Vec<_>) = leaving
             .into_iter()
             .partition(|it| it.health.is_some_and(|it| it.now_ms != 0));

@@ -20,6 +20,7 @@ pub enum ImportStep {
     /// A later segment.
     Next,
     /// From an origin of release 0.3.0: [`Self::Over`] or [`Self::Next`], whichever fits.
+    /// Last needed for release 0.3.0.
     Any,
 }
 
