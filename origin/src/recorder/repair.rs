@@ -23,7 +23,7 @@ mod sweep;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -91,6 +91,8 @@ struct Shared {
     state: Mutex<State>,
     /// The folder of this origin; `None` until it was read. Held while it is read.
     digests: tokio::sync::Mutex<Option<BTreeMap<StreamKey, Digest>>>,
+    /// One lock for each stream whose segments are being removed from the object store.
+    purges: Mutex<BTreeMap<StreamKey, Weak<tokio::sync::Mutex<()>>>>,
     /// Copies that are being made of new segments, and segments that wait for the object store.
     copying: AtomicU64,
     uploading: AtomicU64,
@@ -137,6 +139,7 @@ impl Repair {
             incarnation: crate::chance(),
             state: Mutex::default(),
             digests: tokio::sync::Mutex::default(),
+            purges: Mutex::default(),
             copying: AtomicU64::new(0),
             uploading: AtomicU64::new(0),
             evicted_before_ms: AtomicU64::new(0),

@@ -1,5 +1,7 @@
 //! Carries out the [verdicts](recording::Catalog::verdict) on segments that are not played.
 
+use std::sync::{Arc, Weak};
+
 use fabric::v1::inventory_query::Before;
 use futures_util::future::join_all;
 use model::StreamKey;
@@ -114,6 +116,7 @@ impl Repair {
         {
             return Ok(None);
         }
+        let _purging = self.purge_lock(key).lock_owned().await;
         let listed = bucket.list(key, Some(recording), Age::Now).await;
         if let Some(problem) = listed.problem {
             return Err(Status::unavailable(problem.to_string()));
@@ -160,6 +163,15 @@ impl Repair {
         };
         catalog::update(&setup.raft, key, purged).await?;
         Ok(strays)
+    }
+
+    /// A deletion and the repair both purge a stream. Without the lock, each would copy its segments to the trash.
+    fn purge_lock(&self, key: &StreamKey) -> Arc<tokio::sync::Mutex<()>> {
+        let mut purges = lock(&self.0.purges);
+        purges.retain(|_, it| it.strong_count() > 0);
+        let shared = purges.get(key).and_then(Weak::upgrade).unwrap_or_default();
+        purges.insert(key.clone(), Arc::downgrade(&shared));
+        shared
     }
 
     /// Makes another server's segments part of the recording, once all origins have removed what was deleted.
