@@ -72,6 +72,7 @@ impl Service {
             .with_files(move |it| it.verify(&of, &piece, &received))
             .await?;
         let is_import = details.purpose() == Purpose::Unspecified && piece.is_imported();
+        let is_repair = details.purpose() == Purpose::Repair;
         let (repair, is_last, of) = (self.recorder.repair(), details.is_last, key.clone());
         if is_import {
             repair
@@ -80,6 +81,9 @@ impl Service {
         }
         self.with_files(move |it| it.keep_copy((&of, &piece), (file, checksum), &details))
             .await?;
+        if is_repair {
+            repair.tidy_if_deleted(&key, piece).await;
+        }
         match is_import && is_last {
             true => repair.finish_import(&key, &piece).await,
             false => Ok(()),

@@ -12,7 +12,7 @@ use tracing::info;
 
 use super::Repair;
 use super::report::{LeftAlone, Place};
-use super::stream::bucket_error;
+use super::stream::{Work, bucket_error};
 use crate::raft::not_enabled;
 use crate::recorder::bucket::Age;
 use crate::recorder::catalog::{self, Row};
@@ -44,6 +44,16 @@ impl Repair {
 
     fn note_left(&self, key: &StreamKey, place: Place, left: LeftAlone) {
         lock(&self.0.state).findings.note_left(key, place, left);
+    }
+
+    /// An origin that has just returned may repair a segment before it learns of the deletion. Without this, the new copy
+    /// would stay until the next rescan.
+    pub(crate) async fn tidy_if_deleted(&self, key: &StreamKey, piece: Piece) {
+        if let Ok(Some(row)) = catalog::read(&self.0.setup.raft, key).await
+            && !row.catalog.garbage([piece]).is_empty()
+        {
+            self.queue(key, Work::Tidy);
+        }
     }
 
     /// Moves what was deleted or replaced from the folder to the trash. `is_expected`: also if this origin does not know of any
