@@ -13,7 +13,7 @@
 
 mod telling;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -72,8 +72,9 @@ struct Desk {
     /// The last recorded version. Messages that arrive during a write belong to it.
     noted: u32,
     asked: Option<Asked>,
-    /// The number of the request whose fence has neither come back nor been refused.
-    open_fence: Option<u64>,
+    /// The arguments of the fences that may still be refused, the oldest first.
+    open_fences: VecDeque<[Value; 2]>,
+    fences_sent: u32,
 }
 
 #[derive(Debug)]
@@ -340,7 +341,7 @@ impl Member {
         while started.elapsed() < ANSWER {
             let look = Duration::from_millis(5);
             if let Ok(answer) = tokio::time::timeout(look, &mut answer).await {
-                self.until_fence_is_answered().await;
+                self.until_fences_are_answered().await;
                 return answer.unwrap_or(Answer::Undecided);
             }
             let seems = {
@@ -352,9 +353,7 @@ impl Member {
                 && fenced.is_none_or(|at| at.elapsed() > AGAIN)
             {
                 fenced = Some(Instant::now());
-                lock(&self.desk).open_fence = Some(number);
-                // If the connection has ended, another error reports it.
-                let _ = self.so.send(FENCE, [fence(number)]).await;
+                self.send_fence(fence(number)).await;
             }
         }
         panic!(
@@ -363,15 +362,34 @@ impl Member {
         );
     }
 
-    /// A status names no request, so the late refusal of a fence would be taken for that of the next request. The wait has a
-    /// limit, because a fence can be refused while its own request is still open.
-    async fn until_fence_is_answered(&self) {
-        let started = Instant::now();
+    /// A request can have several fences, so each one also gets a number of its own.
+    async fn send_fence(&self, request: Value) {
+        let args = {
+            let mut desk = lock(&self.desk);
+            desk.fences_sent += 1;
+            let args = [request, f64::from(desk.fences_sent).into()];
+            desk.open_fences.push_back(args.clone());
+            args
+        };
+        // If the connection has ended, another error reports it.
+        let _ = self.so.send(FENCE, args).await;
+    }
+
+    /// A status names no request, so the late refusal of a fence would be taken for that of the next request. A fence can
+    /// be lost, or be refused while its request is open. The return of a further fence then ends the wait.
+    async fn until_fences_are_answered(&self) {
+        let (started, mut fenced) = (Instant::now(), Instant::now());
         let mut looks = tokio::time::interval(Duration::from_millis(5));
-        while lock(&self.desk).open_fence.is_some() && started.elapsed() < AGAIN {
+        while started.elapsed() < ANSWER && self.over().is_none() {
+            let Some([request, _]) = lock(&self.desk).open_fences.back().cloned() else {
+                return;
+            };
+            if fenced.elapsed() > AGAIN {
+                fenced = Instant::now();
+                self.send_fence(request).await;
+            }
             looks.tick().await;
         }
-        lock(&self.desk).open_fence = None;
     }
 
     /// Examines everything received so far.
@@ -519,7 +537,7 @@ impl Reader {
         let mut desk = lock(&self.desk);
         desk.seen.over = Some(over);
         // A waiting request is undecided.
-        (desk.asked, desk.open_fence) = (None, None);
+        desk.asked = None;
         drop(desk);
         self.pen.close();
     }
@@ -558,8 +576,10 @@ impl Reader {
                 desk.asked = Some(asked);
             }
             ObjectEvent::Message { handler, args } if handler == FENCE => {
-                desk.open_fence
-                    .take_if(|number| args.first() == Some(&fence(*number)));
+                // Requests are decided in order, so no earlier fence can be refused now.
+                if let Some(at) = desk.open_fences.iter().position(|it| it[..] == args[..]) {
+                    desk.open_fences.drain(..=at);
+                }
                 // A message for an earlier request may arrive late.
                 let own = |asked: &mut Asked| {
                     asked.seeming.is_some() && args.first() == Some(&fence(asked.number))
@@ -583,7 +603,7 @@ impl Reader {
             ObjectEvent::Status { code } => {
                 desk.seen.statuses.push(code.clone());
                 let Some(mut asked) = desk.asked.take() else {
-                    desk.open_fence = None;
+                    desk.open_fences.pop_front();
                     return;
                 };
                 // The slots of a write follow in the same message.
