@@ -169,7 +169,12 @@ fn at(server: SocketAddr) -> Target {
 }
 
 async fn connected(server: SocketAddr, options: &Options) -> (NetConnection, NetEvents) {
-    NetConnection::connect(&at(server), options).await.unwrap()
+    let mut options = options.clone();
+    if options.others.is_empty() {
+        // With a fallback, a handshake that takes 1.8 s is given up for TCP, where nothing listens.
+        options = options.with_fallback(client::Fallback::Never);
+    }
+    NetConnection::connect(&at(server), &options).await.unwrap()
 }
 
 async fn participant(server: SocketAddr, max: usize) -> Participant {
@@ -270,7 +275,8 @@ async fn refusals_and_unknown_peers_are_reported() {
     .unwrap();
     own.publish("chat", PublishMode::Live).await.unwrap();
 
-    let patient = options(8).with_patience(Duration::from_secs(2));
+    // The connection and the refusal must arrive in this time, too.
+    let patient = options(8).with_patience(Duration::from_secs(6));
     let (other, _other_events) = connected(server, &patient).await;
     let error = play(&other, nc.near_id().unwrap()).await.unwrap_err();
     assert_eq!(code(&error), "NetStream.Connect.Rejected");

@@ -273,6 +273,16 @@ async fn origins_that_nobody_can_replace_outlast_their_failing_disks() {
             }
         };
         set_failing(true);
+        // The time counts from the failures, which a stall or an election may delay.
+        let failed = async {
+            for origin in 0..failing {
+                cluster.until_unwritable(origin).await;
+            }
+        };
+        tokio::select! {
+            answer = edge.ask(2, claim("a", 1)) => panic!("no majority has the entry: {answer:?}"),
+            () = failed => {}
+        }
         let asked = tokio::time::timeout(3 * FAILING_FOR, edge.ask(2, claim("a", 1)));
         assert!(asked.await.is_err(), "no majority has the entry");
         for origin in 0..failing {

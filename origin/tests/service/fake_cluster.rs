@@ -321,6 +321,15 @@ impl Cluster {
         .await;
     }
 
+    pub(crate) async fn until_unwritable(&self, index: usize) {
+        within(async {
+            while !self.plain_status(index).await.unwritable {
+                breathe().await;
+            }
+        })
+        .await;
+    }
+
     pub(crate) fn channel(&self, index: usize) -> Channel {
         node::link::connect(&address(self.addresses[index]), &Settings::default()).unwrap()
     }

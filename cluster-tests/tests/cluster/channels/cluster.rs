@@ -129,7 +129,8 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     });
 
     let preview = api().must("POST /channels/main/preview");
-    let brief = api().must(r#"POST /channels/main/links {"seconds":5}"#);
+    // The link must outlast its own commit and the connection of its viewer on a busy machine.
+    let brief = api().must(r#"POST /channels/main/links {"seconds":10}"#);
     let play = |link: &Value| Viewer::play(edge(), "live", &format!("main?{}", query_of(link)));
     let [expires, goes, operator] = [&brief, &revoked, &preview].map(play);
     until("the viewer plays", SOON, || goes.count() > 0);

@@ -303,18 +303,19 @@ fn clients_seek_pause_and_append_as_with_flash_media_server() {
     player.until("Play.Start");
     assert_eq!(player.picture(), (5_000, true));
 
-    player.say("seek", &[Amf::Number(7_900.0)]);
+    // Far from the end: the recording must still play when the pause and the appended plays arrive.
+    player.say("seek", &[Amf::Number(1_900.0)]);
     let (codes, _) = player.until("Play.Start");
     assert_eq!(codes, ["Seek.Notify", "Play.Start"]);
-    assert_eq!(player.picture(), (7_000, true));
+    assert_eq!(player.picture(), (1_000, true));
 
-    player.say("pause", &[Amf::Boolean(true), Amf::Number(7_100.0)]);
+    player.say("pause", &[Amf::Boolean(true), Amf::Number(1_100.0)]);
     let (_, before) = player.until("Pause.Notify");
-    player.say("pause", &[Amf::Boolean(false), Amf::Number(7_100.0)]);
+    player.say("pause", &[Amf::Boolean(false), Amf::Number(1_100.0)]);
     let (_, meanwhile) = player.until("Unpause.Notify");
     let pictures = before.iter().chain(&meanwhile).filter(|it| is_picture(it));
     let last = pictures.map(|picture| picture.time).max();
-    let last = last.unwrap_or(7_000);
+    let last = last.unwrap_or(1_000);
     assert_eq!(player.picture().0, last + 40, "it goes on");
 
     player.say(

@@ -137,7 +137,8 @@ const scenarios = {
     };
     const { room } = await join(new MultiConnection({ getToken }), urlsOf("chat")[0]);
     await room.setPresence("here");
-    await until(() => count === 2 && room.ready);
+    // A dial that times out is repeated with another token.
+    await until(() => count >= 2 && room.ready);
     assert.equal(await room.increment("likes"), 1);
     assert.deepEqual(room.presence.map(({ identity, by }) => [identity, by]), [["amy", "token"]]);
   },

@@ -12,7 +12,7 @@ use crate::product::site::{Plan, Site};
 
 #[test]
 fn a_refusal_has_its_status_and_names_its_cause() {
-    let site = site(1, 1, "[webrtc]\nviewers = 1\n");
+    let site = site(1, 2, "[webrtc]\nviewers = 1\n[publish]\ntimeout = '60s'\n");
     let (edge, publisher) = (site.public(0), offer(Role::Publisher));
     let held = post(edge, "/live/held/whip", &[]).unwrap();
     let location = held.location();
@@ -49,7 +49,9 @@ fn a_refusal_has_its_status_and_names_its_cause() {
     for (line, body, status, cause) in cases {
         let (method, path) = line.split_once(' ').unwrap();
         let request = Request::new(method, path).body(body.as_bytes());
-        let response = request.send(edge).unwrap();
+        // The holder sends no media. A rival at its own edge may get the name after 0.5 s without a packet.
+        let to = site.public(usize::from(path == "/live/held/whip"));
+        let response = request.send(to).unwrap();
         let text = response.text();
         assert!(
             response.status == status && text.contains(cause),

@@ -42,6 +42,8 @@ module.exports = async ({ browser, sees, told }, { site, destination, token, pro
   await plays(viewer);
   await isPushed;
   await sees(card("Destinations"), "Running");
+  // A new peak is stored about 6 s late, and a short visit may be missed.
+  await card("Audience").locator(".totals div", { hasText: /Peak viewers\s*[1-9]/ }).waitFor();
   await press("Back 30 seconds", viewer);
   await viewer.getByRole("button", { name: "Back to live" }).waitFor();
   await plays(viewer);
