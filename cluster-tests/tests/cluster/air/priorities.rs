@@ -82,28 +82,23 @@ fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
 #[test]
 fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     let site = plan(2).start();
-    let edge_on_air = |edges: &[&str]| {
+    let edge_on_air = |edge: &str| {
         until_stream(&site.origins[0], "live/a", |it| {
-            edges.contains(&it["edge"].as_str().unwrap_or_default())
+            it["edge"] == edge
                 && len(&it["standby"]) == 1
                 && it["publisher"]["seconds"].as_u64() >= Some(2)
         })
     };
-    let mut cameras = [0, 1].map(|edge| Camera::start(site.public(edge), "a?publisher=venue"));
-    let mut edges = ["edge-0", "edge-1"];
-    // A stall of a busy machine may have changed the source already, and it does not change back.
-    if edge_on_air(&edges)["edge"] == edges[1] {
-        cameras.reverse();
-        edges.reverse();
-    }
-    let [first, second] = cameras;
+    let first = Camera::start(site.public(0), "a?publisher=venue");
+    let second = Camera::start(site.public(1), "a?publisher=venue");
+    edge_on_air("edge-0");
     first.set(State::Silent);
-    let seconds = edge_on_air(&edges[1..])["seconds"].as_u64().unwrap();
+    let seconds = edge_on_air("edge-1")["seconds"].as_u64().unwrap();
     first.set(State::Healthy);
     let later = until_stream(&site.origins[0], "live/a", |it| {
         it["standby"][0]["seconds"].as_u64() > Some(seconds + 5)
     });
-    assert_eq!(later["edge"], edges[1]);
+    assert_eq!(later["edge"], "edge-1");
     drop(second);
-    until_stream(&site.origins[0], "live/a", |it| it["edge"] == edges[0]);
+    until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-0");
 }
