@@ -47,8 +47,9 @@ struct Costs {
 /// Bits per second of each stream.
 const BITS: u64 = 1_000_000;
 
-/// Bytes on the heap for a stream with its publisher and one player. The backlogs share 8 s of payloads, which are 1 MB of it.
-const MEMORY: f64 = 1.3e6;
+/// Bytes on the heap for a stream with its publisher and one player. With 20 streams, the backlogs share only the current
+/// segment, which has up to 250 kB.
+const MEMORY: f64 = 300e3;
 
 const PICTURES_PER_SECOND: f64 = 30.0;
 
