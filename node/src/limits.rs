@@ -131,7 +131,7 @@ pub const SPANS_WAITING: usize = 16 * 1024;
 /// five seconds.
 pub const SPANS_EVERY: Duration = Duration::from_secs(1);
 
-/// The pauses before a webhook's notice is sent again. After the last attempt, the notice is given up.
+/// The pauses between the attempts to send an event webhook. After the last attempt, the event is dropped.
 pub const NOTICE_RETRIES: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(5),

@@ -61,7 +61,7 @@ struct Edge {
     /// The version of the rules and the plan that this origin, as the leader, has last sent to the edge.
     plan: Option<(u64, Plan)>,
     /// The successors that the edge was last told of; `None` for an edge of 0.3.0.
-    /// Last needed for release 0.3.0.
+    /// Only the `None` case expires. Last needed for release 0.3.0.
     successors: Option<Vec<(JobId, u64)>>,
 }
 

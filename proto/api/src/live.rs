@@ -111,7 +111,7 @@ impl<'a> Live<'a> {
                     continue;
                 };
                 // An edge of 0.3.0 does not say who stands by, so the age of the figures decides there.
-                // Last needed for release 0.3.0.
+                // Only the comparison by age expires. Last needed for release 0.3.0.
                 if session.is_standing_by {
                     stream.standby.push((edge, session));
                 } else if stream.edge() == Some(edge)

@@ -43,7 +43,7 @@ pub struct Report {
     /// The rules for fallbacks. They are apart from `rules`, because an origin of 0.3.0 could not read the report otherwise.
     pub fallbacks: BTreeMap<String, About>,
     /// Whether the edge can read rules for fallbacks and conversions. An edge of 0.3.0 cannot.
-    /// Last needed for release 0.3.0.
+    /// An origin of 0.4.0 reads this field, so edges must send it. Last needed for release 0.4.0.
     pub knows_fallbacks: bool,
     /// `rules` is left out, because the last report on this link had the same ones.
     pub has_same_rules: bool,

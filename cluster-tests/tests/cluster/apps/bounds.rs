@@ -30,7 +30,7 @@ fn beside_a_stream(settings: &str, test: impl FnOnce(&Served)) {
     let edge = &served.cluster.edges[0];
     let live = Live::publish(edge.addr, "live", "a", Pace::real());
     let viewer = Viewer::play(edge.addr, "live", "a");
-    // A viewer that joins at a later key frame never gets the message that is newest now.
+    // The viewer must join first, or it may start after the message that the test waits for.
     until("the viewer has joined", SOON, || viewer.count() > 0);
     viewer.until_got(&live.newest());
     test(&served);

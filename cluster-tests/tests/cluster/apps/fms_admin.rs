@@ -215,7 +215,7 @@ fn collectors_get_the_figures_of_the_whole_cluster_from_every_origin() {
     let live = Live::publish(edges[0].addr, "live", "a", Pace::real());
     live.go_on(50);
     let viewers = [0, 1, 1].map(|edge| Viewer::play(edges[edge].addr, "live", "a"));
-    // Viewers begin at the newest key frame, so at first the three may have got less than was published.
+    // Viewers begin at the newest key frame, so at first the bytes played may be fewer than the bytes published.
     until("each viewer has half of the stream", SOON, || {
         viewers.iter().all(|it| 2 * it.count() > live.count())
     });

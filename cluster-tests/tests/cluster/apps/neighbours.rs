@@ -175,7 +175,7 @@ fn beside_wild_scripts() -> (Times, Times) {
     let calm = served.connect(0, "calm");
     let live = Live::publish(served.cluster.edges[0].addr, "live", "a", Pace::real());
     let viewer = Viewer::play(served.cluster.edges[1].addr, "live", "a");
-    // A viewer that joins at a later key frame never gets the message that is newest now.
+    // The viewer must join first, or it may start after the message that the test waits for.
     until("the viewer has joined", SOON, || viewer.count() > 0);
     viewer.until_got(&live.newest());
 

@@ -126,7 +126,7 @@ fn the_page_on_metrics_lists_all_metrics() {
     let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
     live.go_on(10);
-    // A viewer that joins at a later key frame never gets the message that is newest now.
+    // The viewer must join first, or it may start after the message that the test waits for.
     until("the viewer has joined", SOON, || viewer.count() > 0);
     viewer.until_got(&live.sent().pop().unwrap());
 

@@ -26,7 +26,7 @@ fn pages_of_a_cluster() -> Vec<String> {
         .map(|_| Viewer::play(cluster.edges[1].addr, "live", "a"))
         .collect();
     live.go_on(50);
-    // Viewers begin at the newest key frame, so at first the three may have got less than was published.
+    // Viewers begin at the newest key frame, so at first the bytes played may be fewer than the bytes published.
     until("each viewer has half of the stream", SOON, || {
         viewers.iter().all(|it| 2 * it.count() > live.count())
     });
@@ -95,7 +95,7 @@ fn pages_with_streams() -> [String; 2] {
     let viewers = [watch("a"), watch("a"), watch("b")];
     for (live, viewer) in lives.iter().zip([&viewers[0], &viewers[2]]) {
         live.go_on(20);
-        // A viewer that joins at a later key frame never gets the message that is newest now.
+        // The viewer must join first, or it may start after the message that the test waits for.
         until("the viewer has joined", SOON, || viewer.count() > 0);
         viewer.until_got(&live.sent().pop().expect("something was sent"));
     }
@@ -236,7 +236,7 @@ fn scrape(node: &Node) -> String {
     page
 }
 
-/// Waits for a page with this line. A scrape does not update values that take more than a second to read.
+/// Waits until the node's metrics have this line. A scrape does not update values that take more than a second to read.
 #[track_caller]
 fn scrape_with(node: &Node, line: &str) -> String {
     until_ok(SOON, || match scrape(node) {

@@ -78,7 +78,7 @@ impl Site {
         job["error"]["message"].as_str().unwrap().to_owned()
     }
 
-    /// Waits until the worker of a stream's fallback has seen the encoder. It does not cover an earlier failure.
+    /// Waits until the worker of a stream's fallback has seen the encoder. A fallback does not cover an encoder that fails before that.
     #[track_caller]
     pub(crate) fn until_fallback_is_ready(&self, stream: &str) {
         self.observer().until("/jobs", |all| {

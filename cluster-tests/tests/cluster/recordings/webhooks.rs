@@ -118,7 +118,7 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
     origin.terminate();
     until("the origin ends", PLAYER, || origin.ended().is_some());
     assert!(!origin.stderr().contains("s3same") && !origin.stdout().contains("s3same"));
-    // The server keeps a notice only after it has answered, and the origin may have ended by then.
+    // The mock stores a webhook event only after it has answered, and the origin may have ended by then.
     until("the server has kept the last notice", PLAYER, || {
         server.events().len() >= 6
     });

@@ -80,7 +80,7 @@ fn recorded() -> Vec<FrameId> {
 /// Lets a release fill a data folder. `written` gets that folder, and the stream key that only the first start prints.
 fn write_data(launch: Launch, written: &Path) {
     let server = Server::start(launch, tempfile::tempdir().unwrap());
-    // The key precedes the addresses, but another thread reads its pipe.
+    // The key is on standard error, which the test may read later than the addresses on standard output.
     until("the key has arrived", SOON, || {
         server.process.stderr().contains("Stream key")
     });
