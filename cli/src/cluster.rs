@@ -5,6 +5,7 @@
 //! admin token cannot add an origin that would receive the Raft log.
 
 mod size;
+mod transfer;
 
 use std::cell::Cell;
 use std::hash::{BuildHasher as _, RandomState};
@@ -12,9 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use fabric::v1::cluster_client::ClusterClient;
-use fabric::v1::{
-    AddRequest, ClusterStatus, RemoveRequest, Removed, StatusRequest, TransferRequest,
-};
+use fabric::v1::{AddRequest, ClusterStatus, RemoveRequest, Removed, StatusRequest};
 use node::config::Validate;
 use node::link::{Address, SecretFile, Settings, Tls};
 use node::process::chain;
@@ -52,7 +51,7 @@ pub(crate) enum Command {
         #[arg(value_name = "NAME|NODE", required = true)]
         origins: Vec<String>,
     },
-    /// Make another origin the leader.
+    /// Make another origin the leader, and wait until it leads.
     Transfer {
         #[command(flatten)]
         at: OriginArgs,
@@ -326,21 +325,7 @@ async fn run<'a>(
             } => Ok(Outcome::removed(
                 &remove(at, *force, origins, &mut refused).await?,
             )),
-            Command::Transfer { at, to } => {
-                let mut client = at.client_with_leader().await?;
-                let to = match to {
-                    Some(to) => {
-                        let status = client.status(StatusRequest::default()).await?;
-                        number_of(to, status.get_ref())?
-                    }
-                    None => 0,
-                };
-                client.transfer(TransferRequest { to }).await?;
-                Ok(Outcome::new(
-                    json!({"to": (to != 0).then_some(to)}),
-                    "asked to hand over\n",
-                ))
-            }
+            Command::Transfer { at, to } => transfer::run(at, to.as_deref(), &mut refused).await,
             Command::Wait { at, .. } => wait(at, &mut refused).await,
             Command::Check { at, others, .. } => size::check(at, others, &mut refused).await,
             Command::Retire {
@@ -451,29 +436,6 @@ async fn remove(
         *refused = Some(why);
         tokio::time::sleep(POLL_EVERY).await;
     }
-}
-
-/// The number of the origin with this name or number. 0, the default of earlier releases, selects the
-/// one with the most complete log.
-fn number_of(origin: &str, status: &ClusterStatus) -> Result<u64, tonic::Status> {
-    let members = &status.members;
-    let named = members.iter().find(|member| member.name == origin);
-    let numbered = || {
-        members
-            .iter()
-            .find(|member| origin.parse() == Ok(member.node))
-    };
-    if let Some(member) = named.or_else(numbered) {
-        return Ok(member.node);
-    }
-    if origin == "0" {
-        return Ok(0);
-    }
-    let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-    let names = names.join(", ");
-    Err(tonic::Status::not_found(format!(
-        "there is no origin {origin}; the cluster has {names}"
-    )))
 }
 
 impl OriginArgs {

@@ -339,6 +339,23 @@ fn errors_do_not_repeat_a_key_or_token_given_instead_of_its_file() {
 }
 
 #[test]
+fn a_transfer_to_a_dead_origin_fails() {
+    let mut cluster = Cluster::start(3, 0);
+    let at = cluster.origins[0].addr.to_string();
+    let ask = |args: &[&str]| run(&[&["cluster"], args, &["--origin", &at]].concat());
+    ask(&["wait"]).well("cluster wait");
+    let done = ask(&["transfer", "origin-0"]).well("cluster transfer");
+    assert_eq!(done.stdout, "origin-0 is the leader\n");
+    cluster.origins[2].process.kill();
+    let failed = ask(&["transfer", "origin-2"]);
+    assert_eq!(failed.status.code(), Some(3), "{failed:?}");
+    assert!(
+        failed.stderr.contains("origin-2 has not become the leader"),
+        "{failed:?}"
+    );
+}
+
+#[test]
 fn leadership_is_transferred_by_the_name_of_an_origin() {
     let cluster = Cluster::start(3, 0);
     let at = cluster.origins[0].addr.to_string();
