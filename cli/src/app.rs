@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
+use crate::remote::warn;
 
 /// List, deploy and reload applications with scripts, and read what they say.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -131,25 +132,37 @@ async fn run(command: &Command) -> Result<(), Failure> {
             change(&name, Some(body), *reload, admin).await
         }
         Command::Rollback { app, reload, admin } => change(app, None, *reload, admin).await,
-        Command::Log { app, follow, admin } => {
-            let mut next = String::new();
-            loop {
-                let target = format!("/apps/log?after={}", encode(&next));
-                let answer = admin.api(Method::GET, &target, None).await?;
-                let lines: Vec<_> = items(&answer["lines"])
-                    .filter(|line| app.as_ref().is_none_or(|app| is_of(app, line)))
-                    .collect();
-                if !(*follow && lines.is_empty()) {
-                    let text: String = lines.iter().copied().map(show).collect();
-                    admin.print(&json!({ "lines": lines }), &text)?;
-                }
-                if !follow {
-                    return Ok(());
-                }
-                next = answer["next"].as_str().unwrap_or_default().to_owned();
-                tokio::time::sleep(EVERY).await;
-            }
+        Command::Log { app, follow, admin } => log(app.as_deref(), *follow, admin).await,
+    }
+}
+
+async fn log(app: Option<&str>, follow: bool, admin: &Admin) -> Result<(), Failure> {
+    let mut before = Value::Null;
+    loop {
+        let after = encode(before["next"].as_str().unwrap_or_default());
+        let answer = admin
+            .api(Method::GET, &format!("/apps/log?after={after}"), None)
+            .await?;
+        let is_new = |origin: &&Value| items(&before["silent"]).all(|it| it != *origin);
+        for origin in items(&answer["silent"])
+            .filter(is_new)
+            .filter_map(Value::as_str)
+        {
+            warn(&format!("{origin} does not answer: its lines are missing"));
         }
+        let lines: Vec<_> = items(&answer["lines"])
+            .filter(|line| app.is_none_or(|app| is_of(app, line)))
+            .collect();
+        if !(follow && lines.is_empty()) {
+            let text: String = lines.iter().copied().map(show).collect();
+            let silent: Vec<_> = items(&answer["silent"]).collect();
+            admin.print(&json!({ "lines": lines, "silent": silent }), &text)?;
+        }
+        if !follow {
+            return Ok(());
+        }
+        before = answer;
+        tokio::time::sleep(EVERY).await;
     }
 }
 

@@ -1,7 +1,7 @@
 // The pages of applications and shared objects.
 
 import { call, get } from "./api.js";
-import { action, badge, card, count, h, link, paged, row, scaled, show, table } from "./view.js";
+import { action, badge, card, count, h, link, paged, row, scaled, show, silentNodes, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {import("./view.js").Page} Page */
@@ -32,8 +32,8 @@ export function apps() {
     const [all, more] = await Promise.all([get("/apps"), get(`/apps/log?after=${encodeURIComponent(after)}`)]);
     [lines, after] = [[...more.lines.reverse(), ...lines].slice(0, LINES_MAX), more.next];
     const empty = ["There are no applications. Deploy a folder with main.asc: ", h("code", {}, "selvage app deploy FOLDER")];
-    show(list, table(["Application", "State", "Version", "Instances", "Clients", ""], all.applications.map(cells), ...empty));
-    show(log, lines.length > 0 ? h("pre", { tabindex: 0 }, ...lines.map(line)) : h("p", { class: "empty" }, "What scripts pass to trace() appears here, and their errors."));
+    show(list, table(["Application", "State", "Version", "Instances", "Clients", ""], all.applications.map(cells), ...empty), silentNodes(all));
+    show(log, silentNodes(more), lines.length > 0 ? h("pre", { tabindex: 0 }, ...lines.map(line)) : h("p", { class: "empty" }, "What scripts pass to trace() appears here, and their errors."));
   };
   return { nodes: [h("h1", {}, "Applications"), card("", list), card("Log, newest first", log)], refresh };
 }

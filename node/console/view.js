@@ -232,8 +232,7 @@ export function paged(target, render) {
     const answer = await get(`${target}after=${encodeURIComponent(starts.at(-1) ?? "")}`);
     const back = starts.length > 1 && button("Previous", () => starts.pop());
     const next = answer.next !== null && button("Next", () => starts.push(answer.next));
-    const silent = answer.silent?.length > 0 && h("p", { class: "warn" }, `No answer from ${answer.silent.join(", ")}.`);
-    show(element, render(answer, starts.length === 1), silent, (back || next) && row(back, next));
+    show(element, render(answer, starts.length === 1), silentNodes(answer), (back || next) && row(back, next));
   };
   return { element, refresh };
 }
@@ -279,4 +278,12 @@ export function scaled(number, unit) {
  */
 export function count(number, noun) {
   return `${number.toLocaleString()} ${noun}${number === 1 ? "" : "s"}`;
+}
+
+/**
+ * A warning that names the nodes whose part of an answer is missing, if there are any.
+ * @param {import("./api.js").Json} answer
+ */
+export function silentNodes(answer) {
+  return answer.silent?.length > 0 && h("p", { class: "warn" }, `No answer from ${answer.silent.join(", ")}.`);
 }

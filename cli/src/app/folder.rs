@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use super::tar::{self, Entry};
 use crate::exit::Failure;
+use crate::remote::warn;
 
 /// Folders within each other, and bytes of all scripts: what origins take.
 const DEPTH_MAX: usize = 8;
@@ -38,22 +39,37 @@ pub(super) fn read_archive(
             .collect();
         let path = parts.join("/");
         // This also leaves out `..`, and the `._` files of macOS.
-        if parts.iter().any(|part| part.starts_with('.')) || !origin::is_script(&path) {
+        if parts.iter().any(|part| part.starts_with('.')) {
+            return Ok(());
+        }
+        if !origin::is_script(&path) {
+            if matches!(entry, Entry::Symlink) {
+                warn(&format!(
+                    "the link {path:?} is left out; if it leads to scripts, use tar --dereference"
+                ));
+            }
             return Ok(());
         }
         match entry {
             Entry::File(content) => scripts.add(path, content),
-            Entry::Other => Err(io::Error::other(format!(
+            Entry::Symlink | Entry::Other => Err(io::Error::other(format!(
                 "{path:?} is no regular file; tar --dereference --hard-dereference follows links"
             ))),
         }
     };
     tar::read(input, visit).map_err(|error| wrong(error.to_string()))?;
     let own = scripts.leave_common_folder();
-    scripts
-        .all
-        .retain(|path, _| path.matches('/').count() <= DEPTH_MAX);
+    let is_deep = |path: &String, _: &mut String| path.matches('/').count() > DEPTH_MAX;
+    for (path, _) in scripts.all.extract_if(.., is_deep) {
+        warn_of_depth(&path);
+    }
     scripts.finish(name.or(own.as_deref())).map_err(wrong)
+}
+
+fn warn_of_depth(path: &str) {
+    warn(&format!(
+        "{path:?} is left out: scripts may be at most {DEPTH_MAX} folders deep"
+    ));
 }
 
 #[derive(Default)]
@@ -76,6 +92,8 @@ impl Scripts {
             if path.is_dir() {
                 if depth < DEPTH_MAX {
                     self.read(&path, &format!("{name}/"), depth + 1)?;
+                } else {
+                    warn_of_depth(&name);
                 }
                 continue;
             }

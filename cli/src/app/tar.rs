@@ -15,7 +15,9 @@ const HEADERS_MAX: u64 = 1 << 20;
 pub(super) enum Entry<'a> {
     /// A file, with its content.
     File(&'a mut dyn Read),
-    /// A link, a device or a sparse file.
+    /// A symbolic link. The archive does not say whether its target is a file or a folder.
+    Symlink,
+    /// A hard link, a device or a sparse file.
     Other,
 }
 
@@ -36,6 +38,8 @@ pub(super) fn read(
         let kind = entry.header().entry_type();
         if matches!(kind, EntryType::Regular | EntryType::Continuous) {
             visit(&path, Entry::File(&mut entry))?;
+        } else if kind == EntryType::Symlink {
+            visit(&path, Entry::Symlink)?;
         } else if !matches!(kind, EntryType::Directory | EntryType::XGlobalHeader) {
             visit(&path, Entry::Other)?;
         }

@@ -11,7 +11,7 @@ use fabric::v1::{AppDeployment, AppReload, AppsReport};
 use node::task::boxed;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use tonic::{Code, Request};
+use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
 
@@ -29,7 +29,8 @@ impl Running {
 
     pub(super) async fn app_log(&self, after: &str) -> Result<Value, Error> {
         let known = api::apps::places(after).map_err(Error::Invalid)?;
-        Ok(api::apps::log(&self.reports(&known).await.0))
+        let (reports, silent) = self.reports(&known).await;
+        Ok(api::apps::log(&reports, &silent, &known))
     }
 
     /// The reports of the origins that answer, with the lines after those that are known, and the names of the other origins.
@@ -61,19 +62,14 @@ impl Running {
             let reload = reload.clone();
             boxed(async move { AppsClient::new(channel).reload(reload).await })
         });
-        let (own, others) = tokio::join!(self.apps.reload(Request::new(reload.clone())), others);
-        let mut instances = None;
-        for answer in others.into_iter().map(|(_, answer)| answer).chain([own]) {
-            match answer {
-                Ok(reloaded) => *instances.get_or_insert(0) += reloaded.into_inner().instances,
-                // An origin may lack an application that others have.
-                Err(status) if status.code() == Code::NotFound => {}
-                Err(status) => return Err(status.into()),
-            }
-        }
-        let instances =
-            instances.ok_or_else(|| Error::NotFound(format!("there is no application {app}")))?;
-        Ok(json!({ "instances": instances }))
+        let (own, mut answers) =
+            tokio::join!(self.apps.reload(Request::new(reload.clone())), others);
+        answers.push((self.raft.name().to_owned(), own));
+        let counts = answers.into_iter().map(|(origin, answer)| {
+            let count = answer.map(|it| it.into_inner().instances);
+            (origin, count.map_err(Error::from))
+        });
+        api::apps::reloaded(&app, counts.collect())
     }
 
     pub(super) async fn import(&self, import: api::Import) -> Result<Value, Error> {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use fabric::v1::{AppsQuery, AppsReport};
 use serde_json::{Value, json};
 
+use crate::Error;
+
 /// Asks an origin for its report. Which lines are known depends on its name, which only the report has.
 #[must_use]
 pub fn query(known: &BTreeMap<String, u64>) -> AppsQuery {
@@ -94,9 +96,36 @@ fn with_silent(mut answer: Value, silent: &[String]) -> Value {
     answer
 }
 
-/// The lines of all origins in order, and what to ask with next.
+/// The answer to a reload, from the number of instances that each origin has restarted.
+///
+/// # Errors
+/// An origin refuses the new files or does not answer, or no origin has the application.
+pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result<Value, Error> {
+    let (mut instances, mut failures) = (None, Vec::new());
+    for (origin, answer) in answers {
+        match answer {
+            Ok(count) => *instances.get_or_insert(0) += count,
+            // An origin may lack an application that others have.
+            Err(Error::NotFound(_)) => {}
+            Err(Error::Unavailable(why)) => failures.push(format!("{origin} ({why})")),
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    if !failures.is_empty() {
+        return Err(Error::Unavailable(format!(
+            "the reload is not confirmed by {}; instances restarted at other origins: {}",
+            failures.join(", "),
+            instances.unwrap_or(0)
+        )));
+    }
+    let unknown = || Error::NotFound(format!("there is no application {app}"));
+    Ok(json!({ "instances": instances.ok_or_else(unknown)? }))
+}
+
+/// The lines of all origins in order, and what to ask with next. A `silent` origin keeps its `known` position, so its
+/// lines are neither lost nor repeated when it answers again.
 #[must_use]
-pub fn log(reports: &[AppsReport]) -> Value {
+pub fn log(reports: &[AppsReport], silent: &[String], known: &BTreeMap<String, u64>) -> Value {
     let mut lines: Vec<(u64, Value)> = Vec::new();
     for report in reports {
         lines.extend(report.lines.iter().map(|line| {
@@ -115,8 +144,11 @@ pub fn log(reports: &[AppsReport]) -> Value {
     let places = reports
         .iter()
         .map(|report| format!("{}:{}", report.origin, report.last));
-    let next = places.collect::<Vec<_>>().join(",");
-    json!({ "lines": lines, "next": next })
+    let kept = silent
+        .iter()
+        .map(|origin| format!("{origin}:{}", known.get(origin).unwrap_or(&0)));
+    let next = places.chain(kept).collect::<Vec<_>>().join(",");
+    with_silent(json!({ "lines": lines, "next": next }), silent)
 }
 
 /// Reads what [`log`] has returned as `next`: the last known line of each origin.
@@ -136,4 +168,22 @@ pub fn places(text: &str) -> Result<BTreeMap<String, u64>, String> {
         places.insert(origin, line);
     }
     Ok(places)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_origins_keep_their_positions_in_the_log() {
+        let report = AppsReport {
+            origin: "a".to_owned(),
+            last: 9,
+            ..AppsReport::default()
+        };
+        let silent = ["b", "c"].map(str::to_owned);
+        let answer = log(&[report], &silent, &places("a:7,b:4,removed:2").unwrap());
+        assert_eq!(answer["next"], "a:9,b:4,c:0");
+        assert_eq!(answer["silent"], json!(silent));
+    }
 }

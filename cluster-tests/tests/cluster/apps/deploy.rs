@@ -1,10 +1,11 @@
 //! Operators deploy applications to all origins, and go back.
 
 use std::net::SocketAddr;
+use std::process::Command;
 
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::process::Finished;
+use selvage_cluster_tests::lab::process::{Finished, selvage};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Settings, ports, until};
 use tempfile::TempDir;
 
@@ -141,7 +142,7 @@ fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
 }
 
 #[test]
-fn a_deployment_and_the_list_name_an_origin_that_does_not_answer() {
+fn each_command_names_an_origin_that_does_not_answer() {
     let config = Settings::new(APPS);
     let mut operated = Operated::start(&config);
     let origins = &mut operated.cluster.origins;
@@ -158,4 +159,42 @@ fn a_deployment_and_the_list_name_an_origin_that_does_not_answer() {
     );
     let listed = operated.app(&["list"]).well("list").stdout;
     assert!(listed.contains("origin-2 does not answer"), "{listed}");
+    let logged = operated.app(&["log", "--json"]).well("log");
+    assert!(
+        logged.stderr.contains("origin-2 does not answer"),
+        "{logged:?}"
+    );
+    assert!(logged.stdout.contains("\"origin-2\""), "{logged:?}");
+    let reloaded = operated.app(&["reload", "chat"]);
+    assert!(!reloaded.status.success(), "{reloaded:?}");
+    assert!(reloaded.stderr.contains("origin-2 ("), "{reloaded:?}");
+}
+
+#[test]
+fn a_deployment_names_the_scripts_that_it_leaves_out() {
+    let config = Settings::new(APPS);
+    let operated = Operated::start(&config);
+    let chat = operated.folder.path().join("chat");
+    let deep = chat.join("1/2/3/4/5/6/7/8/9");
+    std::fs::create_dir_all(&deep).unwrap();
+    std::fs::write(deep.join("deep.asc"), "").unwrap();
+    let said = operated.deploy(1).stderr;
+    assert!(said.contains("8/9\" is left out"), "{said}");
+
+    std::os::unix::fs::symlink("lib", chat.join("linked")).unwrap();
+    let mut pipe = Command::new("sh");
+    pipe.args([
+        "-c",
+        r#"tar -cf - -C "$0" chat | "$1" app deploy - --admin "$2""#,
+    ]);
+    pipe.arg(operated.folder.path())
+        .arg(selvage().get_program())
+        .arg(operated.admin.to_string());
+    let said = Process::spawn("deploy", &pipe)
+        .wait(PLAYER)
+        .well("deploy")
+        .stderr;
+    for path in ["9/deep.asc", "chat/linked"] {
+        assert!(said.contains(&format!("{path}\" is left out")), "{said}");
+    }
 }
