@@ -54,14 +54,20 @@ fn spool() -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failure> {
-    let (mut first, mut last) = (None, 0);
+/// The duration that the recording will have. Timestamps do not tell it, because the importer closes their jumps.
+fn recorded_ms(tags: &mut Tags) -> Result<u64, Failure> {
+    let (mut importer, mut total) = (Importer::new(node::clock::now_ms()), 0);
     while let Some(tag) = tags.next()? {
-        first.get_or_insert(tag.time);
-        last = last.max(tag.time);
+        total += importer
+            .push(tag)
+            .map(|it| it.piece.duration_ms)
+            .sum::<u64>();
     }
-    let first = first.unwrap_or_default();
-    let duration = u64::from(last.saturating_sub(first));
+    Ok(total + importer.end().map_or(0, |it| it.piece.duration_ms))
+}
+
+async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failure> {
+    let duration = recorded_ms(tags)?;
     let reports = Progress::new(Instant::now(), false);
     while let Some(warning) = tags.next_warning() {
         reports.say(&warning);
@@ -77,16 +83,14 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
     let (mut queue, mut is_over) = (ImportQueue::default(), false);
     while !is_over {
         let parts: Vec<_> = match tags.next()? {
-            Some(tag) => {
-                progress.set_position(tag.time.saturating_sub(first).into());
-                importer.push(tag).collect()
-            }
+            Some(tag) => importer.push(tag).collect(),
             None => {
                 is_over = true;
                 importer.end().into_iter().collect()
             }
         };
         for segment in parts.into_iter().filter_map(|it| queue.push(it)) {
+            progress.inc(segment.finished.piece.duration_ms);
             store(segment, stream, admin).await?;
         }
     }

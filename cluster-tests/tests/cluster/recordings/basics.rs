@@ -232,6 +232,24 @@ fn a_film_is_imported_and_played() {
     assert_eq!(std::fs::read_dir(exported.path()).unwrap().count(), 2);
 }
 
+#[test]
+fn an_import_reports_the_recorded_duration_if_timestamps_restart() {
+    let mut cluster = Cluster::start_with(1, 1, &["--admin", &ports::any()]);
+    let admin = cluster.edges[0]
+        .process
+        .listening("edge-0", "admin")
+        .to_string();
+    let folder = tempfile::tempdir().unwrap();
+    let twice = folder.path().join("twice.flv");
+    std::fs::write(
+        &twice,
+        std::fs::read(Fixture::H264.path()).unwrap().repeat(2),
+    )
+    .unwrap();
+    let said = record(&admin, &["import", twice.to_str().unwrap(), "vod/a"]);
+    assert!(said.starts_with("imported vod/a: 00:20"), "{said}");
+}
+
 /// What `selvage record` prints. It must succeed.
 fn record(admin: &str, args: &[&str]) -> String {
     let mut command = selvage();
