@@ -132,6 +132,7 @@ impl Problems {
             learned: watch::Sender::default(),
         }));
         output::export(&this, metrics);
+        this.watch(crate::telemetry::outcome::probe());
         this
     }
 

@@ -31,6 +31,7 @@
 mod context;
 mod export;
 pub mod frames;
+pub(crate) mod outcome;
 mod output;
 mod phase;
 

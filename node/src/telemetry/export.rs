@@ -12,6 +12,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use super::Trace;
 use super::frames::ChosenFrames;
+use super::outcome::Watched;
 use crate::failure::chain;
 use crate::{limits, tls};
 
@@ -116,7 +117,7 @@ pub(super) fn provider(
     if variable("OTEL_BSP_SCHEDULE_DELAY").is_none() {
         batch = batch.with_scheduled_delay(limits::SPANS_EVERY);
     }
-    let processor = BatchSpanProcessor::builder(exporter)
+    let processor = BatchSpanProcessor::builder(Watched(exporter))
         .with_batch_config(batch.build())
         .build();
     let builder = builder.with_span_processor(processor);

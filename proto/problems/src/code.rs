@@ -126,4 +126,5 @@ codes! {
     AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
     AuthorizationFailed "authorization_failed" Critical "Check the server that access.ask.url or access.tokens.key_url names.",
     WebhookFailed "webhook_failed" Warning "Check the server of events.url. Events are sent again by themselves.",
+    TracesLost "traces_lost" Warning "Start the collector, or set trace.endpoint or OTEL_EXPORTER_OTLP_ENDPOINT to its port for OTLP over gRPC.",
 }

@@ -59,6 +59,7 @@ rows! {
     an_edge_ends_stalls_or_has_a_wrong_clock: nodes::edges,
     a_certificate_is_invalid_expires_or_is_unreadable: nodes::certificates,
     the_authorization_webhook_ends: nodes::authorization,
+    the_collector_of_traces_ends: nodes::collector,
 }
 
 /// The ways in which a camera fails: its stream, its state, and the code and cause of the problem.

@@ -56,12 +56,16 @@ fn is_same(one: &Value, other: &Value) -> bool {
 
 impl Scene {
     /// `plan.tables` follow the table `admin` of the edges, which has `require_tls`, so that a healthy scene has no problem.
-    pub(super) fn start(timeouts: Timeouts, mut plan: Plan) -> Self {
+    pub(super) fn start(timeouts: Timeouts, plan: Plan) -> Self {
         let jaeger = (timeouts == Timeouts::Quick).then(Jaeger::start);
-        let keys = jaeger
-            .as_ref()
-            .map(|it| format!("{QUICK}{}{}", it.setting(), sampling()));
-        let keys = keys.unwrap_or_default();
+        Self::with_jaeger(timeouts, plan, jaeger)
+    }
+
+    /// As [`Self::start`]. Without Jaeger, the plan may name a collector.
+    pub(super) fn with_jaeger(timeouts: Timeouts, mut plan: Plan, jaeger: Option<Jaeger>) -> Self {
+        let mut keys = String::new();
+        keys.extend((timeouts == Timeouts::Quick).then_some(QUICK));
+        keys.extend(jaeger.as_ref().map(|it| it.setting() + &sampling()));
         plan.origin_keys += &keys;
         plan.edge_keys += &keys;
         plan.tables.insert_str(0, "require_tls = true\n");

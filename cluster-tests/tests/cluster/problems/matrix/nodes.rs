@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::collector::Collector;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{http, ports};
@@ -153,5 +154,22 @@ pub(super) fn authorization(timeouts: Timeouts) {
     scene.begins("authorization_failed node edge-0", "gives no usable answer");
     valve.set(Flow::Open);
     assert_eq!(play(), 404);
+    scene.all_end();
+}
+
+pub(super) fn collector(timeouts: Timeouts) {
+    let collector = Collector::start();
+    let addr = collector.endpoint().trim_start_matches("http://");
+    let valve = Valve::before(addr.parse().unwrap());
+    let plan = Plan {
+        edge_keys: format!("trace.endpoint = 'http://{}'\n", valve.addr),
+        ..Plan::of(1, 1)
+    };
+    let mut scene = Scene::with_jaeger(timeouts, plan, None);
+    valve.set(Flow::Closed);
+    scene.fail();
+    let _camera = Camera::start(scene.site.public(0), "a");
+    scene.begins("traces_lost node edge-0", "takes no spans");
+    valve.set(Flow::Open);
     scene.all_end();
 }
