@@ -48,10 +48,6 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
             Error::Fatal(failure) => failure,
-            // Last needed for release 0.3.0.
-            Error::Status(_, why) if why.starts_with("there is no route") => Self::Unhealthy(
-                "a backup needs release 0.4.0 or later at this node and all origins".into(),
-            ),
             Error::Status(_, why) => Self::Unhealthy(why),
         }
     }

@@ -120,11 +120,11 @@ impl Admin {
         if compat::is_needed(self, timeout).await?
             && let Some(reply) = compat::call(self, timeout, &method, target, &body).await?
         {
-            return Ok(reply);
+            return Ok(compat::explain_missing_route(reply));
         }
         let request = HttpRequest::new(method, format!("/api/v1{target}")).with_body(body);
         let (status, body) = self.ask(timeout, &request).await?;
-        Ok(reply(status, body))
+        Ok(compat::explain_missing_route(reply(status, body)))
     }
 
     /// A whole list, and the nodes that have not answered. `query` has the page's `limit`, and may have a filter.

@@ -57,6 +57,17 @@ pub(super) async fn call(
     }))
 }
 
+/// Names the release as the cause if the node, or the origin that it has asked, lacks a route. In 0.3.0 only the message tells a
+/// missing route from a missing object.
+pub(super) fn explain_missing_route(reply: ApiReply) -> ApiReply {
+    let is_about_route = |why: String| why.starts_with("there is no route");
+    if reply.status != 404 || !reply.value().is_err_and(is_about_route) {
+        return reply;
+    }
+    let why = "this command needs release 0.4.0 or later at this node and all origins";
+    ApiReply::of(Err(Error::NotFound(why.to_owned()).into_parts()))
+}
+
 fn of_node(method: &Method, target: &str, body: &[u8]) -> Option<(HttpRequest, Convert)> {
     let fields = || serde_json::from_slice::<Value>(body).unwrap_or_default();
     Some(match (method.as_str(), target) {

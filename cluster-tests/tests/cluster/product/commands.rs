@@ -181,6 +181,17 @@ fn commands_at_an_origin_print_the_same_in_every_mix_of_releases() {
 }
 
 #[test]
+fn a_new_command_at_an_earlier_node_names_the_release_that_it_needs() {
+    let pair = Pair::start(&Launch::earlier(), &Launch::earlier());
+    for words in ["doctor", "channel list", "audience", "backup all.tar"] {
+        let said = pair.run(&Launch::default(), pair.at_edge, words);
+        assert!(!said.status.success(), "{words}: {said:?}");
+        let text = said.stdout + &said.stderr;
+        assert!(text.contains("needs release 0.4.0"), "{words}: {text}");
+    }
+}
+
+#[test]
 fn the_routes_outside_the_api_respond_as_released() {
     let responses = |launch: Launch| {
         let pair = Pair::start(&launch, &launch);
