@@ -19,6 +19,10 @@ const RULE: &str = "transcodes = 20\n[[renditions]]\nname = 'all'\nstreams = 'li
 const CAPTIONS: &[u8] =
     b"\0\0\0\x18\x06\x04\x14\xb5\0\x31GA94\x03\x43\xff\xfc\x94\x25\xfc\xc8\xe9\xfd\x15\x20\xff\x80";
 
+/// SEI that rotates by 90 degrees. FFmpeg's filter `h264_metadata` cannot add it: from the second key frame on, the filter puts
+/// it after the slice, where decoders ignore it.
+const ROTATION: &[u8] = b"\0\0\0\x07\x06\x2f\x03\x08\0\x09\x80";
+
 /// A source, and what its rendition must be.
 struct Case {
     name: &'static str,
@@ -74,7 +78,7 @@ const CASES: [Case; 8] = [
     },
     Case {
         name: "rotated",
-        source: "scale=128:96 -bsf:v h264_metadata=display_orientation=insert:rotate=90",
+        source: "scale=128:96",
         listed: &["=128x96", "=96x72"],
         shown: &["rotation of 90.00 degrees", "stdev:[0.0 "],
     },
@@ -173,18 +177,28 @@ fn renditions_look_like_their_sources(ffmpeg: Ffmpeg) {
     let (edge, mut faults) = (site.public(0), Vec::new());
     for case in &CASES {
         let mut messages = encode(site.folder.path(), case.source, (0, 6));
-        let captioned = messages
-            .iter_mut()
-            .filter(|it| case.name == "captions" && is_picture(it));
-        captioned.for_each(|it| drop(it.body.splice(5..5, CAPTIONS.iter().copied())));
+        for frame in messages.iter_mut().filter(|it| is_picture(it)) {
+            let is_key = frame.body[0] >> 4 == 1;
+            let sei = match case.name {
+                "captions" => CAPTIONS,
+                "rotated" if is_key => ROTATION,
+                _ => continue,
+            };
+            frame.body.splice(5..5, sei.iter().copied());
+        }
         let mut publisher = Publisher::start(edge, case.name);
         publisher.send(&messages);
         let folder = format!("/live/{}/@low/", case.name);
-        let shown = describe(&site, &folder, newest(edge, &folder));
-        until_listed(edge, case.name, case.listed);
-        if let Some(missing) = case.shown.iter().find(|it| !shown.contains(**it)) {
-            faults.push(format!("{} lacks {missing}: {shown}", case.name));
+        let first = until_some("it has a segment", PLAYER, || {
+            segments(edge, &folder).into_keys().next()
+        });
+        for number in [first, first + 1] {
+            let shown = describe(&site, &folder, number);
+            if let Some(missing) = case.shown.iter().find(|it| !shown.contains(**it)) {
+                faults.push(format!("{} lacks {missing}: {shown}", case.name));
+            }
         }
+        until_listed(edge, case.name, case.listed);
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 
