@@ -8,8 +8,8 @@ use super::{OriginArgs, Outcome, POLL_EVERY, POLLS};
 
 /// Returns when the new leader is known. `refused` is the error for the caller's timeout.
 ///
-/// Raft abandons a transfer without notice after an election timeout, so the request is repeated. Writes wait during each
-/// attempt, so attempts are seconds apart.
+/// Raft silently aborts a transfer after an election timeout, so the request is repeated. The leader accepts no proposals
+/// during an attempt, so attempts are seconds apart.
 pub(super) async fn run(
     at: &OriginArgs,
     to: Option<&str>,

@@ -16,7 +16,7 @@ fn last_error() -> MutexGuard<'static, Option<String>> {
     ERROR.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// An exporter whose errors [`probe`] reports.
+/// Wraps the OTLP exporter, and stores the result of each export for [`probe`].
 #[derive(Debug)]
 pub(super) struct Watched(pub(super) opentelemetry_otlp::SpanExporter);
 
@@ -47,9 +47,9 @@ impl SpanExporter for Watched {
     }
 }
 
-/// Finds the problem while the last export has failed.
+/// Returns a probe that reports `traces_lost` from a failed export until the next successful one.
 ///
-/// While exports fail, the probe makes a span from time to time. Otherwise an idle node would not notice that the collector is back.
+/// While exports fail, the probe makes a span from time to time. Otherwise an idle node would not detect that the collector is back.
 pub(crate) fn probe() -> impl FnMut(&mut Inspection) + Send {
     let mut retry_at = Duration::ZERO;
     move |inspection| {

@@ -61,7 +61,7 @@ impl Scene {
         Self::with_jaeger(timeouts, plan, jaeger)
     }
 
-    /// As [`Self::start`]. Without Jaeger, the plan may name a collector.
+    /// Starts a scene whose nodes export spans to `jaeger`. With `None`, `plan` may set `trace.endpoint` itself.
     pub(super) fn with_jaeger(timeouts: Timeouts, mut plan: Plan, jaeger: Option<Jaeger>) -> Self {
         let mut keys = String::new();
         keys.extend((timeouts == Timeouts::Quick).then_some(QUICK));
