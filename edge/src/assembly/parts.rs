@@ -159,7 +159,7 @@ impl Parts {
             let forwarding = Forwarding::new(shards.iter().cloned().collect(), count);
             let shared = rtmfp::Shared::new(
                 seed,
-                (config.limits.connections, config.rtmfp.late_after),
+                &config,
                 permits.clone(),
                 gate.budget().clone(),
                 edge_metrics.clone(),
@@ -212,8 +212,15 @@ impl Parts {
             &shard::Setup {
                 clients: client_settings(
                     &config,
-                    (gate.clone(), ingest, http, web.recordings.clone()),
-                    (seed, pass, door),
+                    Services {
+                        gate: gate.clone(),
+                        ingest,
+                        http,
+                        recordings: web.recordings.clone(),
+                    },
+                    seed,
+                    pass,
+                    door,
                     link.origins.following(),
                 ),
                 viewers: viewers::Settings {
@@ -404,12 +411,28 @@ impl Threads {
     }
 }
 
+/// The parts of the edge that its clients use.
+struct Services {
+    gate: Gate,
+    ingest: ingest::Setup,
+    http: Option<Routes>,
+    recordings: Recordings,
+}
+
 fn client_settings(
     config: &Config,
-    (gate, ingest, http, recordings): (Gate, ingest::Setup, Option<Routes>, Recordings),
-    (seed, pass, door): (u64, Arc<Secret>, Option<SocketAddr>),
+    services: Services,
+    seed: u64,
+    pass: Arc<Secret>,
+    door: Option<SocketAddr>,
     following: &crate::cluster::origins::Following,
 ) -> context::Settings {
+    let Services {
+        gate,
+        ingest,
+        http,
+        recordings,
+    } = services;
     let mut session = session::ServerSetup::new(seed);
     session.connect_timeout = config.limits.connect_time;
     session.traceparent = config.trace.clients;

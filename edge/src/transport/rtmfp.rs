@@ -34,6 +34,7 @@ use tracing::debug;
 pub(crate) use self::flows::{FlowEvent, Flows};
 use self::groups::Answers;
 use crate::cluster::peers::{self, Hello, Introduce, Membership, PeerLocation, ToPeers};
+use crate::config::Config;
 use crate::limits::{FLOW_QUEUE, FORWARDED_DATAGRAMS_MAX};
 use crate::observe::metrics::{EdgeMetrics, Handshakes, Protocol, ShardMetrics};
 use crate::observe::trace::RequestTrace;
@@ -72,7 +73,7 @@ impl Shared {
     /// The keys cannot be made.
     pub(crate) fn new(
         seed: u64,
-        (sessions_max, late_after): (usize, Duration),
+        config: &Config,
         permits: Permits,
         budget: Budget,
         metrics: EdgeMetrics,
@@ -88,8 +89,8 @@ impl Shared {
             secret,
             seed,
             begin: Instant::now(),
-            sessions_max,
-            late_after,
+            sessions_max: config.limits.connections,
+            late_after: config.rtmfp.late_after,
             permits,
             budget,
             metrics,

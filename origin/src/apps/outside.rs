@@ -320,8 +320,14 @@ impl Outside {
                 headers,
                 body,
             } => {
+                let content = web::Request {
+                    method,
+                    address,
+                    headers,
+                    body,
+                };
                 let (web, reporter) = (self.web.clone(), self.reporter());
-                let sent = web.send(reporter, request, (method, address, headers, body), hold());
+                let sent = web.send(reporter, request, content, hold());
                 self.runtime.spawn(node::task::boxed(sent));
             }
             Action::OpenSocket {
@@ -502,9 +508,16 @@ impl Outside {
             }
         };
         let (place, pipes, reporter) = (self.place(through), self.pipes.clone(), self.reporter());
-        let joined = self.members.add(group);
-        let member = (group, place, spec, udp);
-        let running = self.run(None, |_| groups::run(member, pipes, joined, reporter));
+        let (joined, objects) = self.members.add(group);
+        let setup = groups::Setup {
+            place,
+            spec,
+            udp,
+            pipes,
+        };
+        let running = self.run(None, |_| {
+            groups::run(group, setup, joined, objects, reporter)
+        });
         self.groups.insert(group, running);
     }
 

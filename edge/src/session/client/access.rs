@@ -42,12 +42,18 @@ pub(super) struct Grants {
     pub(super) rooms: Option<Rooms>,
 }
 
-/// A request for a stream. Its name may be a key, so it is not logged.
+/// A request to publish or play. Its query may contain a key, so it is not logged.
+#[derive(Clone)]
+pub(super) struct StreamRequest {
+    pub(super) request: RequestId,
+    pub(super) stream: StreamId,
+    pub(super) query: String,
+}
+
+/// A request for a stream, as the webhook is asked about it.
 struct Asked {
-    request: RequestId,
-    stream: StreamId,
+    about: StreamRequest,
     verb: Verb,
-    query: String,
     publish_type: &'static str,
 }
 
@@ -206,27 +212,25 @@ impl State {
     pub(super) fn admit_publish(
         &mut self,
         own: &Rc<Client>,
-        (request, stream): (RequestId, StreamId),
-        (key, query): (StreamKey, String),
+        about: StreamRequest,
+        key: StreamKey,
         record: Option<RecordMode>,
         now: Instant,
     ) {
-        let wanted = Request::publish(self.grants.caller(own, &query), key);
+        let wanted = Request::publish(self.grants.caller(own, &about.query), key);
         let asked = Asked {
-            request,
-            stream,
+            about: about.clone(),
             verb: Verb::Publish,
-            query: query.clone(),
             publish_type: super::application::publish_type(record),
         };
         self.admit(own, wanted, asked, now, move |state, own, grant, now| {
             if let Ok(via) = state.admit_job(
                 own,
-                request,
+                about.request,
                 (Kind::Push, grant.stream(), grant.trace()),
                 now,
             ) {
-                state.publish(own, (request, stream), (grant, via), (query, record), now);
+                state.publish(own, about, grant, via, record, now);
             }
         });
     }
@@ -234,20 +238,23 @@ impl State {
     pub(super) fn admit_play(
         &mut self,
         own: &Rc<Client>,
-        (request, stream): (RequestId, StreamId),
-        (key, query): (StreamKey, String),
+        about: StreamRequest,
+        key: StreamKey,
         window: PlayWindow,
         now: Instant,
     ) {
-        let wanted = Request::play(self.grants.caller(own, &query), key);
+        let wanted = Request::play(self.grants.caller(own, &about.query), key);
         let asked = Asked {
-            request,
-            stream,
+            about: about.clone(),
             verb: Verb::Play,
-            query: query.clone(),
             publish_type: super::application::publish_type(None),
         };
         self.admit(own, wanted, asked, now, move |state, own, grant, now| {
+            let StreamRequest {
+                request,
+                stream,
+                query,
+            } = about;
             if state
                 .admit_job(
                     own,
@@ -313,7 +320,7 @@ impl State {
         now: Instant,
         go_on: impl FnOnce(&mut Self, &Rc<Client>, Grant<A>, Instant) + 'static,
     ) {
-        let (request, stream, verb) = (asked.request, asked.stream, asked.verb);
+        let (request, stream, verb) = (asked.about.request, asked.about.stream, asked.verb);
         let finish = move |state: &mut Self, own: &Rc<Client>, decided, now| match decided {
             Ok(grant) => {
                 own.watch_grant(state, stream, &grant);
@@ -357,7 +364,7 @@ impl State {
             .grants
             .watched
             .iter()
-            .filter(|(of, _)| *of == asked.stream);
+            .filter(|(of, _)| *of == asked.about.stream);
         Details {
             uri: connected.tc_url.clone(),
             slot: replaced.find_map(|(_, watch)| watch.slot()),
@@ -365,7 +372,7 @@ impl State {
             rooms,
             question: Question {
                 verb: asked.verb,
-                query: asked.query,
+                query: asked.about.query,
                 publish_type: asked.publish_type,
                 ..connected
             },

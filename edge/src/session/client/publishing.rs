@@ -13,6 +13,7 @@ use rtmp::StreamId;
 use session::{CloseReason, Notice, Recording, Refusal, Reply, RequestId};
 
 use super::Client;
+use super::access::StreamRequest;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
 use crate::ingest::{self, Ingest, Options};
@@ -37,11 +38,17 @@ impl State {
     pub(super) fn publish(
         &mut self,
         own: &Rc<Client>,
-        (request, stream): (RequestId, StreamId),
-        (grant, via): (Grant<access::Publish>, Option<Arc<Via>>),
-        (query, record): (String, Option<RecordMode>),
+        about: StreamRequest,
+        grant: Grant<access::Publish>,
+        via: Option<Arc<Via>>,
+        record: Option<RecordMode>,
         now: Instant,
     ) {
+        let StreamRequest {
+            request,
+            stream,
+            query,
+        } = about;
         self.note_stream(stream, grant.stream());
         let token = self.objects.token(publisher_token(&query));
         let options = Options {

@@ -13,6 +13,7 @@ use session::{
 use tracing::{debug, info};
 
 use super::Client;
+use super::access::StreamRequest;
 use super::spans::CONTEXT;
 use super::state::{Ending, Role, State};
 use crate::access::{self, Grant};
@@ -59,7 +60,12 @@ impl State {
                     PublishMode::Append => Some(RecordMode::Append),
                     PublishMode::AppendWithGap => Some(RecordMode::AppendWithGap),
                 };
-                self.admit_publish(own, (request, stream), (key, query), record, now);
+                let about = StreamRequest {
+                    request,
+                    stream,
+                    query,
+                };
+                self.admit_publish(own, about, key, record, now);
             }
             Event::Play {
                 request,
@@ -70,7 +76,12 @@ impl State {
                 ..
             } => {
                 self.note_tracks(&query);
-                self.admit_play(own, (request, stream), (key, query), window, now);
+                let about = StreamRequest {
+                    request,
+                    stream,
+                    query,
+                };
+                self.admit_play(own, about, key, window, now);
             }
             Event::Frame { stream, frame } => {
                 if let Err(fault) = self.push_frame(stream, frame) {

@@ -138,17 +138,26 @@ pub(super) fn check(spec: &str, allowed: &Allowed, groups: usize) -> Result<Grou
     Ok(spec)
 }
 
+/// What each attempt to join a group needs.
+pub(super) struct Setup {
+    pub(super) place: Place,
+    pub(super) spec: GroupSpec,
+    pub(super) udp: UdpOptions,
+    pub(super) pipes: Pipes,
+}
+
 /// Joins a group, and stays in it until this is dropped.
 pub(super) async fn run(
-    (group, place, spec, udp): (u32, Place, GroupSpec, UdpOptions),
-    pipes: Pipes,
-    (joined, objects): (watch::Sender<Joined>, Objects),
+    group: u32,
+    setup: Setup,
+    joined: watch::Sender<Joined>,
+    objects: Objects,
     reporter: Reporter,
 ) {
     let say = |info| reporter.say(Event::Group { group, info });
     let (mut failures, mut is_new) = (0, true);
     loop {
-        match join(&place, &spec, udp, &pipes).await {
+        match join(&setup).await {
             Ok((connection, member, mut events)) => {
                 failures = 0;
                 let member = Arc::new(member);
@@ -200,18 +209,19 @@ pub(super) async fn run(
     }
 }
 
-async fn join(
-    place: &Place,
-    spec: &GroupSpec,
-    udp: UdpOptions,
-    pipes: &Pipes,
-) -> Result<(NetConnection, NetGroup, NetGroupEvents), Error> {
+async fn join(setup: &Setup) -> Result<(NetConnection, NetGroup, NetGroupEvents), Error> {
+    let Setup {
+        place,
+        spec,
+        udp,
+        pipes,
+    } = setup;
     let (target, options) = match place.is_own {
         true => door(place, pipes).await?,
         false => (place.target.clone(), place.options()),
     };
     let options = options.with_fallback(Fallback::Never);
-    let connected = NetConnection::connect_with(&target, &options, udp).await;
+    let connected = NetConnection::connect_with(&target, &options, *udp).await;
     let (connection, _) = connected?;
     let (group, events) = NetGroup::join(&connection, spec).await?;
     Ok((connection, group, events))

@@ -42,8 +42,13 @@ struct Response {
     room: Permit,
 }
 
-/// Method, URL, header fields and body.
-type Request = (String, String, Vec<(String, String)>, Option<String>);
+/// A request as the script has written it.
+pub(super) struct Request {
+    pub(super) method: String,
+    pub(super) address: String,
+    pub(super) headers: Vec<(String, String)>,
+    pub(super) body: Option<String>,
+}
 
 const NO_ROOM: &str = "too many bytes of responses wait for the script";
 
@@ -117,9 +122,15 @@ impl Web {
         self,
         reporter: Reporter,
         request: u32,
-        (method, address, headers, body): Request,
+        content: Request,
         _held: Held,
     ) {
+        let Request {
+            method,
+            address,
+            headers,
+            body,
+        } = content;
         let method = match method.as_str() {
             "POST" => Method::POST,
             _ => Method::GET,
