@@ -193,8 +193,14 @@ async fn change(
     let mut answer = admin
         .api_within(DEPLOY_PATIENCE, Method::POST, &target, deployment)
         .await?;
-    let version = match answer["version"].as_str() {
-        Some("") | None => "the version in apps.folder".to_owned(),
+    let deployed = answer["version"].as_str().filter(|it| !it.is_empty());
+    if deployed.is_none() {
+        warn(&format!(
+            "{app} has no deployed version now, and so no script unless apps.folder has one. Another rollback undoes this"
+        ));
+    }
+    let version = match deployed {
+        None => "the version in apps.folder".to_owned(),
         Some(version) => format!("version {version}"),
     };
     let names = |list: &str| {

@@ -142,6 +142,19 @@ fn a_deployed_application_is_at_every_origin_until_it_is_taken_back() {
 }
 
 #[test]
+fn the_rollback_of_a_first_version_warns_that_none_is_deployed() {
+    let config = Settings::new(APPS);
+    let operated = Operated::start(&config);
+    operated.deploy(1);
+    let warns = || {
+        let said = operated.app(&["rollback", "chat"]).well("rollback").stderr;
+        said.contains("chat has no deployed version")
+    };
+    assert_eq!([warns(), warns()], [true, false]);
+    answers(&operated.connect(0), 1);
+}
+
+#[test]
 fn each_command_names_an_origin_that_does_not_answer() {
     let config = Settings::new(APPS);
     let mut operated = Operated::start(&config);
