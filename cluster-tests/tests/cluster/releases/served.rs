@@ -30,13 +30,17 @@ struct Server {
     folder: TempDir,
 }
 
+fn serve(launch: &Launch, folder: &Path) -> Process {
+    let (any, mut command) = (ports::any(), launch.command());
+    command.args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any]);
+    Process::spawn("serve", command.current_dir(folder))
+}
+
 impl Server {
     fn start(launch: Launch, folder: TempDir) -> Self {
         let settings = format!("jobs.hosts = ['{PARTNER}']\n");
         std::fs::write(folder.path().join("selvage.toml"), settings).unwrap();
-        let (any, mut command) = (ports::any(), launch.command());
-        command.args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any]);
-        let mut process = Process::spawn("serve", command.current_dir(folder.path()));
+        let mut process = serve(&launch, folder.path());
         let [rtmp, admin] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
         Self {
             launch,
@@ -64,6 +68,13 @@ impl Server {
 
     fn write(&self, name: &str, text: &str) {
         std::fs::write(self.folder.path().join(name), text).unwrap();
+    }
+
+    /// The name of a snapshot begins with its log index.
+    fn newest_snapshot(&self) -> Option<String> {
+        let files = std::fs::read_dir(self.folder.path().join("selvage-data/origin-0")).unwrap();
+        let names = files.map(|it| it.unwrap().file_name().into_string().unwrap());
+        names.filter(|it| it.ends_with(".snapshot")).max()
     }
 
     fn stop(mut self) -> TempDir {
@@ -178,4 +189,38 @@ fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
     for folder in stored {
         opens_whole(&folder);
     }
+}
+
+/// Last needed for release 0.3.0.
+#[test]
+fn a_server_can_return_to_the_previous_release_until_the_first_increment() {
+    let so = |server: &Server, verb: &str, slot: &str| {
+        let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
+        server.run(&format!("so {verb} {url} board {slot}"))
+    };
+    let server = Server::start(Launch::earlier(), tempfile::tempdir().unwrap());
+    server.write("viewer.key", VIEWER_KEY);
+    server.admin("key new viewer --may play,write --on live --key-file viewer.key");
+    let server = Server::start(Launch::default(), server.stop());
+    so(&server, "set --persistent", "likes=1");
+    let server = Server::start(Launch::earlier(), server.stop());
+    assert_eq!(so(&server, "get", "likes"), "1\n");
+
+    let mut server = Server::start(Launch::default(), server.stop());
+    let before = server.newest_snapshot();
+    assert_eq!(so(&server, "increment --persistent", "likes"), "2\n");
+    until("the server logs that it cannot return", SOON, || {
+        let log = server.process.stderr();
+        log.contains("increments, appends and presence are enabled")
+    });
+    // The previous release would skip the increment in the log, but it refuses this snapshot.
+    until("a snapshot is written", SOON, || {
+        server.newest_snapshot() > before
+    });
+    server.process.kill();
+    let refused = serve(&Launch::earlier(), server.folder.path()).wait(SOON);
+    assert!(!refused.status.success(), "{refused:?}");
+    assert!(refused.stderr.contains("cannot be read"), "{refused:?}");
+    let server = Server::start(Launch::default(), server.folder);
+    assert_eq!(so(&server, "get", "likes"), "2\n");
 }
