@@ -411,7 +411,7 @@ impl Threads {
     }
 }
 
-/// The parts of the edge that its clients use.
+/// The services that all client sessions of an edge share.
 struct Services {
     gate: Gate,
     ingest: ingest::Setup,

@@ -50,7 +50,7 @@ pub(super) struct StreamRequest {
     pub(super) query: String,
 }
 
-/// A request for a stream, as the webhook is asked about it.
+/// A [`StreamRequest`] with the further fields that the access webhook receives.
 struct Asked {
     about: StreamRequest,
     verb: Verb,

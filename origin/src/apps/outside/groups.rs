@@ -138,7 +138,7 @@ pub(super) fn check(spec: &str, allowed: &Allowed, groups: usize) -> Result<Grou
     Ok(spec)
 }
 
-/// What each attempt to join a group needs.
+/// The settings with which a script joins a group, and rejoins it after a failure.
 pub(super) struct Setup {
     pub(super) place: Place,
     pub(super) spec: GroupSpec,

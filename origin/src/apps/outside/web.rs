@@ -42,7 +42,7 @@ struct Response {
     room: Permit,
 }
 
-/// A request as the script has written it.
+/// An HTTP request of a script, before validation.
 pub(super) struct Request {
     pub(super) method: String,
     pub(super) address: String,
