@@ -22,6 +22,7 @@ mod listener;
 mod local;
 mod server;
 mod socket;
+mod streams;
 
 pub use budget::subscriber;
 

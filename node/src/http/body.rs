@@ -1,6 +1,5 @@
 //! Timeouts and buffer limits for the bodies of requests and responses.
 
-use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,16 +8,15 @@ use std::task::{Context, Poll, ready};
 use axum::BoxError;
 use axum::body::{Body, Bytes};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
-use tokio::time::{Instant, sleep_until};
 
 use super::activity::{Protocol, Work};
 use super::socket::Stall;
-use crate::limits::{HTTP_BODY_STEP, HTTP_STALL, HTTP2_SEND_BUFFER};
-use crate::task::Boxed;
+use super::streams;
+use crate::limits::{HTTP_BODY_STEP, HTTP2_SEND_BUFFER};
 
 type Polled<E> = Poll<Option<Result<Frame<Bytes>, E>>>;
 
-/// Fails if the client takes longer than [`HTTP_STALL`] for [`HTTP_BODY_STEP`] bytes.
+/// Fails if the client takes longer than [`HTTP_STALL`](crate::limits::HTTP_STALL) for [`HTTP_BODY_STEP`] bytes.
 pub(super) struct RequestBody {
     inner: Incoming,
     work: Arc<Work>,
@@ -121,8 +119,7 @@ impl HttpBody for ResponseBody {
             Protocol::Http1 => Pin::new(&mut self.inner).poll_frame(cx),
             Protocol::Http2 => {
                 let polled = self.poll_slice(cx);
-                let since = polled.is_ready().then(Instant::now);
-                let _ = UNREAD_SINCE.try_with(|unread| unread.set(since));
+                streams::set_unread(polled.is_ready());
                 polled
             }
         };
@@ -145,40 +142,5 @@ impl HttpBody for ResponseBody {
             hint.set_upper(upper.saturating_add(rest));
         }
         hint
-    }
-}
-
-tokio::task_local! {
-    /// Since when the HTTP/2 stream of this task has been waiting for its flow-control window.
-    static UNREAD_SINCE: Cell<Option<Instant>>;
-}
-
-/// Runs each HTTP/2 stream as a task, and resets a stream that the client does not read for [`HTTP_STALL`]. The other
-/// streams of the connection continue.
-#[derive(Clone, Copy)]
-pub(super) struct StreamExecutor;
-
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
-    fn execute(&self, stream: F) {
-        let stream = until_unread(Box::pin(stream));
-        crate::task::spawn(UNREAD_SINCE.scope(Cell::new(None), stream));
-    }
-}
-
-async fn until_unread(stream: Boxed<'static, ()>) {
-    let unread = async {
-        loop {
-            let now = Instant::now();
-            let due = UNREAD_SINCE.with(Cell::get).unwrap_or(now) + HTTP_STALL;
-            if due <= now {
-                return;
-            }
-            sleep_until(due).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = stream => {}
-        () = unread => {}
     }
 }

@@ -23,8 +23,9 @@ use tower::ServiceExt as _;
 use tracing::debug;
 
 use super::activity::{Activity, Protocol};
-use super::body::{RequestBody, ResponseBody, StreamExecutor};
+use super::body::{RequestBody, ResponseBody};
 use super::socket::{Connection, Socket};
+use super::streams::{Executor, Streams};
 use super::{direct, host};
 use crate::limits::{
     HTTP_HEAD, HTTP_IDLE_INTERNAL, HTTP_IDLE_PUBLIC, HTTP_STALL, HTTP2_PING_INTERVAL,
@@ -132,12 +133,13 @@ pub(super) async fn run(
             Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, work, protocol)))
         }
     });
-    let builder = builder(profile);
+    let mut streams = Streams::new();
+    let builder = builder(profile, streams.executor());
     let io = TokioIo::new(socket.with_activity(activity.clone()));
     let mut serving = pin!(builder.serve_connection_with_upgrades(io, service));
     let mut ended = tokio::select! {
         biased;
-        ended = &mut serving => Some(ended),
+        ended = streams.drive(serving.as_mut()) => Some(ended),
         () = idle(&activity, profile.idle) => None,
         () = stop => None,
         () = go_away.notified() => None,
@@ -147,7 +149,7 @@ pub(super) async fn run(
         serving.as_mut().graceful_shutdown();
         ended = tokio::select! {
             biased;
-            ended = &mut serving => Some(ended),
+            ended = streams.drive(serving.as_mut()) => Some(ended),
             () = idle(&activity, HTTP_STALL) => None,
         };
     }
@@ -156,8 +158,8 @@ pub(super) async fn run(
     }
 }
 
-fn builder(profile: Profile) -> Builder<StreamExecutor> {
-    let mut builder = Builder::new(StreamExecutor);
+fn builder(profile: Profile, executor: Executor) -> Builder<Executor> {
+    let mut builder = Builder::new(executor);
     builder
         .http1()
         .title_case_headers(profile.title_case)
