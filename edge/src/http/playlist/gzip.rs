@@ -11,9 +11,9 @@ use std::io;
 use std::sync::LazyLock;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use crc_fast::{CrcAlgorithm, Digest, crc32_iso_hdlc as crc32};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use zlib_rs::crc32::crc32;
 use zlib_rs::{Deflate, DeflateFlush};
 
 use super::{CHUNK, MARK, fill, repeats};
@@ -50,29 +50,35 @@ impl Weighter<u32, (Bytes, Bytes)> for BothLengths {
 }
 
 /// Compresses one response.
-#[derive(Default)]
 pub(super) struct Gzip {
     has_begun: bool,
-    checksum: u32,
-    len: u64,
+    digest: Digest,
+}
+
+impl Default for Gzip {
+    fn default() -> Self {
+        Self {
+            has_begun: false,
+            digest: Digest::new(CrcAlgorithm::Crc32IsoHdlc),
+        }
+    }
 }
 
 impl Gzip {
     /// The bytes that the client gets for the next chunk.
     pub(super) fn encode(&mut self, chunk: &[u8], is_last: bool) -> io::Result<Bytes> {
-        let blocks = shared(crc32(0, chunk), chunk, &|| {
+        let blocks = shared(crc32(chunk), chunk, &|| {
             COMPRESSOR.with_borrow_mut(Deflate::reset);
             compress(chunk)
         })?;
-        self.checksum = crc32(self.checksum, chunk);
-        self.len += chunk.len() as u64;
+        self.digest.update(chunk);
         let mut out = BytesMut::with_capacity(blocks.len() + 2 * HEADER.len());
         if !std::mem::replace(&mut self.has_begun, true) {
             out.put_slice(&HEADER);
         }
         out.put_slice(&blocks);
         if is_last {
-            finish(&mut out, self.checksum, self.len);
+            finish(&mut out, self.digest.finalize(), self.digest.get_amount());
         }
         Ok(out.freeze())
     }
@@ -91,8 +97,8 @@ pub(super) fn spliced(template: &[u8], suffix: &[u8], plain_len: usize) -> Optio
         return None;
     }
     let stored = u16::try_from(memchr::memchr(MARK, template)? + suffix.len()).ok()?;
-    // Two seeds never give one text the same checksum.
-    let key = crc32(u32::try_from(suffix.len()).ok()?, template);
+    // One template has another key for each length of the suffix.
+    let key = crc32(template) ^ u32::try_from(suffix.len()).ok()?;
     let rest = shared(key, template, &|| {
         blocks_behind_first(template, suffix.len())
     })
@@ -107,13 +113,13 @@ pub(super) fn spliced(template: &[u8], suffix: &[u8], plain_len: usize) -> Optio
     out.put_u16_le(!stored);
     out.put_slice(&plain[..stored.into()]);
     out.put_slice(&rest);
-    finish(&mut out, crc32(0, &plain), plain.len() as u64);
+    finish(&mut out, crc32(&plain).into(), plain.len() as u64);
     Some(out.freeze())
 }
 
-fn finish(out: &mut BytesMut, checksum: u32, len: u64) {
+fn finish(out: &mut BytesMut, checksum: u64, len: u64) {
     out.put_slice(&LAST_BLOCK);
-    out.put_u32_le(checksum);
+    out.put_slice(&checksum.to_le_bytes()[..4]);
     out.put_slice(&len.to_le_bytes()[..4]);
 }
 
