@@ -17,6 +17,21 @@ pub struct Content {
 /// The content of a message. `None` if it has none, has several tracks, or is truncated.
 #[must_use]
 pub fn content(kind: Kind, payload: &Bytes) -> Option<Content> {
+    let (at, composition_ms) = header(kind, payload)?;
+    Some(Content {
+        data: payload.slice(at..),
+        composition_ms,
+    })
+}
+
+/// Whether [`content`] finds at least one byte. This function takes no slice, because the first slice of a payload allocates.
+#[must_use]
+pub fn has_content(kind: Kind, payload: &[u8]) -> bool {
+    header(kind, payload).is_some_and(|(len, _)| len < payload.len())
+}
+
+/// The length of the headers, and [`Content::composition_ms`].
+fn header(kind: Kind, payload: &[u8]) -> Option<(usize, i32)> {
     let mut head = Head::new(payload);
     let composition_ms = match kind {
         Kind::Video => video(&mut head)?,
@@ -26,11 +41,7 @@ pub fn content(kind: Kind, payload: &Bytes) -> Option<Content> {
         }
         Kind::Data => return None,
     };
-    let at = payload.len() - head.left();
-    Some(Content {
-        data: payload.slice(at..),
-        composition_ms,
-    })
+    Some((payload.len() - head.left(), composition_ms))
 }
 
 /// As [`content`], but of a message with several tracks, the content of the first track.
@@ -125,7 +136,10 @@ mod tests {
     use super::*;
 
     fn of(kind: Kind, payload: &[u8]) -> Option<(Vec<u8>, i32)> {
-        let content = content(kind, &Bytes::copy_from_slice(payload))?;
+        let content = content(kind, &Bytes::copy_from_slice(payload));
+        let has_data = content.as_ref().is_some_and(|it| !it.data.is_empty());
+        assert_eq!(has_content(kind, payload), has_data);
+        let content = content?;
         Some((content.data.to_vec(), content.composition_ms))
     }
 

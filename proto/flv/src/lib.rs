@@ -60,7 +60,7 @@ use model::{FourCc, Frame, Kind, MediaTime};
 
 pub use audio::classify_audio;
 pub use codec::codec_name;
-pub use content::{Content, content, first_content};
+pub use content::{Content, content, first_content, has_content};
 pub use error::{Error, Feature, Limit, Misbehaviour};
 pub use metadata::{describes_a_file, slot_of};
 pub use multitrack::{Tracks, is_multitrack, plain_track};

@@ -62,8 +62,7 @@ pub fn is_media(frame: &Frame) -> bool {
     match frame.class {
         Class::Key => true,
         Class::Delta | Class::Audio => {
-            frame.slot.0 & flv::slot::BUNDLE != 0
-                || flv::content(frame.kind, &frame.payload).is_some_and(|it| !it.data.is_empty())
+            frame.slot.0 & flv::slot::BUNDLE != 0 || flv::has_content(frame.kind, &frame.payload)
         }
         Class::Config | Class::Clear | Class::Data | Class::Cut => false,
     }

@@ -43,7 +43,8 @@ pub(crate) struct Connection {
     pub(crate) ping: Ping,
     /// Start of the clock of PingRequest, which counts milliseconds.
     since: Instant,
-    streams: BTreeMap<StreamId, Stream>,
+    /// Boxed, because the map reserves room for eleven values, and most connections have one.
+    streams: BTreeMap<StreamId, Box<Stream>>,
     /// For the media of undecided publishes.
     pub(crate) early_budget: EarlyBudget,
     /// Calls of ours without a response.
@@ -231,6 +232,9 @@ impl Connection {
     pub(crate) fn footprint(&self, into: &mut Footprint) {
         into.add(self);
         into.add_first(&self.streams);
+        if let Some(first) = self.streams.values().next() {
+            into.add(&**first);
+        }
     }
 
     /// NetConnection's commands are accepted on any message stream, because clients differ in
@@ -354,7 +358,7 @@ impl Connection {
             }
             id.0 += 1;
         }
-        self.streams.insert(id, Stream::new(id));
+        self.streams.insert(id, Box::new(Stream::new(id)));
         respond_always(on, command, out, Value::Number(f64::from(id.0)));
     }
 
@@ -385,7 +389,7 @@ impl Connection {
             return;
         };
         let publishing = self.streams.values().filter(|s| s.publishes(name));
-        let ended: Vec<StreamId> = publishing.map(Stream::id).collect();
+        let ended: Vec<StreamId> = publishing.map(|it| it.id()).collect();
         for id in ended {
             self.with_stream(id, out, requests, |stream, cx| stream.end(End::Stop, cx));
         }

@@ -65,7 +65,10 @@ const STEP_MS: u64 = 33;
 impl Progress {
     /// The usual distance between frames. One gap does not change it.
     pub(crate) fn step(&self) -> Option<u64> {
-        self.steps.into_iter().flatten().min()
+        match self.steps {
+            [Some(newer), Some(older)] => Some(newer.min(older)),
+            [newer, older] => newer.or(older),
+        }
     }
 
     /// The same, or a guess.
