@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::LocalSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, interval_at, sleep, timeout};
 
 use self::servers::{Part, Server, Servers};
 use super::audience::{Crowd, Players};
@@ -82,13 +82,17 @@ wait is set, it also runs as one process (selvage-1).";
 /// From the last join until the backlogs are full. Memory grows until then.
 const FILLED: Duration = Duration::from_secs(8);
 
+/// Memory is read this often, because it rises from one key frame to the next.
+const MEMORY_EVERY: Duration = Duration::from_millis(100);
+
 /// One measurement of one server.
 #[derive(Clone, Debug, Default)]
 struct Sample {
     /// CPU seconds of each process per player and minute.
     cpu: Vec<f64>,
-    /// Resident bytes of all processes.
+    /// Resident bytes of all processes, on average.
     memory: f64,
+    peak_memory: f64,
     delivered: f64,
     latency: Spread,
     lost: Option<String>,
@@ -201,10 +205,14 @@ async fn measure(
     let to = from + flags.seconds * 1_000_000;
     players.tell(&format!("window {from} {to}")).await?;
     let before = servers.cpu()?;
-    sleep(Duration::from_secs(flags.seconds)).await;
+    let mut ticks = interval_at(Instant::now() + MEMORY_EVERY, MEMORY_EVERY);
+    let mut memory = Vec::new();
+    for _ in 0..Duration::from_secs(flags.seconds).as_millis() / MEMORY_EVERY.as_millis() {
+        ticks.tick().await;
+        memory.push(servers.resident()? as f64);
+    }
     let minutes = (wall_micros() - from) as f64 / 60e6;
     let after = servers.cpu()?;
-    let memory = servers.resident()?;
     sleep(TAIL).await;
     let report = players.report().await?;
     let spent = before.iter().zip(&after);
@@ -213,7 +221,8 @@ async fn measure(
         cpu: spent
             .map(|(before, after)| after.saturating_sub(*before).as_secs_f64() / joined / minutes)
             .collect(),
-        memory: memory as f64,
+        memory: memory.iter().sum::<f64>() / memory.len() as f64,
+        peak_memory: memory.into_iter().fold(0.0, f64::max),
         delivered: report.delivered(f64::from(count), (flags.seconds * flags.tracks.fps) as f64),
         latency: report.spread("latency"),
         lost: (lost > 0.0).then(|| format!("{lost:.0} players were lost: {}", report.rest("why"))),
@@ -255,7 +264,7 @@ async fn publish(flags: &Flags, servers: &Servers) -> Result<Child, Failure> {
 /// The median of each column.
 fn table(rows: &[Row], streams: u32) -> String {
     let mut text = format!(
-        "{:<11} {:>16} {:>7} {:>8} {:>9} {:>10} {:>12} {:>8}  {}\n",
+        "{:<11} {:>16} {:>7} {:>8} {:>9} {:>10} {:>12} {:>8} {:>8}  {}\n",
         "server",
         "CPU s/player/min",
         "x nginx",
@@ -264,6 +273,7 @@ fn table(rows: &[Row], streams: u32) -> String {
         "delivered",
         "latency p50",
         "p99 ms",
+        "peak MB",
         "CPU of each process"
     );
     let cpu = |row: &Row| median(row.samples.iter().map(|sample| sample.cpu.iter().sum()));
@@ -284,7 +294,7 @@ fn table(rows: &[Row], streams: u32) -> String {
             })
             .collect();
         text.push_str(&format!(
-            "{:<11} {:>16.4} {:>7} {:>8.0} {:>9.0} {:>8.2} % {:>12.1} {:>8.1}  {}\n",
+            "{:<11} {:>16.4} {:>7} {:>8.0} {:>9.0} {:>8.2} % {:>12.1} {:>8.1} {:>8.0}  {}\n",
             row.server.name(),
             cpu(row),
             nginx.map_or_else(
@@ -296,6 +306,7 @@ fn table(rows: &[Row], streams: u32) -> String {
             of(|sample| sample.delivered) * 100.0,
             of(|sample| sample.latency.p50 as f64) / 1e3,
             of(|sample| sample.latency.p99 as f64) / 1e3,
+            of(|sample| sample.peak_memory) / 1e6,
             parts.join(", ")
         ));
     }
@@ -320,6 +331,7 @@ mod tests {
         let sample = |cpu: f64| Sample {
             cpu: vec![cpu / 2.0, cpu / 2.0],
             memory: 5e8,
+            peak_memory: 6e8,
             ..Sample::default()
         };
         let row = |server, cpu: [f64; 3]| Row {
@@ -344,6 +356,6 @@ mod tests {
             .split_ascii_whitespace()
             .collect();
         assert_eq!(words[..5], ["selvage", "0.0300", "1.50", "500", "500"]);
-        assert!(table.contains("in 0.0150, out 0.0150"), "{table}");
+        assert!(table.contains("600  in 0.0150, out 0.0150"), "{table}");
     }
 }
