@@ -7,5 +7,6 @@
 )]
 
 mod documentation;
+mod linking;
 mod manual;
 mod released;
