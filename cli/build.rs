@@ -17,11 +17,11 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=layout");
     let layout = format!("{}/layout", variable("CARGO_MANIFEST_DIR"));
     for option in [
-        // Needs lld or GNU ld.
+        // The script needs lld or GNU ld.
         &format!("-T{layout}/groups.ld"),
-        // Needs lld.
+        // Only lld reads an order file.
         &format!("-Wl,--symbol-ordering-file={layout}/order.txt,--no-warn-symbol-ordering"),
-        // Saves 2 MB of the file and of each process. Needs glibc 2.36.
+        // Packed relocations save 2 MB of the file and of each process, and need glibc 2.36.
         "-Wl,-z,pack-relative-relocs",
     ] {
         if is_supported(option)? {

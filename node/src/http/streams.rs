@@ -98,7 +98,7 @@ pub(super) struct Streams {
     slots: Vec<Slot>,
 }
 
-/// Holds one stream after the other.
+/// A place for one stream. Later streams reuse the slot and its waker.
 struct Slot {
     waker: Waker,
     stream: Option<Stream>,
@@ -184,7 +184,7 @@ impl Streams {
 
 impl Drop for Streams {
     fn drop(&mut self) {
-        // A new stream holds the executor that holds it. It may wake the connection as it is dropped, so the lock is released first.
+        // Unpolled streams and the executor form a reference cycle. Dropping a stream may call a waker, so the lock is released first.
         let state = std::mem::take(&mut *self.executor.state());
         drop(state);
     }

@@ -97,7 +97,7 @@ pub(super) fn spliced(template: &[u8], suffix: &[u8], plain_len: usize) -> Optio
         return None;
     }
     let stored = u16::try_from(memchr::memchr(MARK, template)? + suffix.len()).ok()?;
-    // One template has another key for each length of the suffix.
+    // The cached blocks depend on the suffix's length, so the key includes it.
     let key = crc32(template) ^ u32::try_from(suffix.len()).ok()?;
     let rest = shared(key, template, &|| {
         blocks_behind_first(template, suffix.len())
