@@ -17,7 +17,7 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=layout");
     let layout = format!("{}/layout", variable("CARGO_MANIFEST_DIR"));
     for option in [
-        // The script needs lld or GNU ld.
+        // The linker script needs lld or GNU ld.
         &format!("-T{layout}/groups.ld"),
         // Only lld reads an order file.
         &format!("-Wl,--symbol-ordering-file={layout}/order.txt,--no-warn-symbol-ordering"),

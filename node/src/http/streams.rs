@@ -60,7 +60,7 @@ impl Executor {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Clears these bits, and returns those that were set.
+    /// Clears these bits of [`State::woken`], and returns those that were set.
     fn take_woken(&self, bits: u64) -> u64 {
         let mut state = self.state();
         let woken = state.woken & bits;

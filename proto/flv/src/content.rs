@@ -24,7 +24,7 @@ pub fn content(kind: Kind, payload: &Bytes) -> Option<Content> {
     })
 }
 
-/// Whether [`content`] finds at least one byte. This function takes no slice, because the first slice of a payload allocates.
+/// Whether [`content`] finds at least one byte. It avoids [`Bytes::slice`], which may allocate.
 #[must_use]
 pub fn has_content(kind: Kind, payload: &[u8]) -> bool {
     header(kind, payload).is_some_and(|(len, _)| len < payload.len())
