@@ -84,13 +84,11 @@ impl FromStr for Piece {
                 "g" => RecordMode::AppendWithGap,
                 _ => return None,
             };
-            let mut numbers = fields.split('-').map(|field| {
-                let is_plain = field.bytes().all(|byte| byte.is_ascii_digit());
-                field.parse::<u64>().ok().filter(|_| is_plain)
-            });
-            let mut number = || numbers.next().flatten();
+            let mut numbers = fields.as_bytes().split(|byte| *byte == b'-');
+            let wall_ms = padded_number(numbers.next()?, 13)?;
+            let mut number = || padded_number(numbers.next()?, 1);
             let piece = Self {
-                wall_ms: number()?,
+                wall_ms,
                 epoch: Epoch(number()?),
                 first: number()?,
                 next: number()?,
@@ -102,11 +100,19 @@ impl FromStr for Piece {
             };
             (numbers.next().is_none() && piece.first < piece.next).then_some(piece)
         };
-        // One piece has one name.
-        parse()
-            .filter(|piece| piece.to_string() == name)
-            .ok_or(NotAPiece)
+        parse().ok_or(NotAPiece)
     }
+}
+
+/// A decimal number with exactly as many leading zeros as fill `width`, so that a segment has only one name.
+fn padded_number(digits: &[u8], width: usize) -> Option<u64> {
+    if digits.len() < width || digits.len() > width && digits.starts_with(b"0") {
+        return None;
+    }
+    digits.iter().try_fold(0_u64, |number, digit| {
+        let digit = char::from(*digit).to_digit(10)?;
+        number.checked_mul(10)?.checked_add(digit.into())
+    })
 }
 
 #[cfg(test)]
@@ -128,6 +134,8 @@ mod tests {
             "1766538000123-57-00-412-0-6006-0-1873421a.flv",
             "1766538000123-57-0-412-0-6006-0-+873421a.flv",
             "1766538000123-57-0-412-0-6006-0-1873421-7a.flv",
+            "01766538000123-57-0-412-0-6006-0-1873421a.flv",
+            "1766538000123--0-412-0-6006-0-1873421a.flv",
             "66538000123-57-0-412-0-6006-0-1873421a.flv",
             "1766538000123-57-0-412-0-6006-0-99999999999999999999a.flv",
             "1766538000123-57-0-412-0-6006-0-1873421é.flv",

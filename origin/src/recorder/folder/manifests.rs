@@ -74,11 +74,20 @@ impl Folder {
         if self.log() == 0 {
             return Err(io::Error::other("the Raft log is not known yet"));
         }
-        let lines = changes.into_iter().map(|(piece, it)| it.line(piece));
+        let changes: Vec<_> = changes.into_iter().collect();
+        let lines = changes.iter().map(|(piece, it)| it.line(piece));
         let (text, path): (String, _) = (lines.collect(), self.manifest_path(key));
         let open = || fs::File::options().append(true).create(true).open(&path);
         let mut file = open().or_else(|_| fs::create_dir_all(self.own("manifests")).and(open()))?;
         file.write_all(text.as_bytes())?;
+        // Otherwise players would parse the whole manifest again after each segment that is verified.
+        let mut cached = lock(&self.0.manifests.cached);
+        if let Some((_, bytes, manifest)) = cached.iter_mut().find(|it| it.0 == *key) {
+            *bytes += text.len() as u64;
+            for (piece, change) in changes {
+                Arc::make_mut(manifest).apply(piece, change);
+            }
+        }
         Ok(file)
     }
 
