@@ -63,6 +63,9 @@ recording, so it comes from the disk. The default recording has 2 GB.";
 /// Players do not reach the end of the recording.
 const REST: u64 = 90;
 
+/// Bytes that an origin with a slow disk verifies.
+const VERIFIED_PER_SECOND: u64 = 20_000_000;
+
 /// An origin with a recording, and an edge.
 struct Servers {
     addr: SocketAddr,
@@ -101,6 +104,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     ));
     for minutes in &flags.minutes {
         let mut servers = Servers::start(flags, minutes * 60).await?;
+        servers.until_verified().await;
         wait(flags, minutes * 60, &servers).await?;
         if flags.players > 0 {
             compare(flags, minutes * 60, &servers).await?;
@@ -141,6 +145,21 @@ impl Servers {
             film,
             _folder: folder,
         })
+    }
+
+    /// An origin verifies files that it has not written itself, once. That work is no cost of the players.
+    async fn until_verified(&self) {
+        let read = || self.origin.id().and_then(usage::read_bytes);
+        let until =
+            Instant::now() + Duration::from_secs(10 + self.film.bytes / VERIFIED_PER_SECOND);
+        while read().is_none_or(|bytes| bytes < self.film.bytes) {
+            if Instant::now() >= until {
+                return print(
+                    "the origin may still be verifying the recording, which adds to the results\n",
+                );
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// The CPU time of both processes.

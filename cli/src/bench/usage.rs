@@ -37,6 +37,13 @@ pub(super) fn resident(pid: u32) -> Option<u64> {
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
+/// The bytes that a process has read from files and sockets.
+pub(super) fn read_bytes(pid: u32) -> Option<u64> {
+    let counters = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+    let count = counters.lines().find_map(|it| it.strip_prefix("rchar: "));
+    count?.parse().ok()
+}
+
 /// The load average of the last minute. Measurements on a busy machine are unreliable.
 pub(super) fn load() -> Option<String> {
     let text = fs::read_to_string("/proc/loadavg").ok()?;
