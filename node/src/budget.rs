@@ -9,15 +9,16 @@ mod report;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
-use budget::{Accounts, MEASURE_EVERY};
+use budget::Accounts;
 pub use budget::{CHECK_EVERY, Figures, Need, Payer, Short, Uptake};
 use tokio::sync::watch;
 
 use self::memory::Limit;
 
-/// The memory limit is read again after this many measurements, because an orchestrator can change it.
-const MEASUREMENTS_PER_LIMIT: usize = 20;
+/// The memory limit is read again after this time, because an orchestrator can change it.
+const LIMIT_EVERY: Duration = Duration::from_secs(5);
 
 /// Freed memory is returned to the system while the process uses more than one part in so many of its limit.
 const RELEASED_ABOVE: u64 = 4;
@@ -103,19 +104,21 @@ impl Budget {
     }
 
     fn keep_measuring(&self) {
+        let pause = || {
+            let interval = self.state().accounts.measure_interval();
+            std::thread::sleep(interval);
+        };
+        let configured = || self.0.configured.load(Ordering::Relaxed);
+        pause();
         loop {
-            std::thread::sleep(MEASURE_EVERY);
-            let limit = self.find_limit();
-            let configured = self.0.configured.load(Ordering::Relaxed);
-            for _ in 0..MEASUREMENTS_PER_LIMIT {
-                if configured != self.0.configured.load(Ordering::Relaxed) {
-                    break;
-                }
+            let (setting, since) = (configured(), Instant::now());
+            let limit = Limit::find(setting);
+            while setting == configured() && since.elapsed() < LIMIT_EVERY {
                 if self.figures().measured > limit.bytes / RELEASED_ABOVE {
                     memory::release_freed();
                 }
                 self.measure(&limit);
-                std::thread::sleep(MEASURE_EVERY);
+                pause();
             }
         }
     }

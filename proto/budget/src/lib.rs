@@ -122,8 +122,11 @@ const NEWCOMERS_PART: u64 = 16;
 /// A refusal keeps clients under pressure for this many measurements: long enough for [`Uptake`] to judge them.
 const PRESSED_MEASUREMENTS: u64 = 16;
 
-/// How often [`Accounts::measure`] must be called.
-pub const MEASURE_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+/// See [`Accounts::measure_interval`].
+const MEASURE_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+
+/// Measurements are rarer while the process uses this many bytes less than half of its limit.
+const AMPLE: u64 = 1 << 30;
 
 /// Why a charge is refused. The texts are meant for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -205,6 +208,16 @@ impl Accounts {
         if used > limit / 100 * Need::New.mark() {
             self.press(Payer::Viewers);
         }
+    }
+
+    /// The time until [`Self::measure`] must be called again. Measuring is a large part of the CPU time of an idle process.
+    #[must_use]
+    pub fn measure_interval(&self) -> std::time::Duration {
+        let Figures {
+            limit, measured, ..
+        } = self.figures;
+        let is_ample = (limit / 2).saturating_sub(measured) >= AMPLE && !self.is_short();
+        MEASURE_EVERY * if is_ample { 4 } else { 1 }
     }
 
     /// Whether [`Self::charge`] would succeed.

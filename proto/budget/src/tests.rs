@@ -153,3 +153,17 @@ proptest! {
         prop_assert!(accounts.held.is_empty());
     }
 }
+
+#[test]
+fn measurements_are_rare_only_while_memory_is_ample() {
+    let interval = |limit, used, asked| {
+        let mut accounts = Accounts::new(limit * MB);
+        accounts.measure(limit * MB, used * MB);
+        let _ = accounts.charge(address(1), asked * MB, Need::New);
+        accounts.measure_interval().as_millis()
+    };
+    assert_eq!(interval(8_000, 100, 1), 1_000);
+    assert_eq!(interval(2_000, 100, 1), 250);
+    assert_eq!(interval(8_000, 3_500, 1), 250);
+    assert_eq!(interval(8_000, 100, 9_000), 250);
+}
