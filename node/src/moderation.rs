@@ -79,6 +79,17 @@ pub fn rest() {
     }
 }
 
+/// As [`rest`], for the only worker of a runtime.
+///
+/// A worker that gets a task from another thread during its rest does not poll sockets and timers after it. They would wait for
+/// tokio's interval of 61 tasks: dozens of rests. A task that yields makes the worker poll them before it rests again.
+fn rest_alone() {
+    rest();
+    if is_busy() {
+        crate::task::spawn(tokio::task::yield_now());
+    }
+}
+
 /// A runtime whose workers [`rest`]: so many, or one for each core.
 pub(crate) fn runtime(workers: Option<usize>) -> io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
@@ -86,11 +97,8 @@ pub(crate) fn runtime(workers: Option<usize>) -> io::Result<Runtime> {
         builder.worker_threads(workers);
     }
     let cores = || std::thread::available_parallelism().map_or(1, NonZero::get);
-    if workers.unwrap_or_else(cores) == 1 {
-        // A worker that gets a task from another thread during its rest does not poll sockets and timers after it.
-        // Without a second worker, they would wait for the default interval of 61 tasks: dozens of rests.
-        builder.event_interval(1);
-    }
+    let is_alone = workers.unwrap_or_else(cores) == 1;
+    let rest = if is_alone { rest_alone } else { rest };
     builder.on_thread_park(rest).enable_all().build()
 }
 
@@ -188,26 +196,31 @@ mod tests {
             let mut reader = tokio::net::UnixStream::from_std(reader).unwrap();
             let mut waits = Vec::new();
             while waits.len() < 20 {
-                let (mut reading, mut polls) = (std::pin::pin!(reader.read_u8()), 0);
+                let (mut reading, mut wake_ups) = (std::pin::pin!(reader.read_u8()), Vec::new());
                 let read = poll_fn(|cx| {
+                    wake_ups.push(LOAD.with(|load| load.waited.get()));
                     if reading.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(());
                     }
-                    if polls == 0 {
+                    if wake_ups.len() == 1 {
                         writer.write_all(&[0]).unwrap();
                     }
-                    polls += 1;
                     take_frames(cx);
                     Poll::Pending
                 });
                 read.await;
-                waits.extend(is_busy().then_some(polls));
+                wake_ups.dedup();
+                waits.extend(is_busy().then_some(wake_ups.len() - 1));
             }
             waits
         };
         let runtime = runtime(Some(1)).unwrap();
         let waits = runtime.block_on(runtime.spawn(work)).unwrap();
-        assert_eq!(waits, [1; 20]);
+        assert_eq!(
+            waits.iter().max(),
+            Some(&1),
+            "rests before each read: {waits:?}"
+        );
     }
 
     /// Plays a second of frames, one for each wake-up. Returns the wake-ups.

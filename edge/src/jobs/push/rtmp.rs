@@ -12,7 +12,7 @@ use jobs::push::KEY_WAIT_MS;
 use jobs::wire::{Failure, State};
 use model::{Class, Frame, Kind};
 use node::task::Boxed;
-use node::telemetry::frames::KeyValue;
+use node::telemetry::frames::{KeyValue, Passing};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
 use super::{EARLY, Frames};
@@ -131,12 +131,11 @@ impl<'a> Destination<'a> {
                     {
                         self = self.switch().await?;
                     }
-                    self.audio.push(Frame {
-                        time,
-                        ..frame.clone()
-                    });
+                    let is_key = frame.class == Class::Key;
+                    let trace = is_key.then(|| reader.trace_of(&frame)).flatten();
+                    self.audio.push(Frame { time, ..frame });
                     self.feed();
-                    self.write_traced(&frame, &mut reader).await
+                    self.write_traced(trace, &mut reader).await
                 }
                 Some(Ok(Next::Skipped)) => {
                     self.job.count_skip();
@@ -217,10 +216,13 @@ impl<'a> Destination<'a> {
     }
 
     /// Writes what the feed has made of a frame of the reader.
-    async fn write_traced(&mut self, frame: &Frame, reader: &mut Reader) -> Result<(), Failure> {
+    async fn write_traced(
+        &mut self,
+        trace: Option<Passing>,
+        reader: &mut Reader,
+    ) -> Result<(), Failure> {
         self.write().await?;
-        let is_key = frame.class == Class::Key;
-        if let Some(passing) = is_key.then(|| reader.trace_of(frame)).flatten() {
+        if let Some(passing) = trace {
             let flushed = timeout(STALL, self.publisher.flush()).await;
             let flushed = flushed.map_err(|_| remote::deaf(self.endpoint))?;
             flushed.map_err(|error| self.failure(&error))?;
