@@ -289,7 +289,11 @@ impl Ingest {
                 self.publisher.handle_grant(uplink, grant, now);
             }
             PublishEvent::Credit { link, bytes } => self.publisher.handle_credit(link, bytes),
-            PublishEvent::Demand(link, demand) => self.publisher.handle_demand(link, demand),
+            PublishEvent::Demand(link, demand, local) => {
+                self.publisher.handle_demand(link, demand);
+                self.publisher
+                    .handle_local_stream(link, local.map(|it| it as _));
+            }
             PublishEvent::Recorded(recorded) => {
                 if let Some(session) = self.grant.trace().session() {
                     session.set_recorded(recorded == Recorded::On);

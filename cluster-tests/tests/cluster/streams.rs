@@ -10,6 +10,7 @@ mod fidelity;
 mod hostile;
 mod late_viewers;
 mod links;
+mod local_delivery;
 mod multitrack;
 mod obs;
 mod pauses;

@@ -241,8 +241,8 @@ pub(crate) enum PublishEvent {
         /// How many bytes.
         bytes: u64,
     },
-    /// The origin on this link says what it needs.
-    Demand(LinkId, Demand),
+    /// The origin on this link says what it needs, and which stream may get the frames by local delivery.
+    Demand(LinkId, Demand, Option<Arc<Stream>>),
     /// Whether the origin records it.
     Recorded(Recording),
     /// A decision of the placement.

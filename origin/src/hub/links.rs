@@ -172,6 +172,7 @@ impl Links {
                 seq: demand.from.seq,
                 is_unwatched: demand.is_unwatched,
                 is_only_origin,
+                only_subscription: demand.only_subscription,
             }));
         }
     }

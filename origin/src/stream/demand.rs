@@ -15,6 +15,8 @@ pub struct Demand {
     pub from: Position,
     /// No edge subscribes to the stream.
     pub is_unwatched: bool,
+    /// The stream's only subscription for viewers, if it is on the publisher's link.
+    pub only_subscription: Option<u32>,
 }
 
 impl Stream {
@@ -44,14 +46,22 @@ impl Stream {
             last.needed_from = last.needed_from.max(needed.unwrap_or(0));
         }
         let seq = last.needed_from;
+        let mut edges = self
+            .subscribers
+            .iter()
+            .filter(|(_, it)| it.output.is_link());
+        let first = edges.next().map(|(by, _)| by);
+        let only = first
+            .filter(|by| has_many && by.output == holder.by.link.into() && edges.next().is_none());
         let demand = Demand {
             from: Position { epoch, seq },
-            is_unwatched: has_many && !self.subscribers.values().any(|it| it.output.is_link()),
+            is_unwatched: has_many && first.is_none(),
+            only_subscription: only.map(|by| by.id),
         };
         last.backlog.release(demand.from);
         let is_news = match holder.demand {
             Some(told) => told != demand,
-            None => seq > 0 || demand.is_unwatched,
+            None => seq > 0 || demand.is_unwatched || only.is_some(),
         };
         is_news.then(|| (holder.by, *holder.demand.insert(demand)))
     }

@@ -44,6 +44,15 @@ pub const SOUND_WAIT: Duration = Duration::from_millis(40);
 /// How long the frames of a stream without viewers are collected. Its first viewer gets the newest frames up to this much later.
 pub const UNWATCHED_WAIT: Duration = Duration::from_millis(100);
 
+/// How long the origin waits for frames that were delivered locally. For a recorded stream it is [`UNWATCHED_WAIT`].
+pub const LOCAL_WAIT: Duration = Duration::from_millis(500);
+
+/// Bytes of one local delivery, and of the frames that wait for the origin after it.
+pub const LOCAL_BYTES: u64 = 256 * 1024;
+
+/// Events of local deliveries that may wait for the outputs of a stream. With [`LOCAL_BYTES`], they hold 4 MiB at most.
+pub const LOCAL_EVENTS_MAX: usize = 16;
+
 /// Bytes of frames from which on they do not wait for the coalescing time: the publisher must not reach
 /// [`UNSENT_MAX`] because of it.
 pub const COALESCED_BYTES: u64 = UNSENT_MAX / 4;

@@ -26,11 +26,13 @@ mod cadence;
 mod feed;
 mod health;
 mod liveness;
+mod local;
 mod pieces;
 mod uplink;
 mod waiting;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use media::Demand;
@@ -40,6 +42,7 @@ use self::cadence::Cadence;
 use self::feed::Feed;
 use self::health::{Monitor, Situation};
 use self::liveness::Liveness;
+pub use self::local::LocalStream;
 pub use self::uplink::{Grant, Outgoing, Uplink};
 use crate::limits::{SOUND_WAIT, UNWATCHED_WAIT};
 use crate::link::{LinkId, Parting, Reason};
@@ -305,6 +308,13 @@ impl<U: Uplink> Publisher<U> {
         let was_unwatched = self.is_unwatched();
         self.feed.handle_demand(link, demand);
         if was_unwatched && !self.is_unwatched() {
+            self.pump();
+        }
+    }
+
+    /// Sets the stream for local delivery: the origin's only subscriber, if that is at this edge.
+    pub fn handle_local_stream(&mut self, link: LinkId, stream: Option<Arc<dyn LocalStream>>) {
+        if self.feed.link() == Some(link) && self.feed.set_local_stream(stream) {
             self.pump();
         }
     }

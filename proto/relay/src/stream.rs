@@ -6,6 +6,7 @@
     reason = "links and the placement task share a stream"
 )]
 
+mod local;
 mod parameter_sets;
 
 use std::fmt;
@@ -150,6 +151,8 @@ pub struct Stream<T: Traces> {
     id: SubscriptionId,
     key: StreamKey,
     state: Mutex<State<T>>,
+    /// The credit in events of local deliveries. Its reference count tells how many of them wait for outputs.
+    local_credit: Arc<dyn Send + Sync>,
 }
 
 struct State<T: Traces> {
@@ -221,6 +224,7 @@ impl<T: Traces> Stream<T> {
                 behind: None,
                 follower: None,
             }),
+            local_credit: Arc::new(()),
         }
     }
 
@@ -326,21 +330,26 @@ impl<T: Traces> Stream<T> {
     pub fn push(
         &self,
         items: impl IntoIterator<Item = Item>,
-        mut traced: Vec<(Position, T::Frame)>,
+        traced: Vec<(Position, T::Frame)>,
         ingest_micros: u64,
         credit: &Arc<dyn Send + Sync>,
         now: Instant,
     ) {
         let mut state = self.lock();
-        state.backlog.prefetch();
-        prefetch::value(&state.outputs[..]);
-        let items = items.into_iter();
-        let mut taken = Vec::with_capacity(items.size_hint().0);
-        for item in items {
-            for config in state.configs_before(&item) {
-                taken.extend(state.take(config, now));
-            }
-            taken.extend(state.take(item, now));
+        let taken = state.take_all(items.into_iter(), now);
+        self.pass_on(&state, taken, traced, (ingest_micros, now), credit);
+    }
+
+    fn pass_on(
+        &self,
+        state: &State<T>,
+        taken: Vec<Item>,
+        mut traced: Vec<(Position, T::Frame)>,
+        (ingest_micros, now): (u64, Instant),
+        credit: &Arc<dyn Send + Sync>,
+    ) {
+        if taken.is_empty() {
+            return;
         }
         traced.retain(|(at, _)| {
             let mut frames = taken.iter();
@@ -531,6 +540,20 @@ impl<T: Traces> Stream<T> {
 }
 
 impl<T: Traces> State<T> {
+    /// Puts items into the backlog, and returns the new ones.
+    fn take_all(&mut self, items: impl Iterator<Item = Item>, now: Instant) -> Vec<Item> {
+        self.backlog.prefetch();
+        prefetch::value(&self.outputs[..]);
+        let mut taken = Vec::new();
+        for item in items {
+            for config in self.configs_before(&item) {
+                taken.extend(self.take(config, now));
+            }
+            taken.extend(self.take(item, now));
+        }
+        taken
+    }
+
     /// The configurations for a frame that continues a publish which was given up. The origin sends configurations only for
     /// the frame at which a subscription joins, and that frame is dropped if viewers have had it.
     fn configs_before(&mut self, item: &Item) -> Vec<Item> {
@@ -557,8 +580,9 @@ impl<T: Traces> State<T> {
                 Some(Item::InForce(at, frame))
             }
             Item::Frame(Sequenced { at, mut frame }) => {
-                let is_over = self.ended.is_some_and(|ended| at <= ended);
-                if is_over || !self.admits(at.epoch) {
+                // A duplicate must not reach the clock or the parameter sets, which have seen later frames.
+                let is_old = Some(at) <= self.ended.max(self.backlog.head());
+                if is_old || !self.admits(at.epoch) {
                     return None;
                 }
                 if at.epoch > self.backlog.epoch()

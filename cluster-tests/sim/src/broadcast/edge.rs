@@ -41,6 +41,8 @@ pub(super) struct Edge {
     outbox: Outbox,
     /// How often an origin has let a publisher drop frames early.
     pub(super) releases: u64,
+    /// Whether publishers use local delivery. Real edges do only in `selvage serve`, which has fewer kinds of faults.
+    pub(super) delivers_locally: bool,
     /// Where recorded publishes have ended. A recording must have the frames before each of these positions.
     pub(super) ends: Vec<(StreamKey, Position)>,
 }
@@ -102,6 +104,7 @@ impl Edge {
             clients: BTreeMap::new(),
             outbox: Outbox::default(),
             releases: 0,
+            delivers_locally: false,
             ends: Vec::new(),
         }
     }
@@ -202,6 +205,10 @@ impl Edge {
                 let client = from.publications.get(&wire.id);
                 if let Some(client) = client.and_then(|id| self.clients.get_mut(id)) {
                     client.publisher.handle_demand(link, wire.into());
+                    let local = wire.only_subscription.filter(|_| self.delivers_locally);
+                    let local =
+                        local.and_then(|id| Some(from.subscriptions.get(&id)?.0.clone() as _));
+                    client.publisher.handle_local_stream(link, local);
                     self.releases += u64::from(wire.seq > 0);
                 }
             }

@@ -10,12 +10,22 @@ use super::{Outcome, World, encoders};
 /// Origins keep everything for 8 s after a fault, so faults are this many times rarer, and the run is as much longer.
 const SLOWER: u32 = 5;
 
-/// Plays one seed.
+/// Plays one seed. A world with one edge is played again with local delivery.
 ///
 /// # Errors
 /// The rule that was broken, and when.
 pub(crate) fn run_trimmed(seed: u64, trouble: Duration, trace: bool) -> Outcome {
-    let mut world = World::with(seed ^ 0x7472_696d, trace, 2, encoders::of);
+    let world = || World::with(seed ^ 0x7472_696d, trace, 2, encoders::of);
+    play(world(), trouble, "trimmed")?;
+    let mut local = world();
+    let [edge] = &mut local.edges[..] else {
+        return Ok(());
+    };
+    edge.delivers_locally = true;
+    play(local, trouble, "with local delivery")
+}
+
+fn play(mut world: World, trouble: Duration, name: &str) -> Outcome {
     world.pause_max *= SLOWER;
     world
         .origins
@@ -28,9 +38,9 @@ pub(crate) fn run_trimmed(seed: u64, trouble: Duration, trace: bool) -> Outcome 
         }
     }
     let outcome = world.run(trouble * SLOWER);
-    outcome.map_err(|error| format!("{:?}, trimmed: {error}", world.now))?;
+    outcome.map_err(|error| format!("{:?}, {name}: {error}", world.now))?;
     match world.edges.iter().any(|edge| edge.releases > 0) {
         true => Ok(()),
-        false => Err("the end, trimmed: no origin has released frames".to_owned()),
+        false => Err(format!("the end, {name}: no origin has released frames")),
     }
 }

@@ -136,8 +136,10 @@ pub(super) async fn write(
                     ingest_micros,
                     mut traced,
                 } => {
-                    if batch.frames.frames.is_empty() {
+                    if batch.frames.ingest_micros == 0 {
                         batch.frames.ingest_micros = ingest_micros;
+                    }
+                    if batch.frames.frames.is_empty() {
                         // The other commands have about as many frames each.
                         let expected = frames.len() * (left + 1);
                         batch
@@ -308,7 +310,11 @@ pub(super) async fn read(
                 None
             }
             Some(to_edge::Body::Demand(wire)) => {
-                tell_publisher(wire.id, PublishEvent::Demand(link.id(), wire.into()));
+                // In a cluster, viewers get only frames that an origin has.
+                let local = wire.only_subscription.filter(|_| wire.is_only_origin);
+                let local =
+                    local.and_then(|id| Some(lock(routes).subscriptions.get(&id)?.stream.clone()));
+                tell_publisher(wire.id, PublishEvent::Demand(link.id(), wire.into(), local));
                 None
             }
             Some(to_edge::Body::Recorded(recorded)) => handle_recorded(recorded, routes, link.id()),

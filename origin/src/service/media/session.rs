@@ -397,6 +397,8 @@ impl Session {
             )));
         }
         for frame in frames {
+            // The stream reads the header of each payload.
+            prefetch::array(frame.payload.as_ptr(), 1);
             arrivals.push(convert::arrival(std::mem::take(frame))?);
         }
         match self

@@ -81,3 +81,22 @@ fn all_is_kept_for_an_edge_with_hls_and_at_an_origin_with_few_streams() {
     confirm(&mut stream, at(2, 1), 7, 3);
     assert_eq!(append_segments(&mut stream, 2..5), None);
 }
+
+#[test]
+fn only_a_single_subscription_on_the_link_of_the_publisher_is_named() {
+    for (subscribers, has_many, named) in [
+        (&[at(1, 5)][..], true, Some(5)),
+        (&[at(1, 5)], false, None),
+        (&[at(2, 5)], true, None),
+        (&[at(1, 5), at(1, 6)], true, None),
+        (&[at(1, 5), at(2, 5)], true, None),
+    ] {
+        let mut stream = published(0);
+        append_segments(&mut stream, 0..1);
+        for by in subscribers {
+            subscribe(&mut stream, *by, PLENTY);
+        }
+        let (_, demand) = stream.review_demand(has_many).unwrap();
+        assert_eq!(demand.only_subscription, named, "{subscribers:?}");
+    }
+}

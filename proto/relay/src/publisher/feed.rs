@@ -1,15 +1,18 @@
 //! The frames of a publish: numbered, kept for another origin, sent to the one that carries it.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use media::{Backlog, Credit, Cursor, Demand, Marks, Read};
-use model::{Class, Epoch, Frame, MediaTime, Position};
+use model::{Class, Epoch, Frame, MediaTime, Position, prefetch};
 
+use super::local::{Local, LocalStream};
 use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
 use crate::limits::{
-    BOUNDARY_WAIT_MS, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS, UNSENT_MAX,
+    BOUNDARY_WAIT_MS, LOCAL_WAIT, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS,
+    UNSENT_MAX, UNWATCHED_WAIT,
 };
 use crate::link::{LinkId, Parting};
 use crate::publication::Tail;
@@ -27,13 +30,14 @@ pub(super) struct Feed<U: Uplink> {
     unsent: u64,
     attached: Option<Attached<U>>,
     detached_since: Option<Instant>,
-    /// When the oldest unsent frame was read: microseconds since 1970.
+    /// When the oldest frame was read that is neither sent nor delivered locally: microseconds since 1970.
     ingest_micros: u64,
     /// When the newest frame was read, in the same unit.
     read_micros: u64,
     /// Traces of frames in the replay.
     samples: Marks<U::Sample>,
     waiting: Waiting,
+    local: Local,
     /// Those of its recording, if there is one.
     pieces: Option<Pieces>,
 }
@@ -76,6 +80,7 @@ impl<U: Uplink> Feed<U> {
             read_micros: 0,
             samples: Marks::new(),
             waiting: Waiting::new(coalesce),
+            local: Local::default(),
             pieces: None,
         }
     }
@@ -97,7 +102,7 @@ impl<U: Uplink> Feed<U> {
     // ----- frames
 
     pub(super) fn push(&mut self, frame: Frame, now_micros: u64) -> Position {
-        if self.unsent == 0 {
+        if self.undelivered() == 0 {
             self.ingest_micros = now_micros;
         }
         self.read_micros = now_micros;
@@ -118,25 +123,44 @@ impl<U: Uplink> Feed<U> {
 
     pub(super) fn prefetch(&self) {
         self.replay.prefetch();
+        if let Some(stream) = &self.local.stream {
+            prefetch::value(&**stream);
+        }
     }
 
     pub(super) fn trace(&mut self, at: Position, sample: U::Sample) {
         self.samples.forget_before(self.replay.tail());
         self.samples.note(at, sample);
+        self.local.traced = Some(at);
     }
 
     /// As [`Self::pump`], but frames may wait for others. The new frames `arrived` then, or later.
     pub(super) fn send(&mut self, arrived: Instant, now: Instant) -> u64 {
-        if self.unsent > 0 && self.waiting.is_over(self.unsent, arrived, now) {
-            self.pump()
-        } else {
-            0
+        let bytes = self.undelivered();
+        if bytes == 0 || !self.waiting.is_over(bytes, arrived, now) {
+            return 0;
         }
+        if self.attached.is_some() && self.local.deliver(&self.replay, self.ingest_micros, now) {
+            self.waiting.sent();
+            // No viewer waits for these frames, so their age must not count as the latency of a batch.
+            self.ingest_micros = 0;
+            let longest = self.pieces.as_ref().map_or(LOCAL_WAIT, |_| UNWATCHED_WAIT);
+            if self.local.defer(&self.replay, self.unsent, longest, now) {
+                return 0;
+            }
+        }
+        self.pump()
+    }
+
+    /// Bytes of payload that are neither sent nor delivered locally.
+    const fn undelivered(&self) -> u64 {
+        self.unsent.saturating_sub(self.local.deferred)
     }
 
     /// When waiting frames must be sent.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.deadline()
+        let waiting = self.waiting.deadline();
+        waiting.into_iter().chain(self.local.deadline).min()
     }
 
     /// Sends what the credit allows. Returns how many frames were lost, because the replay did not
@@ -144,6 +168,7 @@ impl<U: Uplink> Feed<U> {
     pub(super) fn pump(&mut self) -> u64 {
         let mut skipped = 0;
         self.waiting.sent();
+        self.local.sent();
         let Some(Attached { uplink, credit }) = &mut self.attached else {
             return skipped;
         };
@@ -260,6 +285,12 @@ impl<U: Uplink> Feed<U> {
         self.waiting.is_unwatched = demand.is_unwatched;
     }
 
+    /// Returns whether a new subscriber may wait for deferred frames.
+    pub(super) fn set_local_stream(&mut self, stream: Option<Arc<dyn LocalStream>>) -> bool {
+        self.local.stream = stream;
+        self.local.deferred > 0
+    }
+
     /// For how long frames wait for later ones; `None` if they leave with each video frame.
     pub(super) fn collects_for(&self) -> Option<Duration> {
         self.waiting.collects_for()
@@ -286,6 +317,11 @@ impl<U: Uplink> Feed<U> {
 
     /// The origin does not carry the publish any more.
     pub(super) fn end(&mut self, how: Parting) {
+        // Viewers have had the deferred frames, so the recording must get them too.
+        if self.local.deferred > 0 {
+            self.pump();
+        }
+        self.local.stream = None;
         self.waiting.is_unwatched = false;
         if let Some(Earlier { uplink, .. }) = self.earlier.take() {
             uplink.unpublish(how);

@@ -8,6 +8,7 @@ use super::*;
 use crate::limits::SOUND_WAIT;
 
 mod demand;
+mod local;
 
 /// When a publisher without frames counts as stalled.
 const FIRST_CHECK: Duration = Duration::from_millis(2_300);
