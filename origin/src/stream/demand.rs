@@ -59,6 +59,10 @@ impl Stream {
             only_subscription: only.map(|by| by.id),
         };
         last.backlog.release(demand.from);
+        if only.is_some() {
+            // With local delivery, the next push is half a second away.
+            last.backlog.evict();
+        }
         let is_news = match holder.demand {
             Some(told) => told != demand,
             None => seq > 0 || demand.is_unwatched || only.is_some(),

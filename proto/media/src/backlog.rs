@@ -467,7 +467,8 @@ impl Backlog {
         self.evict();
     }
 
-    fn evict(&mut self) {
+    /// Drops the frames that are too old, too many or [released](Self::release). Each push does that too.
+    pub fn evict(&mut self) {
         let before = self.ring.len();
         while self.ring.len() > 1 && (self.is_over() || self.is_stale()) {
             let Some(old) = self.ring.pop_front() else {

@@ -145,6 +145,9 @@ impl Burst {
             len += rtmp::chunk::image_len(time, item.frame.payload.len(), shape.chunk_size);
             count += 1;
         }
+        if count == 0 {
+            return None;
+        }
         let mut out = BytesMut::with_capacity(len);
         let (mut ends, messages) = (Vec::new(), count);
         let mut after = view.clone();
