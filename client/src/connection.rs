@@ -10,6 +10,7 @@ mod requests;
 mod udp;
 mod wire;
 
+use std::cell::LazyCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
@@ -301,8 +302,9 @@ impl Connection {
 
     /// Passes messages from the wire to the session, and its answers to the wire.
     fn collect(&mut self) {
-        let now = Instant::now();
-        self.connect_found(now);
+        // A publisher calls this for each frame, and rarely has an event.
+        let now: LazyCell<Instant> = LazyCell::new(Instant::now);
+        self.connect_found();
         while let Some(message) = self.wire.poll_message() {
             if is_pong(&message) {
                 self.pongs += 1;
@@ -311,13 +313,13 @@ impl Connection {
                 self.end.get_or_insert(EndReason::Misbehaved(error));
                 break;
             }
-            self.collect_session(now);
+            self.collect_session(&now);
         }
-        self.collect_session(now);
+        self.collect_session(&now);
         self.wire.collect();
     }
 
-    fn collect_session(&mut self, now: Instant) {
+    fn collect_session(&mut self, now: &LazyCell<Instant>) {
         while let Some(output) = self.session.poll_output() {
             match output {
                 Output::Message(message) => self.wire.write_message(&message),
@@ -328,7 +330,7 @@ impl Connection {
                     if let Event::Connected(welcome) = &event {
                         self.reconnected(welcome);
                     }
-                    self.events.push_back((event, now));
+                    self.events.push_back((event, **now));
                 }
             }
         }

@@ -85,7 +85,7 @@ impl Connection {
     }
 
     /// Sends `connect` to a server that the search found.
-    pub(super) fn connect_found(&mut self, now: Instant) {
+    pub(super) fn connect_found(&mut self) {
         let Some(at) = self.wire.take_found() else {
             return;
         };
@@ -96,7 +96,7 @@ impl Connection {
             return;
         };
         servers.at = at;
-        match ClientSession::new(&servers.options.setup_for(target), now) {
+        match ClientSession::new(&servers.options.setup_for(target), Instant::now()) {
             Ok(session) => self.session = session,
             Err(error) => self.end = Some(EndReason::Misbehaved(error)),
         }

@@ -471,6 +471,30 @@ mod tests {
     }
 
     #[test]
+    fn a_cached_manifest_is_not_read_again_after_its_own_changes() {
+        let (temporary, key) = (tempfile::tempdir().unwrap(), key("live/a"));
+        let folder = Folder::new(temporary.path().to_owned(), Record::default());
+        folder.set_log(1);
+        let put = |checksum: u32| {
+            let vouched = Vouched {
+                checksum,
+                stored_ms: None,
+            };
+            folder
+                .put(&key, &piece(checksum.into()), &[], Some(vouched))
+                .unwrap();
+        };
+        put(1);
+        assert_eq!(folder.checksum(&key, &piece(1)), Some(1));
+        put(2);
+        // Reading this text would find no checksum.
+        let manifest = fs::read_dir(folder.own("manifests")).unwrap().next();
+        let path = manifest.unwrap().unwrap().path();
+        fs::write(&path, vec![b' '; fs::read(&path).unwrap().len()]).unwrap();
+        assert_eq!(folder.checksum(&key, &piece(2)), Some(2));
+    }
+
+    #[test]
     fn the_trash_keeps_files_until_their_time_is_over_or_their_space_is_needed() {
         let (temporary, key) = (tempfile::tempdir().unwrap(), key("live/a"));
         let settings = Record {

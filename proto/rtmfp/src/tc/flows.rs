@@ -100,7 +100,8 @@ pub struct Flows {
     incoming: VecDeque<(Message, Instant)>,
     /// When the first fragment of the last polled message arrived.
     polled_began: Option<Instant>,
-    sending: BTreeMap<(StreamId, Lane), Sending>,
+    /// Boxed, because a node of the map has room for 11 values, and an idle connection has one.
+    sending: BTreeMap<(StreamId, Lane), Box<Sending>>,
     /// Streams that have started to skip video, until the owner asks.
     skipped: BTreeSet<StreamId>,
     waiting: usize,
