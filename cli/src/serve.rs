@@ -157,6 +157,7 @@ async fn run(flags: &Flags, settings: Settings) -> Result<(), Failure> {
         id: ORIGIN.to_owned(),
         data: Some(folder),
         problems: settings.edge.value.problems,
+        metrics: settings.edge.value.metrics,
         limits: origin::limits::Limits {
             memory: settings.edge.value.limits.memory,
             ..settings.origin.value.limits.clone()

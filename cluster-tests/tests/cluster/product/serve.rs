@@ -9,7 +9,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::publish_once_fast;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{
-    Finished, PLAYER, Process, SOON, Viewer, http, ports, stays, until,
+    Finished, Live, PLAYER, Pace, Process, SOON, Viewer, http, ports, stays, until,
 };
 
 use super::site::{Api, len};
@@ -325,5 +325,21 @@ fn a_check_names_the_line_the_role_and_what_has_no_effect() {
             "{command}, {text}: {}",
             done.stderr
         );
+    }
+}
+
+#[test]
+fn single_streams_have_the_metrics_of_both_roles() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = "access.open = true\nmetrics.streams = 1";
+    std::fs::write(folder.path().join("selvage.toml"), config).unwrap();
+    let mut server = Server::start(folder.path());
+    let probes = server.process.listening("edge-0", "http");
+    let _live = Live::publish(server.rtmp, "live", "a", Pace::real());
+    let _viewer = Viewer::play(server.rtmp, "live", "a");
+    for name in ["selvage_stream_viewers{", "selvage_stream_frames_total{"] {
+        until(name, SOON, || {
+            http::get(probes, "/metrics").unwrap().1.contains(name)
+        });
     }
 }
