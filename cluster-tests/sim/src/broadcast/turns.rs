@@ -25,6 +25,8 @@ const FALLBACK: usize = 3;
 const CHANGE: Duration = Duration::from_secs(2);
 /// Longer than `return_after` and a group of pictures.
 const STEADY: Duration = Duration::from_secs(5);
+/// For a minute after a hiccup, a source may pause for longer than [`CHANGE`]. The stalls among the faults are such hiccups.
+const HICCUPS_FORGOTTEN: Duration = Duration::from_mins(1);
 
 /// Plays one seed, with faults for this time.
 ///
@@ -65,7 +67,7 @@ impl World {
         self.heal();
         self.until(self.now + RECOVERY + STEADY)?;
         self.check_recovery()?;
-        self.stays_on_air(MAIN, CHANGE)?;
+        self.stays_on_air(MAIN, HICCUPS_FORGOTTEN)?;
 
         self.stall(MAIN, true);
         self.comes_on_air(BACKUP, CHANGE)?;
