@@ -251,6 +251,8 @@ impl Recordings {
             };
             // The timeline of a session is made for each request.
             if sender.session().is_none() && !grant.is_operator() {
+                // No request can match a playlist whose timeline is gone.
+                self.playlists.retain(|_, it| it.of.strong_count() > 0);
                 self.playlists.insert(key, template.clone());
             }
             template
