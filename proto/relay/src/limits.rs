@@ -6,6 +6,9 @@ use std::time::Duration;
 /// read: TCP then slows the encoder.
 pub const UNSENT_MAX: u64 = 4 * 1024 * 1024;
 
+/// Bytes beyond its credit that a publish may send when it ends: [`UNSENT_MAX`] and the frame that crossed that limit.
+pub const FINAL_CREDIT: u64 = UNSENT_MAX + media::limits::FRAME_PAYLOAD_MAX as u64;
+
 /// Bytes in a publisher's replay: enough to bridge the loss of an origin.
 pub const REPLAY_BYTES: usize = 16 * 1024 * 1024;
 

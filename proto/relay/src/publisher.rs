@@ -210,6 +210,7 @@ impl<U: Uplink> Publisher<U> {
     pub fn end(&mut self, how: Parting) {
         if self.stage != Stage::Over {
             self.stage = Stage::Over;
+            self.feed.add_final_credit();
             self.pump();
             self.tails.extend(self.feed.tails());
             self.feed.end(how);

@@ -11,8 +11,8 @@ use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
 use crate::limits::{
-    BOUNDARY_WAIT_MS, LOCAL_WAIT, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES, REPLAY_TIME_MS,
-    UNSENT_MAX, UNWATCHED_WAIT,
+    BOUNDARY_WAIT_MS, FINAL_CREDIT, LOCAL_WAIT, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES,
+    REPLAY_TIME_MS, UNSENT_MAX, UNWATCHED_WAIT,
 };
 use crate::link::{LinkId, Parting};
 use crate::publication::Tail;
@@ -271,6 +271,13 @@ impl<U: Uplink> Feed<U> {
                 true
             }
             Some(_) | None => false,
+        }
+    }
+
+    /// The publish ends, so its last frames cannot wait for credit. An origin accepts them, because it settles the credit after each batch.
+    pub(super) fn add_final_credit(&mut self) {
+        if let Some(attached) = &mut self.attached {
+            attached.credit.give(FINAL_CREDIT);
         }
     }
 

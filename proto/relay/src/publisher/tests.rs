@@ -274,6 +274,19 @@ fn the_credit_of_the_origin_bounds_what_is_sent() {
 }
 
 #[test]
+fn frames_that_wait_for_credit_are_sent_before_the_end() {
+    for how in [Parting::Ended, Parting::Lost] {
+        let (mut publisher, now) = requested();
+        let link = Link::new(1);
+        publisher.handle_grant(link.clone(), grant(1, 0, 1), now);
+        push(&mut publisher, &[Class::Key, Class::Delta, Class::Delta]);
+        assert_eq!(link.take(), ["Key 0"]);
+        publisher.end(how);
+        assert_eq!(link.take()[..2], ["Delta 1", "Delta 2"]);
+    }
+}
+
+#[test]
 fn sound_leaves_with_the_next_picture_but_waits_no_longer_than_it_should() {
     let (mut publisher, link, begin) = accepted();
     let at = |ms| begin + Duration::from_millis(ms);
