@@ -215,9 +215,10 @@ impl Transport {
     }
 
     /// The client is accepted: sends the settings of the connection.
-    pub(crate) fn begin(&mut self, chunk_size: u32) {
+    pub(crate) fn begin(&mut self, chunk_size: u32, flash_ver: &str) {
         match self {
             Self::Bytes(stream) => {
+                stream.carrier.adapt_to(flash_ver);
                 stream.carrier.announce_window(WINDOW, WINDOW);
                 // FFmpeg does not survive the change if it publishes with RTMPE.
                 if stream.socket.protocol() != Protocol::Rtmpe {
@@ -375,6 +376,13 @@ impl Transport {
     pub(crate) fn discard_unsent(&self) {
         if let Self::Bytes(stream) = self {
             stream.socket.discard_unsent();
+        }
+    }
+
+    /// Frees the queued bytes of a connection that the client has reset.
+    pub(crate) fn drop_output(&mut self) {
+        if let Self::Bytes(stream) = self {
+            stream.outbox = Outbox::default();
         }
     }
 

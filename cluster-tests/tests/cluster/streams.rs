@@ -8,6 +8,7 @@ mod encoders;
 mod failover;
 mod fidelity;
 mod hostile;
+mod last_frames;
 mod late_viewers;
 mod links;
 mod local_delivery;

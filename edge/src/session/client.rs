@@ -476,7 +476,7 @@ impl Client {
                     state.charge(self);
                     return;
                 }
-                Err(error) => return state.end(Ending::Broken(error.to_string())),
+                Err(error) => return state.handle_write_error(&error),
             }
         }
     }

@@ -255,6 +255,16 @@ impl Carrier {
             .control(SET_PEER_BANDWIDTH, &[a, b, c, d, DYNAMIC]);
     }
 
+    /// Adapts to the client that has connected with this `flashVer`.
+    ///
+    /// A publishing FFmpeg gets no acknowledgements, unless it announces a window. It ignores them, and closes its socket right
+    /// after its last write. Input at a closed socket causes a TCP reset, which discards the frames in the send buffer.
+    pub fn adapt_to(&mut self, flash_ver: &str) {
+        if flash_ver.contains("(compatible; Lavf") {
+            self.window.acknowledge_only_on_request();
+        }
+    }
+
     /// Bytes received in total, including the handshake.
     #[must_use]
     pub const fn bytes_received(&self) -> u64 {

@@ -8,8 +8,10 @@ use crate::limits;
 /// The windows of both directions.
 #[derive(Debug)]
 pub(crate) struct Window {
-    /// Bytes after which the peer expects an acknowledgement.
-    asked: u32,
+    /// Bytes after which the peer expects an acknowledgement, if it has said so.
+    asked: Option<u32>,
+    /// The window of a peer that has not announced one. `None` if that peer needs no acknowledgements.
+    assumed: Option<u32>,
     /// The last acknowledged total.
     acknowledged: u64,
     /// The last announced Window Acknowledgement Size.
@@ -19,7 +21,8 @@ pub(crate) struct Window {
 impl Window {
     pub(crate) const fn new() -> Self {
         Self {
-            asked: limits::WINDOW_DEFAULT,
+            asked: None,
+            assumed: Some(limits::WINDOW_DEFAULT),
             acknowledged: 0,
             announced: None,
         }
@@ -28,8 +31,12 @@ impl Window {
     /// Handles a Window Acknowledgement Size. 0 is invalid and ignored.
     pub(crate) const fn handle_size(&mut self, size: u32) {
         if size > 0 {
-            self.asked = size;
+            self.asked = Some(size);
         }
+    }
+
+    pub(crate) const fn acknowledge_only_on_request(&mut self) {
+        self.assumed = None;
     }
 
     /// Handles a Set Peer Bandwidth of any limit type. Returns the Window Acknowledgement Size
@@ -50,7 +57,7 @@ impl Window {
     /// is due. It is sent after half a window, like other servers do, so that a peer never has
     /// to wait for it.
     pub(crate) fn acknowledge(&mut self, received: u64) -> Option<u32> {
-        let due = u64::from((self.asked / 2).max(1));
+        let due = u64::from((self.asked.or(self.assumed)? / 2).max(1));
         if received - self.acknowledged < due {
             return None;
         }
@@ -62,6 +69,16 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_that_needs_no_acknowledgements_gets_them_once_it_announces_a_window() {
+        let mut window = Window::new();
+        assert_eq!(window.acknowledge(2_000_000), Some(2_000_000));
+        window.acknowledge_only_on_request();
+        assert_eq!(window.acknowledge(9_000_000), None);
+        window.handle_size(1000);
+        assert_eq!(window.acknowledge(9_000_001), Some(9_000_001));
+    }
 
     #[test]
     fn half_a_window_is_acknowledged_with_the_total() {

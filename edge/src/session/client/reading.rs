@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use node::moderation;
 use tokio::time::{Sleep, sleep_until};
 
-use super::state::{Role, State};
+use super::state::{Ending, Role, State};
 use crate::session::strangers::{SMALL_READ, Strangers};
 use crate::transport::Transport;
 
@@ -75,6 +75,16 @@ impl State {
             false => {
                 Err("The server holds too many unfinished messages of clients that do not publish.")
             }
+        }
+    }
+
+    /// Ends the client, unless it is a publisher that has closed its socket. Its last frames may be unread, and reading then finds the end.
+    pub(super) fn handle_write_error(&mut self, error: &io::Error) {
+        let closed = [io::ErrorKind::BrokenPipe, io::ErrorKind::ConnectionReset];
+        if self.is_publisher() && closed.contains(&error.kind()) {
+            self.transport.drop_output();
+        } else {
+            self.end(Ending::Broken(error.to_string()));
         }
     }
 

@@ -145,7 +145,8 @@ impl State {
         now: Instant,
     ) {
         let settings = &own.context.settings;
-        self.transport.begin(settings.chunk_size);
+        self.transport
+            .begin(settings.chunk_size, &connect.flash_ver);
         self.begin_objects(connect, &settings.objects);
         self.limit_objects(own, grant);
         let log = settings.log.load(std::sync::atomic::Ordering::Relaxed);
