@@ -14,7 +14,7 @@ use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Viewer, until, 
 
 const PING_REQUEST: [u8; 6] = [0, 6, 0, 0, 0, 0];
 
-/// Several acknowledgement windows of different frames, each of about 13 kB.
+/// A file that is longer than several acknowledgement windows. Its frames all differ, and have about 13 kB each.
 fn noise() -> PathBuf {
     let input = "-f lavfi -i color=gray:s=96x64:r=100:d=6,noise=alls=100:allf=t";
     encoded(

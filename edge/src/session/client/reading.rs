@@ -78,7 +78,7 @@ impl State {
         }
     }
 
-    /// Ends the client, unless it is a publisher that has closed its socket. Its last frames may be unread, and reading then finds the end.
+    /// Ends the client, unless it is a publisher that has closed its socket. That publisher is read to the end of its input.
     pub(super) fn handle_write_error(&mut self, error: &io::Error) {
         let closed = [io::ErrorKind::BrokenPipe, io::ErrorKind::ConnectionReset];
         if self.is_publisher() && closed.contains(&error.kind()) {
