@@ -11,6 +11,7 @@ use selvage_cluster_tests::lab::raw::{Message, Raw};
 use selvage_cluster_tests::lab::{PLAYER, Process, http, until, until_ok, until_some};
 
 use super::stage::{Site, encoder, segments, variants, with};
+use crate::product::site::Plan;
 
 const RULE: &str = "transcodes = 20\n[[renditions]]\nname = 'all'\nstreams = 'live/*'\n\
     transcode = [{ name = 'low', height = 72, bitrate = '200k' }]\n";
@@ -173,7 +174,12 @@ fn newest(edge: SocketAddr, folder: &str) -> u64 {
 }
 
 fn renditions_look_like_their_sources(ffmpeg: Ffmpeg) {
-    let site = Site::start_with(1, 1, &(with(ffmpeg) + RULE));
+    // Each source is sent at once, before its first viewer comes. An origin with many streams would keep only the last segment.
+    let plan = Plan {
+        origin_keys: "limits.many_streams = 100\n".into(),
+        ..Plan::of(1, 1)
+    };
+    let site = plan.with(&(with(ffmpeg) + RULE)).start();
     let (edge, mut faults) = (site.public(0), Vec::new());
     for case in &CASES {
         let mut messages = encode(site.folder.path(), case.source, (0, 6));
